@@ -1,6 +1,7 @@
 //! All that a checker can say about a complete history.
 
 use history::{Attempt, Moment, Operation, Outcome};
+use serde::Serialize;
 
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::interface::Caveat;
@@ -20,12 +21,21 @@ pub struct Assessment {
     pub fates: Option<Fates>,
     /// The anomaly that the witness describes, if the history consists of transactions.
     pub isolation_anomaly: Option<IsolationAnomaly>,
+    /// The weaker properties that hold although the verdict is *unknown*. The `remarks` describe them too.
+    pub verified: Vec<Property>,
 }
 
 impl Assessment {
     /// A verdict with remarks.
     pub fn new(verdict: Verdict, remarks: Vec<String>) -> Assessment {
-        Assessment { verdict, remarks, caveat: None, fates: None, isolation_anomaly: None }
+        Assessment {
+            verdict,
+            remarks,
+            caveat: None,
+            fates: None,
+            isolation_anomaly: None,
+            verified: Vec::new(),
+        }
     }
 
     /// The witness, if the verdict is *invalid*.
@@ -35,6 +45,13 @@ impl Assessment {
             Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
         }
     }
+}
+
+/// A property of a history that is weaker than linearizability.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Property {
+    pub(crate) name: &'static str,
+    pub(crate) description: String,
 }
 
 /// What became of the acknowledged writes. Those that are neither kept nor lost could not be checked.

@@ -12,8 +12,8 @@
 //!   no model.
 //! - `span`: ops as intervals, and what each outcome (`ok`, `fail`, `info`) means for a checker.
 //! - `linearizable`: the checker for everything that has a model.
-//! - `engine`: how an order is found. `rules` decide without a search where a data type allows it; `frontier`
-//!   is the general search, `wgl` the plain one that the others are tested against.
+//! - `engine`: how an order is found. `rules` decide without a search where a data type allows it, and prechecks find
+//!   simple contradictions; `frontier` is the general search, `wgl` the plain one that the others are tested against.
 //! - `evidence`: verifying orders, reducing contradictions to few ops, and naming, describing and drawing them.
 //! - `testing`: generated histories, brute force, and deliberate bugs of the checkers.
 //!
@@ -31,7 +31,7 @@ mod span;
 mod testing;
 mod verdict;
 
-pub use assessment::{Assessment, Fates};
+pub use assessment::{Assessment, Fates, Property};
 pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
 pub use evidence::diagnosis::{Diagnosis, Leadership};

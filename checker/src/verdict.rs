@@ -122,7 +122,8 @@ pub struct Witness {
     pub key: Option<Key>,
     /// Which rule or engine found it.
     pub by: By,
-    /// The last line of a prefix that is already not linearizable: the answer on it cannot be explained.
+    /// The last line of a prefix that is already not linearizable. The answer on it cannot be explained, unless the
+    /// budget ran out before the wrong answer was found: then the sentence names no op.
     pub prefix_ends: u64,
     /// Whether that prefix is the shortest, so that everything up to the line before can be explained. If
     /// not, the budget ran out during the search for a shorter one.
@@ -148,6 +149,24 @@ pub struct Witness {
 }
 
 impl Witness {
+    /// True if the budget ran out before any op could be blamed.
+    pub(crate) fn lacks_culprit(&self) -> bool {
+        !self.shortest && !self.minimal && !self.ops.iter().any(|op| op.named)
+    }
+
+    /// The op whose response can't be explained, if it is known and ends the prefix.
+    pub(crate) fn culprit(&self) -> Option<&WitnessOp> {
+        if self.lacks_culprit() {
+            return None;
+        }
+        let ends_prefix =
+            |op: &&WitnessOp| op.standing == Standing::Acknowledged && op.completed == Some(self.prefix_ends);
+        let last = self.ops.iter().find(ends_prefix)?;
+        let is_reduced = self.ops.iter().any(|op| op.needed);
+        let is_involved = if is_reduced { last.needed } else { last.named || self.shortest };
+        is_involved.then_some(last)
+    }
+
     /// What the contradiction does not depend on, as the end of a sentence; empty if there is nothing else.
     pub fn irrelevant(&self) -> String {
         let key = self.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));

@@ -143,7 +143,7 @@ impl Meter {
 
     /// Counts [`STRIDE`] steps. Fails if the budget is exceeded, or the key with this turn no longer matters.
     pub(crate) fn check(&self, turn: usize) -> Result<(), Stop> {
-        if self.invalid.load(Ordering::Relaxed) < turn {
+        if self.is_cancelled(turn) {
             return Err(Stop::Cancelled);
         }
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
@@ -153,6 +153,11 @@ impl Meter {
             return Err(Stop::Budget(Why::OutOfTime));
         }
         Ok(())
+    }
+
+    /// True if a key with an earlier turn was found invalid.
+    pub(crate) fn is_cancelled(&self, turn: usize) -> bool {
+        self.invalid.load(Ordering::Relaxed) < turn
     }
 
     /// A new meter that shares the counter of steps.
@@ -167,6 +172,11 @@ impl Meter {
         let deadline = deadline.into_iter().chain(self.deadline).min();
         let left = self.memory.saturating_sub(self.used.load(Ordering::Relaxed));
         Meter { deadline, ..self.meter_for(time, left) }
+    }
+
+    /// Extends the deadline, if necessary, so that this much time is left.
+    pub(crate) fn with_at_least(self, time: Duration) -> Meter {
+        Meter { deadline: self.deadline.map(|deadline| deadline.max(Instant::now() + time)), ..self }
     }
 
     /// How long the check has taken so far.

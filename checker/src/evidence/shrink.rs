@@ -18,14 +18,15 @@
 //! Which minimal set is found depends on which half is preferred: first the ops that the data type's own
 //! explanation names, so that the sentence and the picture show the same ops, then those that ended last.
 //!
-//! Four starting points are tried, the cheapest first:
+//! Five starting points are tried, the cheapest first:
 //!
 //! 1. the ops that the explanation names, in the whole prefix;
 //! 2. the same ops, ignoring what came before one of them began;
-//! 3. the latest line after which there is any contradiction, and what is needed after it; it is searched
+//! 3. the contradiction that a rule or a precheck has found, which needs no test;
+//! 4. the latest line after which there is any contradiction, and what is needed after it; it is searched
 //!    from the end backwards, so that the cost depends on its distance from the end and not on the length of
 //!    the history;
-//! 4. what is needed of the whole prefix.
+//! 5. what is needed of the whole prefix.
 //!
 //! When the budget ends, every remaining test counts as "there may be an order". What is left then is still a
 //! contradiction, but perhaps not a minimal one.
@@ -34,8 +35,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use crate::engine::meter::Meter;
-use crate::engine::rules::{Rule, Ruling};
-use crate::engine::setup::{Choice, Setup};
+use crate::engine::rules::{Precheck, Rule, Ruling};
+use crate::engine::setup::Setup;
 use crate::engine::{self, Found, Task};
 use crate::evidence::explain::Refuted;
 use crate::interface::Model;
@@ -53,7 +54,7 @@ pub struct Contradiction {
     pub minimal: bool,
 }
 
-/// The least time for shrinking, however fast the check was.
+/// The least time for shrinking, however fast the check was and however little of its time limit is left.
 const LEAST_TIME: Duration = Duration::from_secs(1);
 
 /// One test may take this fraction of the remaining time, so that a hard one leaves time for others.
@@ -107,17 +108,26 @@ trait Tests {
     fn has_no_order(&self, ops: &[Weakened], since: Option<u64>, meter: &Meter) -> Option<bool>;
 }
 
-/// The smallest contradiction in a prefix that can be found. The ops in `named` are tried first.
+/// The methods with which a checker decides.
+pub(crate) struct Methods<M: Model + 'static> {
+    pub rules: &'static [Rule<M>],
+    pub precheck: Option<&'static Precheck<M>>,
+    pub setup: Setup,
+}
+
+/// The smallest contradiction in a prefix that can be found. The ops in `named` are tried first, and then the
+/// contradiction that is `known` already.
 ///
-/// May take twice the time of the check so far, or a second if that is more, out of the remaining budget.
+/// May take twice the time of the check so far, out of the remaining budget, but always at least a second.
 pub(crate) fn smallest<M: Model>(
     refuted: &Refuted<'_, M>,
-    rules: &'static [Rule<M>],
-    setup: Setup,
+    methods: Methods<M>,
     meter: &Meter,
     named: &[usize],
+    known: Option<Contradiction>,
 ) -> Contradiction {
-    let tests = Tester { refuted, rules, setup, resumed: refuted.model.resumed() };
+    let setup = methods.setup;
+    let tests = Tester { refuted, methods, resumed: refuted.model.resumed() };
     let lines =
         |span: &Span<'_, M::Op>| Lines { from: span.from(), end: span.end(), failed: span.attempt.failed() };
     let shrink = Shrink {
@@ -125,37 +135,46 @@ pub(crate) fn smallest<M: Model>(
         culprit: refuted.culprit,
         tests: &tests,
         setup,
-        meter: meter.part(LEAST_TIME.max(meter.elapsed() * 2)),
+        meter: meter.part(meter.elapsed() * 2).with_at_least(LEAST_TIME),
         gave_up: Cell::new(false),
         known_needed: Cell::new(0),
     };
-    shrink.smallest(named)
+    shrink.smallest(named, known)
 }
 
 impl Shrink<'_> {
-    fn smallest(&self, named: &[usize]) -> Contradiction {
+    fn smallest(&self, named: &[usize], known: Option<Contradiction>) -> Contradiction {
         let whole = self.whole();
         let hinted: Vec<usize> = named.iter().copied().filter(|&op| self.answered(op)).collect();
         if self.contradicts(&whole, &hinted) {
             return self.reduced(whole, hinted);
         }
         if let Some(scope) = self.latest_with(&hinted) {
-            let candidates = self.preferred(&scope, &hinted);
+            let candidates = self.preferred(self.candidates(&scope), &hinted);
             let named = candidates.into_iter().filter(|op| hinted.contains(op)).collect();
             return self.reduced(scope, named);
         }
-        if let Some(scope) = self.latest() {
-            let candidates = self.preferred(&scope, &hinted);
+        let start = match known {
+            Some(Contradiction { needed, since, .. }) => {
+                Some((since.map_or_else(|| self.whole(), |since| self.after(since)), needed))
+            }
+            None => self.latest().map(|scope| {
+                let candidates = self.candidates(&scope);
+                (scope, candidates)
+            }),
+        };
+        if let Some((scope, candidates)) = start {
+            let candidates = self.preferred(candidates, &hinted);
             let found = self.reduced(scope, candidates);
             // These answers also contradict each other with the whole past, and perhaps fewer of them are
             // enough.
-            return if self.contradicts(&whole, &found.needed) {
+            return if found.since.is_some() && self.contradicts(&whole, &found.needed) {
                 self.reduced(whole, found.needed)
             } else {
                 found
             };
         }
-        let candidates = self.preferred(&whole, &hinted);
+        let candidates = self.preferred(self.candidates(&whole), &hinted);
         self.reduced(whole, candidates)
     }
 
@@ -188,9 +207,8 @@ impl Shrink<'_> {
         scope.ops.iter().copied().filter(counts).collect()
     }
 
-    /// The same, with the preferred ones first: those in `hinted`, then those that ended last.
-    fn preferred(&self, scope: &Scope, hinted: &[usize]) -> Vec<usize> {
-        let mut candidates = self.candidates(scope);
+    /// Sorts candidates by preference: those in `hinted`, then those that ended last.
+    fn preferred(&self, mut candidates: Vec<usize>, hinted: &[usize]) -> Vec<usize> {
         candidates.sort_by_key(|op| (!hinted.contains(op), std::cmp::Reverse(self.lines[*op].end)));
         candidates
     }
@@ -325,8 +343,7 @@ impl Shrink<'_> {
 /// The tests of a prefix by its data type.
 struct Tester<'s, 'a, M: Model + 'static> {
     refuted: &'s Refuted<'a, M>,
-    rules: &'static [Rule<M>],
-    setup: Setup,
+    methods: Methods<M>,
     /// The model for scopes that begin later than the history.
     resumed: Option<M>,
 }
@@ -344,7 +361,7 @@ impl<'a, M: Model> Tester<'_, 'a, M> {
 
     fn initial_states(&self, since: Option<u64>, spans: &[Span<'a, M::Op>]) -> Option<Vec<M::State>> {
         let Refuted { model, spans: all, initial, .. } = self.refuted;
-        match since.filter(|_| !self.setup.mutant.is(Mutant::ShrinkStartsEmpty)) {
+        match since.filter(|_| !self.methods.setup.mutant.is(Mutant::ShrinkStartsEmpty)) {
             None => Some(vec![initial.clone()]),
             Some(_) if self.resumed.is_some() => {
                 self.resumed.iter().map(|model| Some(model.init())).collect()
@@ -374,9 +391,10 @@ impl<M: Model> Tests for Tester<'_, '_, M> {
     }
 
     fn has_no_order(&self, ops: &[Weakened], since: Option<u64>, meter: &Meter) -> Option<bool> {
-        let (spans, setup) = (self.spans(ops), self.setup);
+        let Methods { rules, precheck, setup } = self.methods;
+        let spans = self.spans(ops);
         let model = self.resumed.as_ref().filter(|_| since.is_some()).unwrap_or(self.refuted.model);
-        let rules = if since.is_none() && setup.engine == Choice::Auto { self.rules } else { &[] };
+        let rules = if since.is_none() { rules } else { &[] };
         for rule in rules {
             match (rule.decide)(model, &spans, meter, setup.mutant).ok()? {
                 Ruling::Declined => {}
@@ -385,6 +403,11 @@ impl<M: Model> Tests for Tester<'_, '_, M> {
             }
         }
         let initial = self.initial_states(since, &spans)?;
+        if let (Some(precheck), [initial]) = (precheck, &initial[..])
+            && let Ok(Some(_)) = (precheck.find)(model, initial, &spans, meter)
+        {
+            return Some(true);
+        }
         let task = Task { model, spans: &spans, initial: &initial, setup, meter, turn: 0 };
         Some(matches!(engine::search(&task).ok()?, Found::NoOrder { .. }))
     }

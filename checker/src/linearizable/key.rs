@@ -1,14 +1,14 @@
-//! The check of one key: rules in turn, then the search.
+//! The check of one key: first the rules and the precheck, which take linear time, and then the search.
 //!
-//! Neither is trusted. An order is verified by the same walk as
+//! None of them is trusted. An order is verified by the same walk as
 //! [`verify_linearization`](crate::verify_linearization), and "no order" becomes evidence that can be checked
 //! by itself ([`super::witness`]).
 
-use history::{Attempt, Key};
+use history::{Attempt, Key, Operation};
 
 use super::Linearizable;
 use crate::engine::meter::{Meter, Stop};
-use crate::engine::rules::{Clash, Ruling};
+use crate::engine::rules::{Clash, Ruling, Violation};
 use crate::engine::setup::Choice;
 use crate::engine::{self, Found, Task};
 use crate::evidence::certificate::verify_order;
@@ -22,6 +22,10 @@ pub(super) enum KeyOutcome {
     Valid(KeyOrder),
     Invalid(Box<Witness>),
     Unknown(Why),
+    /// Only a search can decide.
+    NeedsSearch {
+        passed_precheck: bool,
+    },
     /// A key with an earlier turn was found invalid.
     Cancelled,
 }
@@ -38,51 +42,99 @@ pub(super) struct KeyCheck<'a, M: Model + 'static> {
 /// What a rule or a search found out about a prefix.
 pub(super) enum Decision<S> {
     Order(Vec<u32>),
-    /// No order explains it.
-    NoOrder {
-        /// The line of the answer where the search got stuck. Any prefix that ends before it has an order.
-        stuck: u64,
-        /// A line up to which there is no order.
-        bad: u64,
-        /// The states in which the search met `stuck`.
-        states: Vec<S>,
-    },
+    NoOrder(Refutation<S>),
+}
+
+/// The facts that are known about a prefix without an order.
+pub(super) struct Refutation<S> {
+    /// The line of the answer where the search got stuck. Any prefix that ends before it has an order.
+    pub stuck: u64,
+    /// A line up to which there is no order.
+    pub bad: u64,
+    /// The states in which the search met `stuck`.
+    pub states: Vec<S>,
+    pub clue: Option<Clue>,
+}
+
+/// A particular contradiction. The general search never has one, since it only finds out that no order exists.
+pub(super) struct Clue {
+    /// The line of the last response in the contradiction.
+    pub bad: u64,
+    /// True if the contradiction is known to depend on that last response.
+    pub blames_last: bool,
+    /// The lines that invoke the ops which contradict each other, whatever the other ops did. Empty if unknown.
+    pub needed: Vec<u64>,
+    pub since: Option<u64>,
 }
 
 impl<S> Decision<S> {
-    fn of(ruling: Ruling) -> Option<Decision<S>> {
+    fn from_ruling<O: Operation>(ruling: Ruling, spans: &[Span<'_, O>]) -> Option<Decision<S>> {
         match ruling {
             Ruling::Declined => None,
             Ruling::Order(order) => Some(Decision::Order(order)),
-            Ruling::Contradiction(Clash { bad, earliest, .. }) => {
+            Ruling::Contradiction(Clash { ops, bad, earliest }) => {
+                let ops = ops.into_iter().map(|op| &spans[op as usize]);
+                let needed = ops.filter(|span| span.end() <= bad).map(Span::from).collect();
+                let clue = Clue { bad, blames_last: true, needed, since: None };
                 let stuck = if earliest { bad } else { 0 };
-                Some(Decision::NoOrder { stuck, bad, states: Vec::new() })
+                Some(Decision::NoOrder(Refutation { stuck, bad, states: Vec::new(), clue: Some(clue) }))
             }
         }
     }
+
+    fn from_violation<O: Operation>(violation: Violation, spans: &[Span<'_, O>]) -> Decision<S> {
+        let Violation { culprit, others, since } = violation;
+        let ops = others.iter().chain([&culprit]).map(|&op| &spans[op as usize]);
+        let culprit_ends = spans[culprit as usize].end();
+        let bad = ops.clone().map(Span::end).fold(culprit_ends, u64::max);
+        let needed = ops.map(Span::from).collect();
+        let clue = Clue { bad, blames_last: bad == culprit_ends, needed, since };
+        Decision::NoOrder(Refutation { stuck: 0, bad, states: Vec::new(), clue: Some(clue) })
+    }
+}
+
+/// The result of the rules and the precheck.
+enum Linear<S> {
+    Decided(By, Decision<S>),
+    NeedsSearch { passed_precheck: bool },
 }
 
 impl<'a, M: Model> KeyCheck<'a, M> {
-    pub(super) fn run(&self) -> KeyOutcome {
+    /// Tries the methods that take linear time.
+    pub(super) fn run_linear(&self) -> KeyOutcome {
         let spans = self.spans(u64::MAX);
-        match self.decide(&spans, self.meter) {
+        match self.decide_linearly(&spans, self.meter) {
+            Linear::Decided(by, decision) => self.outcome(spans, by, decision),
+            Linear::NeedsSearch { passed_precheck } => KeyOutcome::NeedsSearch { passed_precheck },
+        }
+    }
+
+    /// Searches for an order.
+    pub(super) fn run_search(&self) -> KeyOutcome {
+        let spans = self.spans(u64::MAX);
+        match self.search(&spans, self.meter) {
+            Ok((by, decision)) => self.outcome(spans, by, decision),
             Err(Stop::Budget(why)) => KeyOutcome::Unknown(why),
-            Ok((by, Decision::Order(order))) => {
+            Err(Stop::Cancelled) => KeyOutcome::Cancelled,
+        }
+    }
+
+    fn outcome(&self, spans: Vec<Span<'a, M::Op>>, by: By, decision: Decision<M::State>) -> KeyOutcome {
+        match decision {
+            Decision::Order(order) => {
                 let order = self.verified(&spans, &order);
                 KeyOutcome::Valid(KeyOrder { key: self.key.cloned(), by, order })
             }
-            Ok((by, Decision::NoOrder { stuck, bad, states })) => {
+            Decision::NoOrder(refutation) => {
                 drop(spans);
                 self.meter.found_invalid(self.turn);
-                let bare = self.checker.setup.bare;
-                let witness = if bare {
-                    self.bare_witness(by, stuck, bad)
+                let witness = if self.checker.setup.bare {
+                    self.bare_witness(by, &refutation)
                 } else {
-                    self.witness(by, stuck, bad, states)
+                    self.witness(&by, refutation)
                 };
                 KeyOutcome::Invalid(Box::new(witness))
             }
-            Err(Stop::Cancelled) => KeyOutcome::Cancelled,
         }
     }
 
@@ -90,35 +142,54 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         spans(self.attempts, cut, self.checker.setup.mutant)
     }
 
-    /// Tries the rules in turn, then searches.
-    pub(super) fn decide(
-        &self,
-        spans: &[Span<'a, M::Op>],
-        meter: &Meter,
-    ) -> Result<(By, Decision<M::State>), Stop> {
+    /// Decides the prefix up to a line, by any method.
+    pub(super) fn decide_prefix(&self, cut: u64, meter: &Meter) -> Result<Decision<M::State>, Stop> {
+        let spans = self.spans(cut);
+        match self.decide_linearly(&spans, meter) {
+            Linear::Decided(_, decision) => Ok(decision),
+            Linear::NeedsSearch { .. } => self.search(&spans, meter).map(|(_, decision)| decision),
+        }
+    }
+
+    fn decide_linearly(&self, spans: &[Span<'a, M::Op>], meter: &Meter) -> Linear<M::State> {
+        let Linearizable { model, setup, .. } = self.checker;
+        for rule in self.checker.rules() {
+            // A rule needs memory for every op, and the search may need less. If time has run out, the search says so.
+            let ruling = (rule.decide)(model, spans, meter, setup.mutant).unwrap_or(Ruling::Declined);
+            if let Some(decision) = Decision::from_ruling(ruling, spans) {
+                return Linear::Decided(rule.by(), decision);
+            }
+        }
+        let Some(precheck) = self.checker.precheck() else {
+            return Linear::NeedsSearch { passed_precheck: false };
+        };
+        match (precheck.find)(model, &self.checker.initial(), spans, meter) {
+            Ok(Some(violation)) => Linear::Decided(precheck.by(), Decision::from_violation(violation, spans)),
+            found => Linear::NeedsSearch { passed_precheck: found.is_ok() },
+        }
+    }
+
+    fn search(&self, spans: &[Span<'a, M::Op>], meter: &Meter) -> Result<(By, Decision<M::State>), Stop> {
         let Linearizable { model, setup, .. } = self.checker;
         let initial = [self.checker.initial()];
-        if setup.engine == Choice::Auto {
-            for rule in self.checker.rules() {
-                let ruling = match (rule.decide)(model, spans, meter, setup.mutant) {
-                    // A rule needs memory for every op; the search may need less.
-                    Err(Stop::Budget(Why::OutOfMemory)) => Ruling::Declined,
-                    ruling => ruling?,
-                };
-                if let Some(decision) = Decision::of(ruling) {
-                    return Ok((rule.by(), decision));
-                }
+        if setup.engine == Choice::Auto
+            && let Some(search) = &self.checker.own_search
+        {
+            let mut ruling = (search.decide)(model, &initial[0], spans, meter);
+            // Such a contradiction also depends on ops that the clash doesn't list.
+            if let Ruling::Contradiction(clash) = &mut ruling {
+                clash.ops.clear();
             }
-            if let Some(search) = &self.checker.own_search
-                && let Some(decision) = Decision::of((search.decide)(model, &initial[0], spans, meter))
-            {
+            if let Some(decision) = Decision::from_ruling(ruling, spans) {
                 return Ok((search.by.clone(), decision));
             }
         }
         let task = Task { model, spans, initial: &initial, setup: *setup, meter, turn: self.turn };
         let decision = match engine::search(&task)? {
             Found::Order(order) => Decision::Order(order),
-            Found::NoOrder { stuck, bad, states } => Decision::NoOrder { stuck, bad, states },
+            Found::NoOrder { stuck, bad, states } => {
+                Decision::NoOrder(Refutation { stuck, bad, states, clue: None })
+            }
         };
         Ok((setup.engine.by(), decision))
     }

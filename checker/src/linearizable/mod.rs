@@ -1,28 +1,27 @@
 //! The checker for data types that have a [`Model`].
 //!
-//! Each key is checked separately ([`key`]), on all cores, and the longest first, since it decides when the
-//! last thread is done. Once a key is found invalid, the check of all keys after it in this order stops,
-//! since one violation is enough for a verdict. Those before it are checked to the end, so that the same
-//! history gives the same evidence whatever the timing of the threads (as long as the budget lasts).
+//! Each key is checked separately ([`key`]), and [`keys`] combines the outcomes. If a key is invalid, [`bisect`]
+//! and [`witness`] make the evidence.
 
+mod bisect;
 mod by_time;
 mod compiled;
 mod key;
+mod keys;
 mod online;
 mod witness;
 
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use history::{History, Line};
 
-use self::key::{KeyCheck, KeyOutcome};
+use self::key::KeyCheck;
+use self::keys::{Checked, check_keys};
+use crate::assessment::{Assessment, Property};
 use crate::engine::meter::Meter;
-use crate::engine::rules::{OwnSearch, Rule};
-use crate::engine::setup::Setup;
+use crate::engine::rules::{OwnSearch, Precheck, Rule};
+use crate::engine::setup::{Choice, Setup};
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::span::{by_key, spans};
-use crate::verdict::{Linearization, Verdict};
+use crate::verdict::Verdict;
 
 /// Checks whether histories are linearizable.
 #[derive(Debug)]
@@ -30,6 +29,7 @@ pub struct Linearizable<M: Model + 'static> {
     name: &'static str,
     model: M,
     rules: &'static [Rule<M>],
+    precheck: Option<&'static Precheck<M>>,
     own_search: Option<OwnSearch<M>>,
     setup: Setup,
     /// What every key holds before the first op, if it is not what the model says.
@@ -39,7 +39,15 @@ pub struct Linearizable<M: Model + 'static> {
 impl<M: Model> Linearizable<M> {
     /// A checker for this model. `name` is the data type's name in reports.
     pub fn new(name: &'static str, model: M) -> Linearizable<M> {
-        Linearizable { name, model, rules: &[], own_search: None, setup: Setup::default(), initial: None }
+        Linearizable {
+            name,
+            model,
+            rules: &[],
+            precheck: None,
+            own_search: None,
+            setup: Setup::default(),
+            initial: None,
+        }
     }
 
     /// Which engine and which reductions it uses.
@@ -60,7 +68,12 @@ impl<M: Model> Linearizable<M> {
 
     /// The rules to try. None if another initial state was set, since rules assume the model's own.
     fn rules(&self) -> &'static [Rule<M>] {
-        if self.initial.is_none() { self.rules } else { &[] }
+        if self.initial.is_none() && self.setup.engine == Choice::Auto { self.rules } else { &[] }
+    }
+
+    /// The precheck to run, unless a particular engine was chosen.
+    fn precheck(&self) -> Option<&'static Precheck<M>> {
+        if self.setup.engine == Choice::Auto { self.precheck } else { None }
     }
 
     /// The model.
@@ -78,6 +91,12 @@ impl<M: Model> Linearizable<M> {
     #[must_use]
     pub(crate) fn ruled_by(self, rules: &'static [Rule<M>]) -> Linearizable<M> {
         Linearizable { rules, ..self }
+    }
+
+    /// Adds a precheck, which runs if no rule applies.
+    #[must_use]
+    pub(crate) fn prechecked_by(self, precheck: &'static Precheck<M>) -> Linearizable<M> {
+        Linearizable { precheck: Some(precheck), ..self }
     }
 
     /// The same checker, which tries this search before the general one.
@@ -111,66 +130,48 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
     }
 
     fn check(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn check_with_remarks(
+        &self,
+        history: &History<M::Op, RetOf<M>>,
+        budget: &Budget,
+    ) -> (Verdict, Vec<String>) {
+        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
+        (verdict, remarks)
+    }
+
+    fn assess(&self, history: &History<M::Op, RetOf<M>>, budget: &Budget) -> Assessment {
         let keys = by_key(history);
         let lengths: Vec<usize> = keys.iter().map(|(_, attempts)| attempts.len()).collect();
-        check_keys(&lengths, budget, &|number, turn, meter| {
+        let linear = |number: usize, turn, meter: &Meter| {
             let (key, attempts) = &keys[number];
-            KeyCheck { checker: self, key: *key, attempts, turn, meter }.run()
-        })
+            KeyCheck { checker: self, key: *key, attempts, turn, meter }.run_linear()
+        };
+        let search = |number: usize, turn, meter: &Meter| {
+            let (key, attempts) = &keys[number];
+            KeyCheck { checker: self, key: *key, attempts, turn, meter }.run_search()
+        };
+        let checked = check_keys(&lengths, budget, &linear, &search);
+        let precheck = self.precheck().map(|precheck| (precheck.name, precheck.property));
+        assessment(checked, keys.len(), precheck)
     }
 }
 
-/// Checks all keys, of which each has so many ops. The check of one key is given its number and its turn.
-fn check_keys(
-    lengths: &[usize],
-    budget: &Budget,
-    check: &(dyn Fn(usize, usize, &Meter) -> KeyOutcome + Sync),
-) -> Verdict {
-    let mut turns: Vec<usize> = (0..lengths.len()).collect();
-    turns.sort_by_key(|&number| std::cmp::Reverse(lengths[number]));
-    let meter = Meter::new(budget);
-    let outcomes = Mutex::new(Vec::new());
-    let next = AtomicUsize::new(0);
-    let work = || {
-        loop {
-            let turn = next.fetch_add(1, Ordering::Relaxed);
-            let Some(&number) = turns.get(turn) else { break };
-            let outcome = check(number, turn, &meter);
-            outcomes.lock().expect("no thread panics while it holds the lock").push((turn, outcome));
+/// Adds the weaker properties that were verified to an *unknown* verdict. `precheck` is a name and a description.
+fn assessment(checked: Checked, keys: usize, precheck: Option<(&'static str, &str)>) -> Assessment {
+    let Checked { verdict, valid_keys, passed_precheck } = checked;
+    let mut verified = Vec::new();
+    if let Verdict::Unknown { .. } = verdict {
+        if passed_precheck && let Some((name, description)) = precheck {
+            verified.push(Property { name, description: description.to_owned() });
         }
-    };
-    // Waking threads takes longer than checking a small history. And a caller that already runs on one of many
-    // threads, each with a history of its own, would only wait for the others.
-    let in_thread_pool = rayon::current_thread_index().is_some();
-    let steps_are_limited = budget.steps < u64::MAX;
-    let is_small = lengths.len() == 1 || lengths.iter().sum::<usize>() < MIN_OPS_FOR_THREADS;
-    if is_small || in_thread_pool || steps_are_limited {
-        work();
-    } else {
-        rayon::broadcast(|_| work());
-    }
-    combine(outcomes.into_inner().expect("all threads are done"))
-}
-
-/// A history of fewer ops is checked on one thread.
-const MIN_OPS_FOR_THREADS: usize = 512;
-
-/// The worst outcome counts; of several equally bad ones, that of the earliest turn.
-fn combine(mut outcomes: Vec<(usize, KeyOutcome)>) -> Verdict {
-    outcomes.sort_by_key(|&(turn, _)| turn);
-    let mut orders = Vec::new();
-    let mut unknown = None;
-    for (_, outcome) in outcomes {
-        match outcome {
-            KeyOutcome::Invalid(witness) => return Verdict::Invalid { witness },
-            KeyOutcome::Unknown(why) => unknown = unknown.or(Some(why)),
-            KeyOutcome::Valid(order) => orders.push(order),
-            KeyOutcome::Cancelled => {}
+        if valid_keys > 0 {
+            let description = format!("the history is linearizable for {valid_keys} of its {keys} keys");
+            verified.push(Property { name: "some-keys", description });
         }
     }
-    if let Some(why) = unknown {
-        return Verdict::Unknown { why };
-    }
-    orders.sort_by(|one, two| one.key.cmp(&two.key));
-    Verdict::Valid { linearization: Some(Linearization { keys: orders }) }
+    let remarks = verified.iter().map(|property| format!("verified: {}", property.description)).collect();
+    Assessment { verified, ..Assessment::new(verdict, remarks) }
 }

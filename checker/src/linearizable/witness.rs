@@ -1,24 +1,30 @@
-//! The evidence that one key is invalid: the shortest prefix without an order, reduced to few ops.
+//! The evidence that one key is invalid: a short prefix without an order, reduced to few ops.
 //!
-//! That prefix ends with an acknowledgement. It is found by bisection over the acknowledgements, which works
-//! because every prefix longer than a bad one is bad, too. The search says where to begin: it got stuck at an
-//! answer, and everything before that answer has an order. Most often the prefix ends right there.
+//! The explanation blames the last response of the prefix, the *culprit*. That is right only if the contradiction
+//! depends on this response, which is known in three cases:
+//!
+//! - The prefix is the shortest one without an order.
+//! - A rule or a precheck has objected to the response.
+//! - The contradiction was reduced to a minimal one, and the prefix was cut after its last response.
+//!
+//! If the budget runs out before one of them holds, the evidence blames no op.
 
 use std::time::Duration;
 
 use super::Linearizable;
-use super::key::{Decision, KeyCheck};
-use crate::engine::meter::Stop;
+use super::bisect::Bisection;
+use super::key::{Clue, KeyCheck, Refutation};
 use crate::engine::{self, Found, Task};
-use crate::evidence::explain::{Refuted, witness_op};
-use crate::evidence::shrink::{MOST_NEEDED, smallest};
+use crate::evidence::explain::{Explanation, Refuted, witness_op};
+use crate::evidence::shrink::{Contradiction, MOST_NEEDED, Methods, smallest};
 use crate::interface::Model;
 use crate::span::Span;
 use crate::verdict::{By, Witness, WitnessOp};
 
-impl<M: Model> KeyCheck<'_, M> {
+impl<'a, M: Model> KeyCheck<'a, M> {
     /// Says only that there is no order, without reasons.
-    pub(super) fn bare_witness(&self, by: By, stuck: u64, bad: u64) -> Witness {
+    pub(super) fn bare_witness(&self, by: By, refutation: &Refutation<M::State>) -> Witness {
+        let Refutation { stuck, bad, .. } = *refutation;
         Witness {
             sentence: format!("no order explains all answers up to index {bad}"),
             key: self.key.cloned(),
@@ -33,49 +39,81 @@ impl<M: Model> KeyCheck<'_, M> {
         }
     }
 
-    pub(super) fn witness(&self, by: By, stuck: u64, bad: u64, states: Vec<M::State>) -> Witness {
-        let mut ends: Vec<u64> = self.spans(u64::MAX).iter().filter_map(Span::to).collect();
-        ends.retain(|&end| end >= stuck && end <= bad);
-        // Where the last search without an order got stuck, and in which states.
-        let mut met = (stuck, states);
-        // Evidence may take as long as the verdict did, or a second if that is more.
+    pub(super) fn witness(&self, by: &By, refutation: Refutation<M::State>) -> Witness {
+        let ends = self.spans(u64::MAX).iter().filter_map(Span::to).collect();
+        let mut bisection = Bisection::new(ends, refutation);
+
+        // The shortest prefix is worth as much time as the verdict took, or a second if that is more.
         let meter = self.meter.part(self.meter.elapsed().max(Duration::from_secs(1)));
-        let (cut, shortest) = shortest_bad_prefix(ends, stuck, &mut |cut| {
-            let (_, decision) = self.decide(&self.spans(cut), &meter)?;
-            let Decision::NoOrder { stuck, bad, states } = decision else { return Ok(None) };
-            met = (stuck, states);
-            Ok(Some(bad))
-        });
-        let (stuck, states) = met;
-        let states = if states.is_empty() || stuck != cut { self.states_at(cut) } else { states };
-        let model = &self.checker.model;
-        let mut refuted = Refuted::new(model, self.checker.initial(), self.attempts, cut, states);
-        let (rules, setup) = (self.checker.rules(), self.checker.setup);
+        bisection.run(&|cut| self.decide_prefix(cut, &meter));
+        let witness = self.reduce(by, &bisection);
+        if !witness.lacks_culprit() || self.meter.left().is_zero() {
+            return witness;
+        }
+
+        // Evidence without a culprit is of little use, so finding one is worth the rest of the budget.
+        let meter = self.meter.part(Duration::MAX);
+        bisection.run(&|cut| self.decide_prefix(cut, &meter));
+        let second = self.reduce(by, &bisection);
+        if second.lacks_culprit() { witness } else { second }
+    }
+
+    /// Reduces the best prefix of a bisection to few ops, and explains them.
+    fn reduce(&self, by: &By, bisection: &Bisection<M::State>) -> Witness {
+        let Linearizable { model, setup, .. } = self.checker;
+        let mut refuted = self.refuted(bisection.cut(), bisection);
         let hint = model.explain(&refuted).named;
-        let contradiction = smallest(&refuted, rules, setup, self.meter, &hint);
-        refuted.contradiction = Some(contradiction);
-        let explanation = model.explain(&refuted);
-        let contradiction = refuted.contradiction.take().expect("it was just put there");
+        let known = bisection.clue().and_then(|clue| known_contradiction(clue, &refuted));
+        let methods =
+            Methods { rules: self.checker.rules(), precheck: self.checker.precheck(), setup: *setup };
+        let contradiction = smallest(&refuted, methods, self.meter, &hint, known);
+
+        // Responses after the last needed one have no part in the contradiction, so they must not be blamed.
+        let last_needed = contradiction.needed.iter().filter_map(|&op| refuted.spans[op].to()).max();
+        let cut = last_needed.unwrap_or(bisection.cut());
+        if cut < bisection.cut() {
+            refuted = self.refuted(cut, bisection);
+        }
         let few = contradiction.needed.len() <= MOST_NEEDED;
-        let needed = if few { &*contradiction.needed } else { &[] };
-        let ops = shown(&refuted, needed, &explanation.named);
+        let needed = if few { contradiction.needed.clone() } else { Vec::new() };
+        let since = contradiction.since.filter(|_| few);
+        let minimal = contradiction.minimal && few;
+        let shortest = cut <= bisection.first_suspect();
+        let is_blamed = bisection.clue().is_some_and(|clue| clue.blames_last && clue.bad == cut);
+
+        refuted.contradiction = Some(contradiction);
+        let (explanation, first_suspect) = if shortest || minimal || is_blamed {
+            (model.explain(&refuted), cut)
+        } else {
+            refuted.states.clear();
+            (without_culprit(needed.len(), bisection.first_suspect(), cut), bisection.first_suspect())
+        };
+        let ops = shown(&refuted, &needed, &explanation.named, first_suspect);
         Witness {
             sentence: explanation.sentence,
             key: self.key.cloned(),
-            by,
+            by: by.clone(),
             prefix_ends: cut,
             shortest,
             others: refuted.spans.len() - ops.len(),
             ops,
-            minimal: contradiction.minimal && few,
-            since: contradiction.since.filter(|_| few),
+            minimal,
+            since,
             states: refuted.states.iter().map(|state| model.show(state)).collect(),
         }
     }
 
+    fn refuted(&self, cut: u64, bisection: &Bisection<M::State>) -> Refuted<'a, M> {
+        let states = match bisection.states_at(cut) {
+            [] => self.search_states_at(cut),
+            known => known.to_vec(),
+        };
+        Refuted::new(&self.checker.model, self.checker.initial(), self.attempts, cut, states)
+    }
+
     /// The states in which the search meets the last answer of the shortest bad prefix. If a rule decided,
     /// they are not known yet; a short prefix is searched for them.
-    fn states_at(&self, cut: u64) -> Vec<M::State> {
+    fn search_states_at(&self, cut: u64) -> Vec<M::State> {
         let Linearizable { model, setup, .. } = self.checker;
         let (spans, initial) = (self.spans(cut), [self.checker.initial()]);
         if spans.len() > MAX_OPS_TO_SEARCH {
@@ -90,52 +128,58 @@ impl<M: Model> KeyCheck<'_, M> {
     }
 }
 
-/// Bisects between the answer where the search got stuck, before which there is an order, and a line up to
-/// which there is none. `decide` says up to which line there is no order, if there is none up to a given one.
-/// Returns the last line of the prefix, and whether it is the shortest.
-fn shortest_bad_prefix(
-    mut ends: Vec<u64>,
-    stuck: u64,
-    decide: &mut dyn FnMut(u64) -> Result<Option<u64>, Stop>,
-) -> (u64, bool) {
-    ends.sort_unstable();
-    let (mut low, mut high) = (0, ends.len() - 1);
-    // A search gets stuck at the first bad end already; a rule most often reports a line near it.
-    let mut probe = if stuck == 0 { high.saturating_sub(1) } else { 0 };
-    while low < high {
-        match decide(ends[probe]) {
-            Ok(None) => low = probe + 1,
-            // If the ops up to an end before the probed one are contradictory already, continue from there.
-            Ok(Some(bad)) => high = ends.binary_search(&bad).unwrap_or(probe).min(probe),
-            Err(_) => return (ends[high], false),
-        }
-        probe = low.midpoint(high);
-    }
-    (ends[high], true)
+/// The contradiction of a clue, if it lists its ops.
+fn known_contradiction<M: Model>(clue: &Clue, refuted: &Refuted<'_, M>) -> Option<Contradiction> {
+    let position = |&invoked: &u64| refuted.spans.partition_point(|span| span.from() < invoked);
+    let mut needed: Vec<usize> = clue.needed.iter().map(position).collect();
+    needed.sort_unstable();
+    needed.dedup();
+    (!needed.is_empty()).then_some(Contradiction { needed, since: clue.since, minimal: false })
+}
+
+/// Describes a contradiction without blaming an op. The first bad prefix ends between the two lines.
+fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
+    let contradiction = if needed == 0 {
+        format!("a response between index {first_suspect} and index {cut} cannot be explained")
+    } else {
+        "no order explains all of the marked responses".to_owned()
+    };
+    let sentence =
+        format!("{contradiction}, but the checker ran out of time or memory before it found the wrong one");
+    Explanation { sentence, named: Vec::new() }
 }
 
 /// Prefixes of up to this many ops are searched only to learn the possible states.
 const MAX_OPS_TO_SEARCH: usize = 32;
 
-/// How many ops of a prefix are shown if it could not be reduced to the needed ones.
+/// How many ops of a prefix are shown at least if it could not be reduced to the needed ones.
 const SHOWN_IF_NOT_REDUCED: usize = 12;
 
-/// The ops that are needed or named; if none is needed, also those that ended last.
-fn shown<M: Model>(refuted: &Refuted<'_, M>, needed: &[usize], named: &[usize]) -> Vec<WitnessOp> {
+/// The ops that are needed or named. If none is needed, also those that ended last, back to the line `first_suspect`.
+fn shown<M: Model>(
+    refuted: &Refuted<'_, M>,
+    needed: &[usize],
+    named: &[usize],
+    first_suspect: u64,
+) -> Vec<WitnessOp> {
     let spans = &refuted.spans;
-    let last = |op: usize| spans[op].to().unwrap_or(spans[op].from());
-    let shown = choose(spans.len(), &last, needed, named).into_iter();
-    shown.map(|op| witness_op(&spans[op], needed.contains(&op), named.contains(&op))).collect()
-}
-
-fn choose(ops: usize, last: &dyn Fn(usize) -> u64, needed: &[usize], named: &[usize]) -> Vec<usize> {
     let mut shown = [needed, named].concat();
     if needed.is_empty() {
-        let mut latest: Vec<usize> = (0..ops).collect();
-        latest.sort_by_key(|&op| std::cmp::Reverse(last(op)));
-        shown.extend(latest.into_iter().take(SHOWN_IF_NOT_REDUCED));
+        let ends = spans.iter().map(|span| span.to().unwrap_or(span.from()));
+        shown.extend(last_ops(ends.zip(0..).collect(), first_suspect));
     }
     shown.sort_unstable();
     shown.dedup();
-    shown
+    shown.into_iter().map(|op| witness_op(&spans[op], needed.contains(&op), named.contains(&op))).collect()
 }
+
+/// Chooses the ops to show, given pairs of a last line and an op.
+fn last_ops(mut ops: Vec<(u64, usize)>, first_suspect: u64) -> Vec<usize> {
+    ops.sort_unstable();
+    let suspects = ops.len() - ops.partition_point(|&(line, _)| line < first_suspect);
+    let count = suspects.clamp(SHOWN_IF_NOT_REDUCED, MOST_NEEDED);
+    ops.iter().rev().take(count).map(|&(_, op)| op).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -9,10 +9,12 @@ mod mutant;
 #[cfg(test)]
 mod online;
 #[cfg(test)]
+pub(crate) mod prechecks;
+#[cfg(test)]
 pub(crate) mod random;
 #[cfg(test)]
 mod rules;
 #[cfg(test)]
-mod shrink;
+pub(crate) mod shrink;
 
 pub(crate) use self::mutant::Mutant;

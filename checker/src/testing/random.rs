@@ -17,6 +17,7 @@ use crate::evidence::certificate::verify_linearization;
 use crate::interface::{Budget, Checker, Model, RetOf};
 use crate::linearizable::Linearizable;
 use crate::testing::brute_force::without_stall;
+use crate::testing::shrink::reduced;
 use crate::verdict::Verdict;
 
 /// A plain implementation of a data type.
@@ -123,6 +124,14 @@ fn play<S: Subject>(subject: &S, steps: Vec<Step<S::Op>>) -> Simulated<S::Op> {
     (lines.0.finish(), is_true)
 }
 
+/// Random histories of a subject.
+pub(crate) fn histories<S: Subject<Op: Debug + Operation<Ret: Debug>>>(
+    subject: S,
+    op: impl Strategy<Value = S::Op>,
+) -> impl Strategy<Value = History<S::Op, <S::Op as Operation>::Ret>> {
+    steps(op).prop_map(move |steps| play(&subject, steps).0)
+}
+
 /// Collects lines, and numbers them.
 struct Lines<O: Operation>(Pairing<O, O::Ret>, u64);
 
@@ -174,6 +183,7 @@ pub(crate) fn agrees_with_plain_search<M, S>(
                 prop_assert!(witness.shortest && witness.minimal, "{}", witness.sentence);
                 let Verdict::Invalid { witness: other } = expected else { unreachable!() };
                 prop_assert_eq!(witness.prefix_ends, other.prefix_ends);
+                prop_assert!(unreduced_evidence_has_no_order(&own, &plain, &history));
             }
             Verdict::Unknown { .. } => prop_assert!(false, "small histories fit the budget"),
         }
@@ -187,6 +197,19 @@ pub(crate) fn agrees_with_plain_search<M, S>(
         counts.iter().all(|&count| count > 300),
         "{counts:?} were valid, invalid, and free of wrong answers"
     );
+}
+
+/// Checks the evidence that a rule or a precheck gives when there is no budget to reduce it.
+fn unreduced_evidence_has_no_order<M: Model>(
+    own: &Linearizable<M>,
+    plain: &Linearizable<M>,
+    history: &History<M::Op, RetOf<M>>,
+) -> bool {
+    let Verdict::Invalid { witness } = own.check(history, &Budget { steps: 1, ..Budget::default() }) else {
+        return true;
+    };
+    let needed = witness.ops.iter().filter(|op| op.needed).map(|op| op.invoked).collect();
+    plain.check(&reduced(history, &witness, &needed), &Budget::default()).word() == "invalid"
 }
 
 /// A history from lines such as `0 add 7`, `0 ! 7`, `1 transfer {…}`, `1 ! null = true`; `0 ?` for an unknown

@@ -199,7 +199,7 @@ fn prefix(history: &History<Op, Ret>, ends: u64) -> Vec<Seen> {
 }
 
 /// Whether there is an order if only these answers are taken into account, in the way that a witness claims.
-fn weakened(history: &History<Op, Ret>, witness: &Witness, needed: &BTreeSet<u64>) -> bool {
+pub(crate) fn weakened(history: &History<Op, Ret>, witness: &Witness, needed: &BTreeSet<u64>) -> bool {
     let since = witness.since.unwrap_or(0);
     let mut ops = prefix(history, witness.prefix_ends);
     let earlier = ops.iter().filter(|op| op.from < since).map(|op| op.op);
@@ -250,7 +250,7 @@ fn witness(history: &History<Op, Ret>, mutant: Mutant) -> Option<Witness> {
 }
 
 /// A history that is small enough for brute force.
-fn small(seed: u64) -> Settings {
+pub(crate) fn small(seed: u64) -> Settings {
     let mut rng = ChaCha8Rng::seed_from_u64(!seed);
     Settings {
         ops: rng.random_range(3..=11),
@@ -279,7 +279,7 @@ fn needed_ops_are_contradictory_and_minimal() {
 }
 
 /// The history of one key as a witness sees it, if only these answers are taken into account.
-fn reduced<O: Operation>(
+pub(crate) fn reduced<O: Operation>(
     history: &History<O, O::Ret>,
     witness: &Witness,
     needed: &BTreeSet<u64>,

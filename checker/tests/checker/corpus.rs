@@ -61,7 +61,7 @@ const SENTENCES: [(&str, &str); 11] = [
     ),
     (
         "failed-write-read",
-        "process 2 read 2 from n3 (index 5), but process 1's write of 2 to n2 (index 2, failed) certainly did not happen, and no other op tried to put 2 there",
+        "process 2 read 2 from n3 (index 5), but process 1's write of 2 to n2 (index 2, failed) certainly did not happen, and no other op can have put 2 there by then",
     ),
     (
         "lost-all",
@@ -73,7 +73,7 @@ const SENTENCES: [(&str, &str); 11] = [
     ),
     (
         "never-written",
-        "process 1 read 7 from n2 (index 3), but no op tried to put 7 there; last known before: process 0's write of 1 to n1 (index 1) was acknowledged",
+        "process 1 read 7 from n2 (index 3), but no op can have put 7 there by then; last known before: process 0's write of 1 to n1 (index 1) was acknowledged",
     ),
     (
         "read-goes-back",

@@ -47,8 +47,8 @@ impl Script {
     }
 }
 
-/// Forty concurrent writes, two of each value, and after another write a read of one of these values. To be
-/// sure that the value was gone, a search must try all subsets of the writes.
+/// Forty concurrent writes, two of each value, and then a contradiction that only a search can find. To get there, the
+/// search must try all subsets of the writes.
 fn hard(script: &mut Script) {
     for process in 0..40 {
         script.ask(process, "hard", Op::Write(process / 2));
@@ -56,8 +56,17 @@ fn hard(script: &mut Script) {
     for process in 0..40 {
         script.end(process, Outcome::Ok(Ret::Written));
     }
-    script.done(100, "hard", Op::Write(99), Ret::Written);
-    script.done(100, "hard", Op::Read, Ret::Value(Some(0)));
+    use_write_twice(script, "hard", 0);
+}
+
+/// Reads a value before and after it is overwritten, while one write of that value is in flight.
+fn use_write_twice(script: &mut Script, key: &str, value: u64) {
+    script.ask(99, key, Op::Write(value));
+    for _ in 0..2 {
+        script.done(100, key, Op::Write(99), Ret::Written);
+        script.done(100, key, Op::Read, Ret::Value(Some(value)));
+    }
+    script.end(99, Outcome::Ok(Ret::Written));
 }
 
 /// Forty unanswered writes are easier: each matters only where its value is read.
@@ -146,7 +155,29 @@ fn unknown_key_outweighs_valid_one() {
     let mut script = Script::new();
     hard(&mut script);
     script.done(101, "easy", Op::Write(1), Ret::Written);
-    assert_eq!(check(&script.finish(), LONG, 4 * MIB).word(), "unknown");
+    let assessment = register().assess(&script.finish(), &Budget { memory: 4 * MIB, ..Budget::default() });
+    assert_eq!(assessment.verdict.word(), "unknown");
+    assert_eq!(
+        assessment.remarks,
+        [
+            "verified: no response has a value that was never written, written only later, or definitely overwritten",
+            "verified: the history is linearizable for 1 of its 2 keys"
+        ]
+    );
+}
+
+/// The hard key is longer, so its search would be the first, and would use up all steps.
+#[test]
+fn hard_key_does_not_hide_a_stale_read_in_another_key() {
+    let mut script = Script::new();
+    hard(&mut script);
+    for value in [1, 1, 2] {
+        script.done(101, "stale", Op::Write(value), Ret::Written);
+    }
+    script.done(101, "stale", Op::Read, Ret::Value(Some(1)));
+    let verdict = register().check(&script.finish(), &Budget { steps: 1 << 12, ..Budget::default() });
+    let Verdict::Invalid { witness } = verdict else { panic!("1 was overwritten") };
+    assert_eq!(witness.key, Some(Key::new("stale")));
 }
 
 #[test]
@@ -212,7 +243,7 @@ fn value_never_written_is_found_among_many_clients() {
     let Verdict::Invalid { witness } = check(&script.finish(), LONG, 64 * MIB) else {
         panic!("99 was never written")
     };
-    assert!(witness.sentence.contains("no op tried to put 99 there"), "{}", witness.sentence);
+    assert!(witness.sentence.contains("no op can have put 99 there"), "{}", witness.sentence);
 }
 
 /// Sixteen writes that are open for a long time, and many reads meanwhile. The checkpoints of the sweep count
@@ -225,7 +256,7 @@ fn checkpoints_count_as_memory() {
     script.ask(16, "x", Op::Write(0));
     script.end(16, Outcome::Ok(Ret::Written));
     (0..4_000).for_each(|_| script.done(17, "x", Op::Read, Ret::Value(Some(0))));
-    script.done(17, "x", Op::Read, Ret::Value(Some(50)));
+    use_write_twice(&mut script, "x", 50);
     (0..16).for_each(|process| script.end(process, Outcome::Ok(Ret::Written)));
     assert_eq!(check(&script.finish(), LONG, 2 * MIB).word(), "unknown");
 }

@@ -54,6 +54,8 @@ mod trace;
 mod transitions;
 mod used;
 
+use std::time::Duration;
+
 pub(crate) use self::sweep::{Precision, Progress, Sweep};
 use self::trace::{Swept, sweep};
 use crate::engine::events::Event;
@@ -63,6 +65,9 @@ use crate::verdict::Why;
 
 /// How many configurations with the same bits and state the first cheap sweep keeps.
 const BEAM_WIDTH: usize = 2;
+
+/// The least time for the exact sweep after a cheap sweep has shown that there is no order.
+const MIN_TIME_AFTER_VERDICT: Duration = Duration::from_secs(1);
 
 /// Searches for an order.
 pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
@@ -109,6 +114,9 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
             Swept::TooLarge => {}
         }
     }
+    // Once the verdict is certain, the exact sweep can only find an earlier answer. It must leave time for the evidence.
+    let limited = bad.map(|_| problem.meter.part(problem.meter.elapsed().max(MIN_TIME_AFTER_VERDICT)));
+    let problem = &Problem { meter: limited.as_ref().unwrap_or(problem.meter), ..*problem };
     let swept = match sweep::<W>(problem, Precision::Exact, race) {
         // A depth-first search may find an order with less memory.
         Ok(Swept::TooLarge) | Err(Stop::Budget(Why::OutOfMemory)) if race => {

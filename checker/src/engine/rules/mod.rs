@@ -8,16 +8,20 @@
 //! | [`offsets`] | log | every value is appended once |
 //!
 //! All but the last are based on [`zone`], which orders the stretches of time in which values were present.
+//!
+//! If no rule applies, a [`Precheck`] looks for simple contradictions before the search.
 
 mod chain;
 pub(crate) mod chains;
 pub(crate) mod offsets;
+mod precheck;
 mod rule;
 pub(crate) mod tokens;
 mod values;
 mod zone;
 pub(crate) mod zones;
 
+pub(crate) use self::precheck::{Precheck, Violation};
 pub(crate) use self::rule::{Clash, OwnSearch, Rule, Ruling};
 use crate::kv::Kv;
 use crate::log::Log;

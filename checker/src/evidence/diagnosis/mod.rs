@@ -109,6 +109,7 @@ impl Diagnosis {
         let last_answer = ops.iter().copied().filter(|op| op.ret().is_some()).max_by_key(|op| op.completed);
         let culprit = ops.iter().copied().find(ends_prefix).or(last_answer);
         let culprit = culprit.or_else(|| history.attempts.iter().find(ends_prefix));
+        let culprit = if witness.lacks_culprit() { None } else { culprit };
         let anomalies =
             Evidence { history, witness, ops: &ops, culprit, fates, isolation, clock }.anomalies();
         let mut diagnosis = Diagnosis::default();

@@ -43,7 +43,7 @@ pub fn draw(witness: &Witness) -> String {
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
     let left_out = ops.len().saturating_sub(ROWS);
     if left_out > 0 {
-        ops.sort_by_key(|op| (op.needed, ends(op)));
+        ops.sort_by_key(|op| (op.needed, mark(witness, op) == '→', ends(op)));
         ops.drain(..left_out);
         ops.sort_by_key(|op| op.invoked);
     }
@@ -60,6 +60,27 @@ pub fn draw(witness: &Witness) -> String {
         out.push('\n');
     }
     out
+}
+
+/// Says what the marks in the picture of a witness mean.
+pub fn caption(witness: &Witness) -> String {
+    let needed = witness.ops.iter().filter(|op| op.needed).count();
+    let irrelevant = witness.irrelevant();
+    let has_culprit = witness.culprit().is_some();
+    let marks = if has_culprit { "→ and •" } else { "•" };
+    match needed {
+        0 if has_culprit => {
+            "the answer marked → cannot be explained; the checker did not determine all ops that contradict it".to_owned()
+        }
+        0 => {
+            let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
+            format!("these are the last ops{key}; the checker did not determine which of them contradict each other")
+        }
+        1 if has_culprit => format!("the answer marked → cannot be explained{irrelevant}"),
+        1 => format!("the answer marked • cannot be explained{irrelevant}"),
+        2..=ROWS => format!("the {needed} answers marked {marks} contradict each other{irrelevant}"),
+        _ => format!("the {ROWS} answers marked {marks} and {} more contradict each other{irrelevant}", needed - ROWS),
+    }
 }
 
 fn ends(op: &WitnessOp) -> u64 {
@@ -157,7 +178,7 @@ impl Rows {
 }
 
 fn mark(witness: &Witness, op: &WitnessOp) -> char {
-    let culprit = op.standing == Standing::Acknowledged && op.completed == Some(witness.prefix_ends);
+    let culprit = witness.culprit().is_some_and(|culprit| culprit.invoked == op.invoked);
     match (culprit, op.needed) {
         (true, _) => '→',
         (false, true) => '•',
@@ -298,6 +319,34 @@ mod tests {
 → process 3 at n1              ┆     ├─read 1─┤   7 to 12
 "
         );
+    }
+
+    /// The marks in the picture of a witness, from top to bottom.
+    fn marks(witness: &Witness) -> String {
+        draw(witness).chars().filter(|mark| ['→', '•'].contains(mark)).collect()
+    }
+
+    #[test]
+    fn caption_counts_the_marked_ops() {
+        let reads =
+            |count| (0..count).map(|at| op(at, "read", json!(at), 2 * at, Some(2 * at + 1))).collect();
+        let three = witness(reads(3), None);
+        assert_eq!(marks(&three), "••→");
+        assert_eq!(caption(&three), "the 3 answers marked → and • contradict each other");
+
+        let mut last_is_not_needed = three.clone();
+        last_is_not_needed.ops[2].needed = false;
+        assert_eq!(marks(&last_is_not_needed), "••");
+        assert_eq!(caption(&last_is_not_needed), "the 2 answers marked • contradict each other");
+
+        let mut without_culprit = Witness { shortest: false, minimal: false, ..three };
+        without_culprit.ops.iter_mut().for_each(|op| op.named = false);
+        assert_eq!(marks(&without_culprit), "•••");
+        assert_eq!(caption(&without_culprit), "the 3 answers marked • contradict each other");
+
+        let too_many = witness(reads(20), None);
+        assert_eq!(marks(&too_many).chars().count(), 16);
+        assert_eq!(caption(&too_many), "the 16 answers marked → and • and 4 more contradict each other");
     }
 
     #[test]

@@ -97,7 +97,8 @@ pub(super) fn figure<O: Operation>(
         _ => FxHashMap::default(),
     };
     let holds: FxHashMap<u64, &Hold> = holds.0.iter().map(|hold| (hold.asked, hold)).collect();
-    let culprit = witness.map(|witness| witness.prefix_ends);
+    let ends = witness.map(|witness| witness.prefix_ends);
+    let culprit = witness.and_then(Witness::culprit).map(|op| op.invoked);
     let ops = drawn.ops.iter().map(|&place| {
         let attempt = &history.attempts[place];
         let (span, from) = (span(attempt), attempt.invoked.index);
@@ -117,7 +118,7 @@ pub(super) fn figure<O: Operation>(
             "tip": tip(attempt, start),
             "needed": needed,
             "named": known.is_some_and(|op| op.named),
-            "culprit": needed && span.to().is_some() && span.to() == culprit,
+            "culprit": needed && culprit == Some(from),
             "other": !drawn.keys.is_empty() && !drawn.keys.contains(&attempt.key),
             "order": orders.get(&from),
         })
@@ -131,7 +132,7 @@ pub(super) fn figure<O: Operation>(
         }),
         "needs": witness.is_some_and(|witness| witness.ops.iter().any(|op| op.needed)),
         "since": witness.and_then(|witness| witness.since),
-        "ends": culprit,
+        "ends": ends,
         "lines": lines,
         "window": [drawn.window.0, drawn.window.1],
         "density": density(history),

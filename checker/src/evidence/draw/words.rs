@@ -142,7 +142,8 @@ pub(super) fn details(witness: &Witness) -> String {
     }
     out.push_str("<h2>The ops of the contradiction</h2>\n<table><tr><th></th><th>process</th><th>op</th><th>began</th><th>ended</th></tr>\n");
     for op in &witness.ops {
-        let (class, mark) = match (op.needed, op.completed == Some(witness.prefix_ends)) {
+        let is_culprit = op.completed == Some(witness.prefix_ends) && !witness.lacks_culprit();
+        let (class, mark) = match (op.needed, is_culprit) {
             (true, true) => (" culprit", "→"),
             (true, false) => ("", "•"),
             (false, _) => ("", ""),

@@ -4,7 +4,7 @@
 //! never changes. That is the oldest test of transactions, and it needs no search: a read with a wrong total
 //! is wrong whatever other ops did. But it is not enough. A read of old balances, or one without an
 //! acknowledged transfer, also has the right total. So bank histories are checked against the whole model,
-//! and the total is a rule that runs before the search. Histories with many unanswered transfers have a search
+//! and the total is a precheck that runs before the search. Histories with many unanswered transfers have a search
 //! of their own: see `unanswered`.
 //!
 //! A transfer that would overdraw an account is answered with `false`. That answer is checked, too, like that
@@ -36,13 +36,12 @@ use history::{Answered, Asked, Operation, Unreadable};
 use serde_json::{Value, json};
 
 use crate::engine::meter::{Meter, Stop};
-use crate::engine::rules::{Clash, OwnSearch, Rule, Ruling};
+use crate::engine::rules::{OwnSearch, Precheck, Violation};
 use crate::evidence::explain::{Explanation, Refuted};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
 use crate::models::{bad, fields};
 use crate::span::Span;
-use crate::testing::Mutant;
 use crate::verdict::By;
 
 /// An op on a bank.
@@ -378,31 +377,42 @@ impl Model for Bank {
 pub fn bank(bank: Bank) -> Linearizable<Bank> {
     let by = By { engine: "flows".into(), since: "many transfers are unanswered".into() };
     Linearizable::new("bank", bank)
-        .ruled_by(&RULES)
+        .prechecked_by(&PRECHECK)
         .searching_by(OwnSearch { by, decide: unanswered::decide })
 }
 
-static RULES: [Rule<Bank>; 1] = [Rule { name: "sums", assumes: "transfers do not change the total", decide }];
+static PRECHECK: Precheck<Bank> = Precheck {
+    name: "sums",
+    since: "transfers do not change the total",
+    property: "the balances of every read have the same total",
+    find,
+};
 
-/// Checks each read by itself; in an unknown bank, also whether all reads have the same total. What passes is
-/// left to the search.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
-fn decide(bank: &Bank, spans: &[Span<'_, Op>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
-    meter.check(0)?;
+/// Checks each read by itself, and whether all reads have the same total.
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    clippy::unnecessary_wraps,
+    reason = "all prechecks have this signature"
+)]
+fn find(
+    bank: &Bank,
+    initial: &Balances,
+    spans: &[Span<'_, Op>],
+    _: &Meter,
+) -> Result<Option<Violation>, Stop> {
     let reads = (0..).zip(spans).filter_map(|(number, span)| match span.ret() {
         Some(Ret::Balances(balances)) => Some((span.to()?, number, balances)),
         _ => None,
     });
-    let impossible = reads.clone().filter(|(_, _, balances)| bank.impossibility(balances).is_some());
-    let impossible = impossible.map(|(bad, read, _)| (bad, vec![read])).min();
-    let first = reads.clone().min().filter(|_| bank.is_unknown());
-    let differing = first.and_then(|(_, first, balances)| {
+    // The model's total says nothing about a bank that starts from other balances.
+    let is_impossible = |balances: &[i64]| *initial == bank.init() && bank.impossibility(balances).is_some();
+    let impossible = reads.clone().filter(|(_, _, balances)| is_impossible(balances));
+    let impossible = impossible.map(|(end, read, _)| (end, read, Vec::new())).min();
+    let differing = reads.clone().min().and_then(|(_, first, balances)| {
         let total = sum(balances);
         let others = reads.filter(|(_, _, balances)| sum(balances) != total);
-        others.map(|(bad, read, _)| (bad, vec![first.min(read), first.max(read)])).min()
+        others.map(|(end, read, _)| (end, read, vec![first])).min()
     });
-    Ok(match impossible.into_iter().chain(differing).min() {
-        Some((bad, ops)) => Ruling::Contradiction(Clash { ops, bad, earliest: false }),
-        None => Ruling::Declined,
-    })
+    let earliest = impossible.into_iter().chain(differing).min();
+    Ok(earliest.map(|(_, culprit, others)| Violation { culprit, others, since: None }))
 }

@@ -128,13 +128,13 @@ fn never_written(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
         let last = last.map_or_else(String::new, |last| {
             format!("; last known before: {}", statement(&refuted.spans[last]))
         });
-        format!("{answer}, but no op tried to put {shown} there{last}")
+        format!("{answer}, but no op can have put {shown} there by then{last}")
     } else {
         named.extend(failed.iter().map(|&(number, _)| number));
         let attempts: Vec<String> = failed.iter().map(|(_, span)| op_name(span)).collect();
         let attempts = attempts.join(" and ");
         format!(
-            "{answer}, but {attempts} certainly did not happen, and no other op tried to put {shown} there"
+            "{answer}, but {attempts} certainly did not happen, and no other op can have put {shown} there by then"
         )
     };
     Some(Explanation { sentence, named })
@@ -189,6 +189,11 @@ impl Cluster {
 fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let spans = &refuted.spans;
     let culprit = refuted.culprit();
+    // Finding all clusters takes a while in a long history, and is of no use if this value has none.
+    let found_it = |op: &usize| seen(&spans[*op]) == Some(Content::Value(value));
+    if producers(refuted, value).iter().filter(|op| !found_it(op)).count() > 1 {
+        return None;
+    }
     let clusters = Cluster::all(refuted);
     let (_, own) = clusters.iter().find(|(other, _)| *other == value)?;
     // Of the values present before the culprit began, and after its own value was: the newest.
@@ -291,8 +296,9 @@ fn unchanged(refuted: Prefix<'_, '_>) -> Option<Explanation> {
 /// The reduced contradiction consists of the culprit and one other op that had ended before.
 fn not_put_back(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     let culprit = refuted.culprit();
-    let [one, two] = refuted.contradiction.as_ref()?.needed[..] else { return None };
-    let other = if one == refuted.culprit { two } else { one };
+    let contradiction = refuted.contradiction.as_ref()?;
+    let ([one, two], true) = (&contradiction.needed[..], contradiction.minimal) else { return None };
+    let other = if *one == refuted.culprit { *two } else { *one };
     let shown = &refuted.spans[other];
     if shown.end() >= culprit.from() {
         return None;
@@ -311,18 +317,20 @@ fn not_put_back(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// The last op that ended before the culprit began and shows a `wanted` content. `None` if an op that
-/// `changes` it may have taken effect after that.
+/// The last op that shows a `wanted` content, ended before the culprit began, and began after every op that
+/// `changes` the content had ended.
 fn settled(
     refuted: Prefix<'_, '_>,
     changes: impl Fn(&Span<'_, Op>) -> bool,
     wanted: impl Fn(Content) -> bool,
 ) -> Option<usize> {
     let start = refuted.culprit().from();
-    let shown = refuted.last_before(|span| span.end() < start && left(span).is_some_and(&wanted))?;
-    let began = refuted.spans[shown].from();
-    let mut others = refuted.spans.iter().enumerate().filter(|&(op, _)| op != shown && op != refuted.culprit);
-    others.all(|(_, span)| failed(span) || span.end() < began || !changes(span)).then_some(shown)
+    let others = refuted.spans.iter().enumerate().filter(|&(op, _)| op != refuted.culprit);
+    let changers = others.filter(|(_, span)| !failed(span) && changes(span));
+    let last_change = changers.map(|(_, span)| span.end()).max();
+    refuted.last_before(|span| {
+        last_change < Some(span.from()) && span.end() < start && left(span).is_some_and(&wanted)
+    })
 }
 
 /// A compare-and-set found another value, although only the expected one was possible.

@@ -16,6 +16,7 @@
 //! stands for itself.
 
 mod explain;
+mod precheck;
 mod unanswered;
 
 use history::{Answered, Asked, Operation, Unreadable};
@@ -200,10 +201,10 @@ impl Model for Register {
 
 /// Checks registers that are read and written.
 pub fn register() -> Linearizable<Register> {
-    Linearizable::new("register", Register).ruled_by(&rules::REGISTER)
+    Linearizable::new("register", Register).ruled_by(&rules::REGISTER).prechecked_by(&precheck::PRECHECK)
 }
 
 /// Checks registers that are also compared-and-set. The model is the same, under the name of its workload.
 pub fn cas_register() -> Linearizable<Register> {
-    Linearizable::new("cas-register", Register).ruled_by(&rules::REGISTER)
+    Linearizable::new("cas-register", Register).ruled_by(&rules::REGISTER).prechecked_by(&precheck::PRECHECK)
 }

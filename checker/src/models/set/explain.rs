@@ -40,7 +40,7 @@ fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explana
     let spans = &refuted.spans;
     let adds = |span: &Span<'_, Op>, value| span.attempt.op == Op::Add(value);
     let asked = |value| spans.iter().any(|span| adds(span, value) && !span.attempt.failed());
-    let value = *shown.iter().find(|&&value| !asked(value))?;
+    let value = *shown.iter().find(|&&value| !asked(value) && !refuted.initial.contains(&value))?;
     let (answer, shown) = (statement(refuted.culprit()), Shown(value));
     let failed: Vec<usize> = (0..spans.len()).filter(|&op| adds(&spans[op], value)).collect();
     let sentence = if failed.is_empty() {

@@ -19,6 +19,7 @@
 //! Left out: removal. With it, an old content could return.
 
 mod explain;
+mod precheck;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -187,7 +188,7 @@ impl Model for Set {
 
 /// Checks sets.
 pub fn set() -> Linearizable<Set> {
-    Linearizable::new("set", Set).ruled_by(&RULES)
+    Linearizable::new("set", Set).ruled_by(&RULES).prechecked_by(&precheck::PRECHECK)
 }
 
 // --- the rule ---------------------------------------------------------------------------------------
@@ -326,7 +327,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::random::{Subject, agrees_with_plain_search, history, steps, verdict_of};
+    use crate::testing::prechecks::assert_is_sound;
+    use crate::testing::random::{Subject, agrees_with_plain_search, histories, history, steps, verdict_of};
 
     struct Reference;
 
@@ -379,6 +381,12 @@ mod tests {
     fn search_and_rule_agree_with_plain_search() {
         agrees_with_plain_search(&set, &Reference, steps(few()).prop_map(once));
         agrees_with_plain_search(&set, &Reference, steps(few()));
+    }
+
+    #[test]
+    fn violations_of_the_precheck_are_contradictions() {
+        let initial = [Arc::default(), Arc::new(BTreeSet::from([1]))];
+        assert_is_sound(&Set, &precheck::PRECHECK, &initial, histories(Reference, few()));
     }
 
     /// The verdict on these lines, see [`history`]; if it is invalid, the sentence.

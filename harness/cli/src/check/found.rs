@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker::draw::html;
 use checker::draw::html::RunSummary;
 use checker::proof::unproven;
-use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, TimeUse, Verdict, Witness};
+use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
 use history::{
@@ -39,6 +39,8 @@ pub(super) struct Findings {
     pub(super) lag: Option<Lag>,
     /// Remarks that belong to the verdict.
     pub(super) notes: Vec<String>,
+    /// The weaker properties that hold although the verdict is unknown.
+    pub(super) verified: Vec<Property>,
 }
 
 impl Findings {
@@ -200,6 +202,7 @@ pub(super) fn at_once<O: Operation>(
         took,
         lag: None,
         notes,
+        verified: assessment.verified.clone(),
     };
     if let Some(page) = &args.html {
         write_page(page, &path, &history.untyped(), &found, of_checker, &assessment, run)?;
@@ -374,6 +377,7 @@ pub(super) fn by_line<O: Operation>(
         took: started.elapsed(),
         lag: Some(watched.lag),
         notes,
+        verified: Vec::new(),
     })
 }
 

@@ -44,6 +44,7 @@ pub(super) fn prove_or_load(
         torn: torn.is_some(),
         took,
         lag: None,
+        verified: Vec::new(),
         notes: with_idle_flags(args, remarks),
     }))
 }

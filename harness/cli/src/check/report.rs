@@ -168,6 +168,9 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     if let Some(diagnosis) = &checked.found.diagnosis {
         object["diagnosis"] = json!(diagnosis);
     }
+    if let Verdict::Unknown { .. } = verdict {
+        object["verified"] = json!(checked.found.verified);
+    }
     if let Some(level) = checked.level {
         object["isolation"] = json!(level.to_string());
     }

@@ -7,7 +7,7 @@ use std::fmt::{self, Display};
 use std::io::{self, Write as _};
 
 pub use checker::draw::text::abridged;
-use checker::draw::text::draw;
+use checker::draw::text::{caption, draw};
 use checker::{By, Verdict, Why, Witness};
 use history::{printable, printable_lines};
 
@@ -121,19 +121,11 @@ fn describe(out: &mut Lines, start: &str, witness: &Witness) {
     out.add("");
     draw(witness).lines().for_each(|row| out.add(row));
     out.add("");
-    let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
-    let needed = witness.ops.iter().filter(|op| op.needed).count();
-    let irrelevant = witness.irrelevant();
-    out.add(match needed {
-        0 => format!(
-            "these are the last ops{key}; the checker did not determine which of them contradict each other"
-        ),
-        1 => format!("the answer marked → cannot be explained{irrelevant}"),
-        _ => format!("the {needed} answers marked → and • contradict each other{irrelevant}"),
-    });
-    if needed > 0 && !witness.minimal {
+    out.add(caption(witness));
+    if !witness.minimal && witness.ops.iter().any(|op| op.needed) {
         out.add("this example may not be minimal: there was no time to reduce it further");
     }
+    let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
     let (ends, shortest) = (witness.prefix_ends, witness.shortest);
     let without = if shortest { "; no shorter prefix fails" } else { "" };
     out.add(format_args!("up to index {ends} the history{key} cannot be explained{without}"));

@@ -91,11 +91,16 @@ impl KeyHistory<'_> {
                 Proof::of_read(read).offer_to(&mut proofs[only]);
             }
             reads.push(read);
-            sources.push((in_time, value.is_null()));
+            sources.push((in_time.last().copied(), value.is_null()));
         }
         let reads = self.index_reads(reads);
-        let written: Vec<Written> =
-            sources.into_iter().map(|(writers, is_null)| self.written(writers, is_null, &proofs)).collect();
+        let written_up_to = self.written_up_to(&writers, &proofs);
+        let written = sources.into_iter().map(|(latest_writer, is_null)| match latest_writer {
+            Some(write) => written_up_to[write],
+            None if is_null => Written::Initially,
+            None => Written::Unknown,
+        });
+        let written: Vec<Written> = written.collect();
 
         let last_write = self.last_write(&reads, &written, &proofs);
 
@@ -147,13 +152,22 @@ impl KeyHistory<'_> {
         Some(LastWrite { write, proof, value })
     }
 
-    /// When the value of these `writers` was written.
-    fn written(&self, writers: &[usize], is_null: bool, proofs: &[Option<Proof>]) -> Written {
-        let Some(&latest) = writers.last() else {
-            return if is_null { Written::Initially } else { Written::Unknown };
-        };
-        let by = writers.iter().try_fold(0, |by, &write| proofs[write].map(|proof| proof.line.max(by)));
-        by.map_or(Written::Unknown, |by| Written::Between(self.writes[latest].invoked, by))
+    /// For each write, when its value was written by this write and the earlier ones.
+    fn written_up_to(
+        &self,
+        writers: &FxHashMap<&Value, Vec<usize>>,
+        proofs: &[Option<Proof>],
+    ) -> Vec<Written> {
+        let mut written = vec![Written::Unknown; self.writes.len()];
+        for of_value in writers.values() {
+            let mut by = 0;
+            for &write in of_value {
+                let Some(proof) = proofs[write] else { break };
+                by = by.max(proof.line);
+                written[write] = Written::Between(self.writes[write].invoked, by);
+            }
+        }
+        written
     }
 
     /// The misses of a key that only gets adds. Its reads show whether it is a counter or a collection.

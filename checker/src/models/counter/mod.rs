@@ -11,23 +11,23 @@
 //! | add | `"f":"add","value":3` | `"value":3` |
 //! | read | `"f":"read","value":null` | `"value":17` |
 //!
-//! A rule finds sums outside of the possible bounds, however many adds are unanswered. Whether a sum within
-//! them can be made up of unanswered adds is a knapsack problem, and left to the search. To the search, adds
-//! of the same number are interchangeable. So a workload that adds few different numbers is checked faster,
-//! and a history with many may end in *unknown*.
+//! `bounds` finds sums outside of the possible bounds, however many adds timed out. Whether a sum within the
+//! bounds can be made up of such adds is a knapsack problem. `sums` solves it greedily, which works best if the
+//! workload adds few different numbers. If that fails, the general search decides, and may end in *unknown*.
+
+mod bounds;
+mod explain;
+mod sums;
 
 use history::{Answered, Asked, Operation, Unreadable};
 use serde_json::{Value, json};
 
-use crate::engine::meter::{Meter, Stop};
-use crate::engine::rules::{Clash, Rule, Ruling};
-use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
-use crate::evidence::explain_states::few_ops_or_states;
+use crate::engine::rules::OwnSearch;
+use crate::evidence::explain::{Explanation, Refuted};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
 use crate::models::{bad_value, fields};
-use crate::span::Span;
-use crate::testing::Mutant;
+use crate::verdict::By;
 
 /// An op on a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -132,160 +132,19 @@ impl Model for Counter {
     }
 
     fn explain(&self, refuted: &Refuted<'_, Counter>) -> Explanation {
-        out_of_reach(refuted)
-            .or_else(|| few_ops_or_states(refuted, statement))
-            .unwrap_or_else(|| in_general(refuted))
+        explain::explain(refuted)
     }
 }
 
 /// Checks a counter.
 pub fn counter() -> Linearizable<Counter> {
-    Linearizable::new("counter", Counter).ruled_by(&RULES)
-}
-
-// --- the rule -------------------------------------------------------------------------------------
-
-static RULES: [Rule<Counter>; 1] = [Rule {
-    name: "bounds",
-    assumes: "a sum contains all acknowledged adds and no others than those in the history",
-    decide,
-}];
-
-/// Checks each read by itself. What passes is left to the search.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
-fn decide(_: &Counter, spans: &[Span<'_, Op>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
-    meter.check(0)?;
-    let bounds = Bounds::new(spans);
-    let impossible = (0..).zip(spans).filter_map(|(number, span)| match span.ret() {
-        Some(Ret::Value(sum)) if !bounds.of(span).allow(*sum) => Some((span.to()?, number)),
-        _ => None,
-    });
-    Ok(match impossible.min() {
-        Some((bad, read)) => Ruling::Contradiction(Clash { ops: vec![read], bad, earliest: false }),
-        None => Ruling::Declined,
-    })
-}
-
-/// The sums of several adds.
-#[derive(Clone, Copy, Default)]
-struct Sums {
-    /// Of the negative ones.
-    less: i128,
-    /// Of the positive ones.
-    more: i128,
-}
-
-/// For each line, the sums of all adds that began up to there, and of those acknowledged up to there.
-struct Bounds {
-    begun: Vec<(u64, Sums)>,
-    acknowledged: Vec<(u64, Sums)>,
-}
-
-impl Bounds {
-    fn new(spans: &[Span<'_, Op>]) -> Bounds {
-        let adds =
-            spans.iter().filter(|span| !span.attempt.failed()).filter_map(|span| match span.attempt.op {
-                Op::Add(delta) => Some((span, i128::from(delta))),
-                Op::Read => None,
-            });
-        let begun = adds.clone().map(|(span, delta)| (span.from(), delta)).collect();
-        let acknowledged = adds.filter_map(|(span, delta)| Some((span.to()?, delta))).collect();
-        Bounds { begun: summed(begun), acknowledged: summed(acknowledged) }
-    }
-
-    /// The sums that a read can have returned: all adds acknowledged before it began, with any of the others
-    /// that had begun before it ended.
-    fn of(&self, read: &Span<'_, Op>) -> Range {
-        let (certain, possible) = (before(&self.acknowledged, read.from()), before(&self.begun, read.end()));
-        let certain_sum = certain.less + certain.more;
-        Range {
-            certain: certain_sum,
-            least: certain_sum + possible.less - certain.less,
-            most: certain_sum + possible.more - certain.more,
-        }
-    }
-}
-
-/// For each line, the sums of the adds up to there.
-fn summed(mut adds: Vec<(u64, i128)>) -> Vec<(u64, Sums)> {
-    adds.sort_unstable();
-    let mut sums = Sums::default();
-    let sum = |(line, delta): (u64, i128)| {
-        sums.less += delta.min(0);
-        sums.more += delta.max(0);
-        (line, sums)
+    let by = By {
+        engine: "subset sums".into(),
+        since: "only the sum of the adds before each read matters".into(),
     };
-    adds.into_iter().map(sum).collect()
-}
-
-fn before(sums: &[(u64, Sums)], line: u64) -> Sums {
-    let place = sums.partition_point(|&(other, _)| other < line);
-    place.checked_sub(1).map_or_else(Sums::default, |last| sums[last].1)
-}
-
-/// The sums that a read can have returned.
-struct Range {
-    /// The sum of the adds acknowledged before it began.
-    certain: i128,
-    least: i128,
-    most: i128,
-}
-
-impl Range {
-    /// Whether this sum is possible.
-    fn allow(&self, sum: i64) -> bool {
-        (self.least..=self.most).contains(&i128::from(sum))
-    }
-}
-
-// --- phrases --------------------------------------------------------------------------------------
-
-/// Explains a sum that is below the least or above the greatest possible one.
-fn out_of_reach(refuted: &Refuted<'_, Counter>) -> Option<Explanation> {
-    let culprit = refuted.culprit();
-    let Some(Ret::Value(sum)) = culprit.ret() else { return None };
-    let range = Bounds::new(&refuted.spans).of(culprit);
-    if refuted.initial != 0 || range.allow(*sum) {
-        return None;
-    }
-    let Range { certain, least, most } = range;
-    let last = refuted.last_before(|span| matches!(span.attempt.op, Op::Add(_)));
-    let reach = if least == most {
-        "there was no other add".to_owned()
-    } else {
-        format!("with the other adds it can be between {least} and {most}")
-    };
-    let last_of_them = last.map_or_else(String::new, |last| {
-        format!("; the last one acknowledged: {}", op_name(&refuted.spans[last]))
-    });
-    Some(Explanation {
-        sentence: format!(
-            "{}, but the adds acknowledged before that read began make {certain}, and {reach}{last_of_them}",
-            statement(culprit)
-        ),
-        named: [refuted.culprit].into_iter().chain(last).collect(),
-    })
-}
-
-/// Such as "process 3 read 17 from n1 (index 41)".
-fn statement(span: &Span<'_, Op>) -> String {
-    match span.ret() {
-        Some(Ret::Value(sum)) => {
-            let (process, from) = (span.attempt.process, place("from", span));
-            format!("process {process} read {sum}{from} {}", index(span))
-        }
-        Some(Ret::Added) => format!("{} was acknowledged", op_name(span)),
-        None => format!("{} began", op_name(span)),
-    }
-}
-
-/// Such as "process 1's add of 3 to n2 (index 37)".
-fn op_name(span: &Span<'_, Op>) -> String {
-    let (process, index) = (span.attempt.process, index(span));
-    match span.attempt.op {
-        Op::Read => format!("process {process}'s read{} {index}", place("from", span)),
-        Op::Add(delta) => format!("process {process}'s add of {delta}{} {index}", place("to", span)),
-    }
+    Linearizable::new("counter", Counter)
+        .prechecked_by(&bounds::PRECHECK)
+        .searching_by(OwnSearch { by, decide: sums::decide })
 }
 
 #[cfg(test)]
@@ -293,7 +152,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::random::{Subject, agrees_with_plain_search, history, steps, verdict_of};
+    use crate::testing::prechecks::assert_is_sound;
+    use crate::testing::random::{Subject, agrees_with_plain_search, histories, history, steps, verdict_of};
 
     struct Reference;
 
@@ -323,6 +183,12 @@ mod tests {
     fn search_and_rule_agree_with_plain_search() {
         let ops = prop_oneof![(-1_i64..4).prop_map(Op::Add), Just(Op::Read)];
         agrees_with_plain_search(&counter, &Reference, steps(ops));
+    }
+
+    #[test]
+    fn violations_of_the_bounds_are_contradictions() {
+        let ops = prop_oneof![(-2_i64..4).prop_map(Op::Add), Just(Op::Read)];
+        assert_is_sound(&Counter, &bounds::PRECHECK, &[0, 1], histories(Reference, ops));
     }
 
     fn check_lines(lines: &str) -> String {
@@ -376,7 +242,8 @@ mod tests {
         let wrong = check_lines("0 add 1\n1 read\n1 ! 1\n1 read\n1 ! 0");
         assert_eq!(
             wrong,
-            "process 1 read 0 (index 4), but process 1 read 1 (index 2), and no order explains both"
+            "process 1 read 0 (index 4), but process 1 read 1 (index 2) before that read began, \
+             and with the adds since then the sum must be at least 1"
         );
     }
 }

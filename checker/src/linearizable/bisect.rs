@@ -1,0 +1,76 @@
+//! Finds the shortest prefix of a key's ops that has no order.
+//!
+//! That prefix ends with an acknowledgement. It is found by bisection over the acknowledgements, which works
+//! because every prefix longer than a bad one is bad, too. The search says where to begin: it got stuck at an
+//! answer, and everything before that answer has an order. Most often the prefix ends right there.
+//!
+//! Each probe may take as long as the verdict did, so a bisection can be interrupted and resumed.
+
+use super::key::{Clue, Decision, Refutation};
+use crate::engine::meter::Stop;
+
+/// The state of a bisection.
+pub(super) struct Bisection<S> {
+    /// The lines at which the shortest bad prefix could end at first, in ascending order.
+    ends: Vec<u64>,
+    /// Every prefix that ends before `ends[low]` has an order.
+    low: usize,
+    /// The prefix up to `ends[high]` has no order.
+    high: usize,
+    probe: usize,
+    /// The latest refutation. It keeps the clue of an earlier one if it has none.
+    refutation: Refutation<S>,
+}
+
+impl<S> Bisection<S> {
+    /// Starts from the refutation of a key whose ops are acknowledged at these lines.
+    pub(super) fn new(mut ends: Vec<u64>, refutation: Refutation<S>) -> Bisection<S> {
+        ends.retain(|end| (refutation.stuck..=refutation.bad).contains(end));
+        ends.sort_unstable();
+        let high = ends.len() - 1;
+        // A search gets stuck at the first bad end already; a rule most often reports a line near it.
+        let probe = if refutation.stuck == 0 { high.saturating_sub(1) } else { 0 };
+        Bisection { ends, low: 0, high, probe, refutation }
+    }
+
+    /// Bisects until the shortest bad prefix is found, or `decide` runs out of budget.
+    pub(super) fn run(&mut self, decide: &dyn Fn(u64) -> Result<Decision<S>, Stop>) {
+        while self.low < self.high {
+            match decide(self.ends[self.probe]) {
+                Ok(Decision::Order(_)) => self.low = self.probe + 1,
+                Ok(Decision::NoOrder(found)) => {
+                    // If the ops up to an end before the probed one are contradictory already, continue from there.
+                    self.high = self.ends.binary_search(&found.bad).unwrap_or(self.probe).min(self.probe);
+                    let clue = found.clue.or(self.refutation.clue.take());
+                    self.refutation = Refutation { clue, ..found };
+                }
+                Err(_) => return,
+            }
+            self.probe = self.low.midpoint(self.high);
+        }
+    }
+
+    /// The first line at which a prefix may have no order.
+    pub(super) fn first_suspect(&self) -> u64 {
+        self.ends[self.low.min(self.high)]
+    }
+
+    /// The last line of the bad prefix that makes the best evidence.
+    pub(super) fn cut(&self) -> u64 {
+        match &self.refutation.clue {
+            // A known contradiction is worth more than a shorter prefix that hides an unknown one.
+            Some(clue) if self.low < self.high => clue.bad,
+            _ => self.ends[self.high],
+        }
+    }
+
+    /// The known contradiction that ends at the [cut](Bisection::cut).
+    pub(super) fn clue(&self) -> Option<&Clue> {
+        self.refutation.clue.as_ref().filter(|clue| clue.bad == self.cut())
+    }
+
+    /// The states in which a search met the response on this line. Empty if unknown.
+    pub(super) fn states_at(&self, line: u64) -> &[S] {
+        if self.refutation.stuck == line { &self.refutation.states } else { &[] }
+    }
+}

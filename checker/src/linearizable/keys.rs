@@ -1,0 +1,117 @@
+//! Checks all keys of a history, and combines their outcomes.
+//!
+//! The linear methods run on every key before any search starts. Otherwise one hard key could use up the budget, and
+//! hide a simple contradiction in another key.
+//!
+//! Both phases use all cores, and take the longest key first, since it decides when the last thread is done. Once a
+//! key is found invalid, the check of all keys after it in this order stops, since one violation is enough for a
+//! verdict. Those before it are checked to the end, so that the same history gives the same evidence whatever the
+//! timing of the threads (as long as the budget lasts).
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::key::KeyOutcome;
+use crate::engine::meter::Meter;
+use crate::interface::Budget;
+use crate::verdict::{Linearization, Verdict};
+
+/// A history of fewer ops is checked on one thread.
+const MIN_OPS_FOR_THREADS: usize = 512;
+
+/// One phase of the check of a key. It is given the key's number and its turn.
+pub(super) type Phase<'a> = &'a (dyn Fn(usize, usize, &Meter) -> KeyOutcome + Sync);
+
+/// The result of checking all keys.
+pub(super) struct Checked {
+    pub verdict: Verdict,
+    pub valid_keys: usize,
+    /// True if every key that needed a search has passed the precheck.
+    pub passed_precheck: bool,
+}
+
+/// Checks all keys, given how many ops each has.
+pub(super) fn check_keys(
+    lengths: &[usize],
+    budget: &Budget,
+    linear: Phase<'_>,
+    search: Phase<'_>,
+) -> Checked {
+    let mut numbers: Vec<usize> = (0..lengths.len()).collect();
+    numbers.sort_by_key(|&number| std::cmp::Reverse(lengths[number]));
+    let schedule = Schedule { lengths, numbers, meter: Meter::new(budget), budget };
+    let all: Vec<usize> = (0..lengths.len()).collect();
+    let mut outcomes = schedule.run(&all, linear);
+
+    let mut undecided = Vec::new();
+    let mut all_passed = true;
+    for (turn, outcome) in &outcomes {
+        if let KeyOutcome::NeedsSearch { passed_precheck } = outcome {
+            undecided.push(*turn);
+            all_passed &= passed_precheck;
+        }
+    }
+    if !outcomes.iter().any(|(_, outcome)| matches!(outcome, KeyOutcome::Invalid(_))) {
+        outcomes.extend(schedule.run(&undecided, search));
+    }
+    let valid_keys = outcomes.iter().filter(|(_, outcome)| matches!(outcome, KeyOutcome::Valid(_))).count();
+    Checked { verdict: combine(outcomes), valid_keys, passed_precheck: all_passed }
+}
+
+struct Schedule<'a> {
+    lengths: &'a [usize],
+    /// The number of the key that has each turn.
+    numbers: Vec<usize>,
+    meter: Meter,
+    budget: &'a Budget,
+}
+
+impl Schedule<'_> {
+    /// Runs a phase for the keys with these turns. Returns the outcomes with their turns, in ascending order.
+    fn run(&self, turns: &[usize], phase: Phase<'_>) -> Vec<(usize, KeyOutcome)> {
+        let outcomes = Mutex::new(Vec::new());
+        let next = AtomicUsize::new(0);
+        let work = || {
+            while let Some(&turn) = turns.get(next.fetch_add(1, Ordering::Relaxed))
+                && !self.meter.is_cancelled(turn)
+            {
+                let outcome = phase(self.numbers[turn], turn, &self.meter);
+                outcomes.lock().expect("no thread panics while it holds the lock").push((turn, outcome));
+            }
+        };
+        // Waking threads takes longer than checking a small history. And a caller that already runs on one of many
+        // threads, each with a history of its own, would only wait for the others.
+        let in_thread_pool = rayon::current_thread_index().is_some();
+        let steps_are_limited = self.budget.steps < u64::MAX;
+        let ops: usize = turns.iter().map(|&turn| self.lengths[self.numbers[turn]]).sum();
+        let is_small = turns.len() == 1 || ops < MIN_OPS_FOR_THREADS;
+        if is_small || in_thread_pool || steps_are_limited {
+            work();
+        } else {
+            rayon::broadcast(|_| work());
+        }
+        let mut outcomes = outcomes.into_inner().expect("all threads are done");
+        outcomes.sort_by_key(|&(turn, _)| turn);
+        outcomes
+    }
+}
+
+/// The worst outcome counts; of several equally bad ones, the first.
+fn combine(outcomes: Vec<(usize, KeyOutcome)>) -> Verdict {
+    let mut orders = Vec::new();
+    let mut unknown = None;
+    for (_, outcome) in outcomes {
+        match outcome {
+            KeyOutcome::Invalid(witness) => return Verdict::Invalid { witness },
+            KeyOutcome::Unknown(why) => unknown = unknown.or(Some(why)),
+            KeyOutcome::Valid(order) => orders.push(order),
+            // Either the search of this key has its own outcome, or another key is invalid.
+            KeyOutcome::NeedsSearch { .. } | KeyOutcome::Cancelled => {}
+        }
+    }
+    if let Some(why) = unknown {
+        return Verdict::Unknown { why };
+    }
+    orders.sort_by(|one, two| one.key.cmp(&two.key));
+    Verdict::Valid { linearization: Some(Linearization { keys: orders }) }
+}

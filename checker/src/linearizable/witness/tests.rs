@@ -1,0 +1,105 @@
+//! Compares the evidence with brute force when the budget runs out.
+//!
+//! A limit on steps stands in for the time limit, because it interrupts the same test on every machine.
+
+use std::collections::BTreeSet;
+
+use history::History;
+
+use super::*;
+use crate::engine::meter::{Meter, STRIDE};
+use crate::engine::setup::{Choice, Setup};
+use crate::interface::{Budget, Checker};
+use crate::register::{Op, Ret, cas_register};
+use crate::span::by_key;
+use crate::testing::brute_force::cases;
+use crate::testing::shrink::{small, weakened};
+use crate::verdict::Verdict;
+
+/// A budget that is enough for about this many short searches.
+fn budget(searches: u64) -> Budget {
+    Budget { steps: searches * u64::from(STRIDE), ..Budget::default() }
+}
+
+/// True if the op turns some set of the other responses into a contradiction.
+fn is_part_of_contradiction(history: &History<Op, Ret>, witness: &Witness, op: u64) -> bool {
+    let invoked = history.attempts.iter().map(|attempt| attempt.invoked.index);
+    let others: Vec<u64> =
+        invoked.filter(|&other| other != op && other >= witness.since.unwrap_or(0)).collect();
+    (0..1_u32 << others.len()).rev().any(|bits| {
+        let chosen = others.iter().enumerate().filter(|(position, _)| bits & (1 << position) != 0);
+        let mut chosen: BTreeSet<u64> = chosen.map(|(_, &other)| other).collect();
+        let had_order = weakened(history, witness, &chosen);
+        chosen.insert(op);
+        had_order && !weakened(history, witness, &chosen)
+    })
+}
+
+#[track_caller]
+fn assert_is_true(history: &History<Op, Ret>, witness: &Witness, seed: u64) {
+    let needed: BTreeSet<u64> = witness.ops.iter().filter(|op| op.needed).map(|op| op.invoked).collect();
+    assert!(!needed.is_empty(), "seed {seed}: no op is needed in {witness:#?}");
+    assert!(
+        !weakened(history, witness, &needed),
+        "seed {seed}: the needed ops have an order in {witness:#?}"
+    );
+    if witness.lacks_culprit() {
+        assert!(!witness.sentence.contains("process"), "seed {seed}: an op is blamed in {witness:#?}");
+        return;
+    }
+    let culprit =
+        witness.culprit().unwrap_or_else(|| panic!("seed {seed}: the culprit is not needed in {witness:#?}"));
+    let blamed = witness.sentence.split(", ").next().unwrap();
+    assert!(blamed.contains(&format!("(index {})", witness.prefix_ends)), "seed {seed}: {witness:#?}");
+    // A rule or a precheck blames the response that it objects to, even if the other ops contradict each other too.
+    let is_by_search = matches!(&*witness.by.engine, "frontier" | "wgl");
+    if is_by_search || witness.shortest || witness.minimal {
+        let is_guilty = is_part_of_contradiction(history, witness, culprit.invoked);
+        assert!(is_guilty, "seed {seed}: the culprit contradicts nothing in {witness:#?}");
+    }
+}
+
+#[test]
+fn evidence_is_true_whenever_the_budget_runs_out() {
+    let mut unreduced = 0;
+    let mut without_culprit = 0;
+    for seed in 0..u64::from(cases(16_000)) {
+        let history = small(seed).broken(seed);
+        for engine in [Choice::Auto, Choice::Frontier, Choice::Wgl] {
+            let checker = cas_register().with(Setup::by(engine));
+            let Verdict::Invalid { witness } = checker.check(&history, &budget(seed % 12)) else { continue };
+            assert_is_true(&history, &witness, seed);
+            unreduced += u32::from(!witness.minimal);
+            without_culprit += u32::from(witness.lacks_culprit());
+        }
+    }
+    assert!(
+        unreduced > 500 && without_culprit > 20,
+        "{unreduced} unreduced, {without_culprit} without a culprit"
+    );
+}
+
+/// The first probe of a bisection may use up its time, so the prefix can be much longer than the shortest one.
+#[test]
+fn culprit_is_found_without_the_shortest_prefix() {
+    let checker = cas_register();
+    let mut shortened = 0;
+    for seed in 0..u64::from(cases(16_000)) {
+        let history = small(seed).broken(seed);
+        if checker.check(&history, &Budget::default()).word() == "valid" {
+            continue;
+        }
+        let (key, attempts) = by_key(&history).remove(0);
+        let meter = Meter::new(&budget([2, 8, 1_000_000][usize::try_from(seed % 3).unwrap()]));
+        let check = KeyCheck { checker: &checker, key, attempts: &attempts, turn: 0, meter: &meter };
+        let ends: Vec<u64> = check.spans(u64::MAX).iter().filter_map(Span::to).collect();
+        let bad = *ends.iter().max().unwrap();
+        let bisection = Bisection::new(ends, Refutation { stuck: 0, bad, states: Vec::new(), clue: None });
+
+        let witness = check.reduce(&Choice::Frontier.by(), &bisection);
+
+        assert_is_true(&history, &witness, seed);
+        shortened += u32::from(witness.prefix_ends < bad && !witness.lacks_culprit());
+    }
+    assert!(shortened > 50, "only {shortened} prefixes were cut after their culprit");
+}

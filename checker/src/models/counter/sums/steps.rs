@@ -1,0 +1,234 @@
+//! The steps of the search. A step applies some adds, and then one read.
+//!
+//! An op may be applied if it began before the end of every op that is still waiting. So a step first chooses how
+//! many adds to apply in the order in which they ended, and then a subset of the adds that are in flight at that
+//! point or have timed out.
+
+use std::rc::Rc;
+
+use smallvec::SmallVec;
+
+use super::ops::{ByEnd, Ops};
+use super::subsets::{Group, Subset, subsets};
+
+/// The limits on timed-out adds in one step. The search tries them in turn.
+const TIMEOUT_LIMITS: [u32; 5] = [0, 1, 2, 4, u32::MAX];
+
+/// A set of positions in a [`ByEnd`].
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+struct Positions {
+    /// The first position that is not in the set.
+    first_missing: usize,
+    /// The later positions that are in the set, in ascending order.
+    later: SmallVec<[usize; 2]>,
+}
+
+impl Positions {
+    fn contains(&self, position: usize) -> bool {
+        position < self.first_missing || self.later.binary_search(&position).is_ok()
+    }
+
+    /// Inserts all positions before `end`, and these later ones.
+    fn with(&self, end: usize, more: impl Iterator<Item = usize>) -> Positions {
+        let mut first_missing = end.max(self.first_missing);
+        let mut later: SmallVec<[usize; 2]> = self.later.iter().copied().chain(more).collect();
+        later.sort_unstable();
+        later.retain(|&mut position| {
+            first_missing += usize::from(position == first_missing);
+            position > first_missing
+        });
+        Positions { first_missing, later }
+    }
+
+    /// The positions that are not in an `earlier` subset.
+    fn since(&self, earlier: &Positions) -> impl Iterator<Item = usize> {
+        let all = (earlier.first_missing..self.first_missing).chain(self.later.iter().copied());
+        all.filter(|&position| !earlier.contains(position))
+    }
+
+    /// For how many lines after `now` these ops could still have waited, in total.
+    fn lines_early(&self, ops: &ByEnd, now: u64) -> u64 {
+        let latest_first = self.later.iter().rev().copied().chain((0..self.first_missing).rev());
+        latest_first.map_while(|position| ops.end(position).checked_sub(now)).sum()
+    }
+}
+
+/// The ops that have taken effect.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Applied {
+    adds: Positions,
+    reads: Positions,
+    /// The number of timed-out adds of each class.
+    timeouts: Rc<[u32]>,
+}
+
+/// The state after a read.
+#[derive(Clone)]
+pub(super) struct Step {
+    applied: Applied,
+    sum: i64,
+    timeouts_used: u32,
+}
+
+/// A point in the history at which a read may take effect.
+struct Point {
+    read: usize,
+    /// The position of the first add that is still waiting. All earlier adds take effect before the read.
+    first_waiting: usize,
+    /// The difference between the read's sum and the sum after those adds.
+    missing: i64,
+}
+
+impl Step {
+    pub(super) fn initial(ops: &Ops, sum: i64) -> Step {
+        let timeouts = vec![0; ops.timeouts.len()].into();
+        let applied = Applied { adds: Positions::default(), reads: Positions::default(), timeouts };
+        Step { applied, sum, timeouts_used: 0 }
+    }
+
+    pub(super) fn applied(&self) -> &Applied {
+        &self.applied
+    }
+
+    pub(super) fn timeouts_used(&self) -> u32 {
+        self.timeouts_used
+    }
+
+    /// Estimates how many choices this step has used up, compared with other steps after equally many reads.
+    pub(super) fn cost(&self, ops: &Ops) -> (u32, u64) {
+        let Applied { adds, reads, .. } = &self.applied;
+        let now = ops.reads[reads.first_missing + reads.later.len() - 1].from;
+        (self.timeouts_used, adds.lines_early(&ops.adds, now) + reads.lines_early(&ops.reads, now))
+    }
+
+    /// The steps that explain one more read. For each read, about `count` subsets of adds are tried.
+    pub(super) fn successors(&self, ops: &Ops, count: usize) -> Vec<Step> {
+        let reads = self.next_reads(ops);
+        let points: Vec<Vec<Point>> = reads.into_iter().map(|read| self.points(ops, read)).collect();
+        let mut steps = Vec::new();
+        for limit in TIMEOUT_LIMITS {
+            let had_steps = !steps.is_empty();
+            for of_read in &points {
+                let wanted = steps.len() + count;
+                for point in of_read {
+                    let missing = wanted - steps.len();
+                    if missing > 0 {
+                        steps.extend(self.steps_at(ops, point, limit, missing));
+                    }
+                }
+            }
+            // The cheapest steps may be dead ends, so a beam also gets steps with the next limit.
+            if had_steps || ops.timeouts.is_empty() || (count == 1 && !steps.is_empty()) {
+                break;
+            }
+        }
+        steps
+    }
+
+    /// The line before which the next read must take effect.
+    fn deadline(&self, ops: &Ops) -> u64 {
+        ops.reads.end(self.applied.reads.first_missing)
+    }
+
+    /// The reads that may take effect next.
+    fn next_reads(&self, ops: &Ops) -> Vec<usize> {
+        let done = &self.applied.reads;
+        let begun = ops.reads.begun_before(done.first_missing, self.deadline(ops));
+        let waiting = begun.filter(|&read| !done.contains(read));
+        if ops.direction == 0 {
+            return waiting.collect();
+        }
+        // If the sum moves in only one direction, the results of the reads tell their order.
+        Vec::from_iter(
+            waiting.min_by_key(|&read| (ops.reads[read].value * ops.direction, ops.reads[read].from)),
+        )
+    }
+
+    /// The points at which a read may take effect, with those that come closest to its sum first.
+    fn points(&self, ops: &Ops, read: usize) -> Vec<Point> {
+        let deadline = self.deadline(ops);
+        let mut missing = ops.reads[read].value - self.sum;
+        let mut points = Vec::new();
+        let adds = &self.applied.adds;
+        for add in (adds.first_missing..).filter(|&add| !adds.contains(add)) {
+            if missing * ops.direction < 0 {
+                break;
+            }
+            if ops.adds.end(add) > ops.reads[read].from {
+                points.push(Point { read, first_waiting: add, missing });
+            }
+            if ops.adds.end(add) > deadline {
+                break;
+            }
+            missing -= ops.adds[add].value;
+        }
+        points.sort_by_key(|point| point.missing.unsigned_abs());
+        points
+    }
+
+    /// At most `count` steps in which a read takes effect at this point, after at most `limit` timed-out adds.
+    fn steps_at(&self, ops: &Ops, point: &Point, limit: u32, count: usize) -> Vec<Step> {
+        let line = ops.adds.end(point.first_waiting).min(self.deadline(ops));
+        let begun = ops.adds.begun_before(point.first_waiting, line);
+        let mut in_flight: Vec<usize> = begun.filter(|&add| !self.applied.adds.contains(add)).collect();
+        // The subsets with the first waiting add belong to the next point, if there is one.
+        if line < self.deadline(ops) {
+            in_flight.retain(|&add| add != point.first_waiting);
+        }
+
+        let group = |&add: &usize| Group { delta: ops.adds[add].value, size: 1, has_timed_out: false };
+        let mut groups: Vec<Group> = in_flight.iter().map(group).collect();
+        if limit > 0 {
+            for (class, &used) in ops.timeouts.iter().zip(self.applied.timeouts.iter()) {
+                let begun = class.ops.partition_point(|add| add.from < line);
+                let size = u32::try_from(begun).unwrap_or(u32::MAX).saturating_sub(used);
+                groups.push(Group { delta: class.delta, size, has_timed_out: true });
+            }
+        }
+        let found = subsets(&groups, point.missing, limit, count);
+        found.iter().map(|subset| self.after(ops, point, &in_flight, subset)).collect()
+    }
+
+    /// Applies a subset and the read. The groups of the subset are the adds `in_flight`, and then the classes.
+    fn after(&self, ops: &Ops, point: &Point, in_flight: &[usize], subset: &Subset) -> Step {
+        let adds = subset.iter().filter_map(|&(group, _)| in_flight.get(group).copied());
+        let mut applied = Applied {
+            adds: self.applied.adds.with(point.first_waiting, adds),
+            reads: self.applied.reads.with(0, [point.read].into_iter()),
+            timeouts: Rc::clone(&self.applied.timeouts),
+        };
+        let mut timeouts_used = self.timeouts_used;
+        for &(group, count) in subset {
+            if let Some(class) = group.checked_sub(in_flight.len()) {
+                Rc::make_mut(&mut applied.timeouts)[class] += count;
+                timeouts_used += count;
+            }
+        }
+        Step { applied, sum: ops.reads[point.read].value, timeouts_used }
+    }
+}
+
+/// The order of the spans along a path that explains all reads.
+pub(super) fn order(ops: &Ops, path: &[Step]) -> Vec<u32> {
+    // Spans are numbered by their invocations, so sorting the adds between two reads respects real time.
+    let mut order = Vec::new();
+    for pair in path.windows(2) {
+        let [before, after] = [&pair[0].applied, &pair[1].applied];
+        let start = order.len();
+        order.extend(after.adds.since(&before.adds).map(|add| ops.adds[add].span));
+        for (number, class) in ops.timeouts.iter().enumerate() {
+            let used = before.timeouts[number] as usize..after.timeouts[number] as usize;
+            order.extend(class.ops[used].iter().map(|add| add.span));
+        }
+        order[start..].sort_unstable();
+        order.extend(after.reads.since(&before.reads).map(|read| ops.reads[read].span));
+    }
+
+    // The remaining acknowledged adds take effect after the last read.
+    let last = &path[path.len() - 1].applied.adds;
+    let start = order.len();
+    let remaining = (last.first_missing..ops.adds.len()).filter(|&add| !last.contains(add));
+    order.extend(remaining.map(|add| ops.adds[add].span));
+    order[start..].sort_unstable();
+    order
+}

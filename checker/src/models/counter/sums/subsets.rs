@@ -1,0 +1,138 @@
+//! Finds subsets of adds that have a given sum.
+//!
+//! This is the subset sum problem, so the effort is capped and a subset may be missed. The depth-first search
+//! prefers the earlier groups, and moves toward the sum before it tries to move away from it.
+
+use smallvec::SmallVec;
+
+/// The number of partial subsets that may be tried for each subset that is wanted.
+const TRIES_PER_SUBSET: usize = 200;
+
+/// The greatest number of groups in a subset. This bounds the recursion.
+const MAX_GROUPS: usize = 256;
+
+/// Adds of the same number.
+#[derive(Clone, Copy)]
+pub(super) struct Group {
+    pub delta: i64,
+    pub size: u32,
+    pub has_timed_out: bool,
+}
+
+/// Pairs of a group's index and the number of its adds that are in the subset.
+pub(super) type Subset = SmallVec<[(usize, u32); 8]>;
+
+/// Finds at most `count` subsets with this sum, each with at most `max_timeouts` adds that timed out.
+pub(super) fn subsets(groups: &[Group], sum: i64, max_timeouts: u32, count: usize) -> Vec<Subset> {
+    let mut search = Search {
+        groups,
+        reach: reach(groups),
+        chosen: Subset::new(),
+        found: Vec::new(),
+        count,
+        tries: count * TRIES_PER_SUBSET + groups.len(),
+    };
+    search.extend(0, sum, max_timeouts);
+    search.found
+}
+
+/// The sums that some groups can make in one direction, as absolute values.
+#[derive(Clone, Copy, Default)]
+struct Reach {
+    in_flight: u64,
+    timed_out: u64,
+    largest_timed_out: u64,
+}
+
+impl Reach {
+    fn with_timeouts(self, timeouts: u32) -> u64 {
+        self.in_flight + self.timed_out.min(self.largest_timed_out.saturating_mul(timeouts.into()))
+    }
+}
+
+/// For each group, the reach of that group and all later ones: first downward, then upward.
+fn reach(groups: &[Group]) -> Vec<[Reach; 2]> {
+    let mut all = vec![[Reach::default(); 2]; groups.len()];
+    let mut both = [Reach::default(); 2];
+    for (index, group) in groups.iter().enumerate().rev() {
+        let reach = &mut both[usize::from(group.delta > 0)];
+        let each = group.delta.unsigned_abs();
+        if !group.has_timed_out {
+            reach.in_flight += each * u64::from(group.size);
+        } else if group.size > 0 {
+            reach.timed_out += each * u64::from(group.size);
+            reach.largest_timed_out = reach.largest_timed_out.max(each);
+        }
+        all[index] = both;
+    }
+    all
+}
+
+struct Search<'a> {
+    groups: &'a [Group],
+    reach: Vec<[Reach; 2]>,
+    chosen: Subset,
+    found: Vec<Subset>,
+    count: usize,
+    /// The number of partial subsets that may still be tried.
+    tries: usize,
+}
+
+impl Search<'_> {
+    /// Adds groups from `start` on to the chosen ones, until they make up the `missing` sum.
+    fn extend(&mut self, start: usize, missing: i64, timeouts: u32) {
+        if missing == 0 {
+            self.found.push(self.chosen.clone());
+            return;
+        }
+        if self.chosen.len() == MAX_GROUPS {
+            return;
+        }
+        for direction in [missing.signum(), -missing.signum()] {
+            for index in start..self.groups.len() {
+                let reach = self.reach[index][usize::from(missing > 0)];
+                if self.is_done() || reach.with_timeouts(timeouts) < missing.unsigned_abs() {
+                    break;
+                }
+                if self.groups[index].delta.signum() == direction && !self.has_unused_twin(index) {
+                    self.choose(index, missing, timeouts);
+                }
+            }
+        }
+    }
+
+    /// Tries each useful number of adds from one group, beginning with as many as fit into the `missing` sum.
+    fn choose(&mut self, index: usize, missing: i64, timeouts: u32) {
+        let Group { delta, size, has_timed_out } = self.groups[index];
+        let available = if has_timed_out { size.min(timeouts) } else { size };
+        let fitting = u32::try_from((missing / delta).max(0)).map_or(available, |count| count.min(available));
+        // More adds than that overshoot, and later groups have to make up for it.
+        let back = self.reach.get(index + 1).map(|reach| reach[usize::from(delta < 0)]).unwrap_or_default();
+        let can_return = |&count: &u32| {
+            (missing - delta * i64::from(count)).unsigned_abs() <= back.with_timeouts(timeouts)
+        };
+        for count in (1..=fitting).rev().chain((fitting + 1..=available).take_while(can_return)) {
+            if self.is_done() {
+                return;
+            }
+            self.tries -= 1;
+            self.chosen.push((index, count));
+            let timeouts = if has_timed_out { timeouts - count } else { timeouts };
+            self.extend(index + 1, missing - delta * i64::from(count), timeouts);
+            self.chosen.pop();
+        }
+    }
+
+    /// True if an earlier add in flight has the same number and was not chosen. Choosing that add is always better.
+    fn has_unused_twin(&self, index: usize) -> bool {
+        let mut in_flight =
+            self.groups[..index].iter().enumerate().take_while(|(_, group)| !group.has_timed_out);
+        in_flight.any(|(twin, group)| {
+            group.delta == self.groups[index].delta && !self.chosen.iter().any(|&(chosen, _)| chosen == twin)
+        })
+    }
+
+    fn is_done(&self) -> bool {
+        self.tries == 0 || self.found.len() >= self.count
+    }
+}
