@@ -32,7 +32,7 @@ class Handler(BaseHTTPRequestHandler):
         if Handler.is_read_only:
             return 507
         try:
-            os.write(log, b"x")
+            os.write(log, b"x" * 4096)
             os.fsync(log)
         except OSError:
             Handler.is_read_only = True
