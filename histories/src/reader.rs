@@ -9,6 +9,7 @@
 //! [`Reader::mixed_keys`], [`Reader::unended`] and [`Reader::remarks`].
 
 mod completions;
+mod lock_labels;
 mod ops;
 
 use std::borrow::Cow;
@@ -36,6 +37,7 @@ use crate::printable::printable;
 use crate::records::Records;
 use crate::rules::{Breach, Open, Rules};
 use crate::times::{Began, TimeUnit, Times, Written};
+use lock_labels::LockLabels;
 use ops::Invocation;
 
 /// Yields the lines of a history. After an error it yields nothing more.
@@ -59,6 +61,7 @@ pub struct Reader<R, O> {
     /// Whether one of them was taken for a failure, which no checker looks at.
     has_skipped_ambiguous_lines: bool,
     cas_errors: CasErrors,
+    lock_labels: LockLabels,
     times: Times,
     /// Whether the lines may be in any order, since they are about to be sorted by time.
     any_order: bool,
@@ -161,6 +164,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             has_ambiguous_lines: false,
             has_skipped_ambiguous_lines: false,
             cas_errors: CasErrors::default(),
+            lock_labels: LockLabels::default(),
             times: Times::default(),
             any_order: false,
             keyed: None,
@@ -269,7 +273,18 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 add --semantics literal";
             remarks.push(remark.to_owned());
         }
+        if self.lock_labels.differ() {
+            remarks.push(
+                "the values of `acquire` and `release` were ignored, so all ops use the same lock".to_owned(),
+            );
+        }
         remarks
+    }
+
+    /// Returns a string that `acquire` and `release` ignored as their value, if it looks like the name of one of several
+    /// locks.
+    pub fn possible_lock_name(&self) -> Option<&str> {
+        self.lock_labels.possible_name()
     }
 
     /// Why the times so far do not say how much time has passed, if so. The order of the lines is known all the same.
@@ -466,6 +481,12 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         let (mut op, mut invocation) = Invocation::<O>::read(raw, &mut self.keys)?;
         let RawLine { index, time, node, .. } = *raw;
         let f = std::mem::take(&mut raw.f);
+        if raw.key.is_none()
+            && matches!(&*f, "acquire" | "release")
+            && let Some(label) = invocation.ignored_string()
+        {
+            self.lock_labels.add(label, process);
+        }
         let modifiers = std::mem::take(&mut raw.extras.modifiers);
         for modifier in &modifiers {
             if let Some(modified) = invocation.modify(modifier) {

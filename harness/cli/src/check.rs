@@ -2,11 +2,14 @@
 
 mod found;
 mod guesses;
+mod initial_hint;
 mod online;
 mod packed;
 mod report;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod ties;
 
 use std::ops::ControlFlow;

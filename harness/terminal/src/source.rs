@@ -1,5 +1,6 @@
 //! Opens histories: a file, the folder of a run, or standard input, in any format.
 
+mod compressed;
 mod infer;
 mod options;
 mod remarks;
@@ -25,6 +26,7 @@ use workload::{Isolation, Name};
 use crate::released;
 #[doc(hidden)]
 pub use crate::released::Ops;
+use compressed::{COMPRESSIONS, Compression};
 use frontend::exit::Refusal;
 use infer::Inference;
 pub use options::{FormatArg, Model, SemanticsArg, UnitArg};
@@ -55,8 +57,31 @@ pub struct Source {
 /// The history in the folder of a run, or of a Jepsen test.
 fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
-    let found = known.iter().map(|name| folder.join(name)).find(|path| path.is_file());
+    let found = known
+        .iter()
+        .flat_map(|name| plain_or_compressed(name))
+        .map(|name| folder.join(name))
+        .find(|path| path.is_file());
     found.ok_or_else(|| refuse(folder, format_args!("contains no history: none of {}", known.join(", "))))
+}
+
+/// Returns a file name, and then that name with the extension of each compression format.
+fn plain_or_compressed(name: &str) -> impl Iterator<Item = String> {
+    let compressed = COMPRESSIONS.iter().map(move |format| format!("{name}.{}", format.extension));
+    std::iter::once(name.to_owned()).chain(compressed)
+}
+
+/// Opens a file, and decompresses it if necessary.
+fn open_file(path: &Path) -> io::Result<Box<dyn BufRead>> {
+    const BUFFER: usize = 64 << 10;
+    let mut file = BufReader::with_capacity(BUFFER, File::open(path)?);
+    // The first bytes of a pipe can't be read a second time.
+    match Compression::detect(file.fill_buf()?) {
+        Some(format) if path.is_file() => {
+            Ok(Box::new(BufReader::with_capacity(BUFFER, format.open(File::open(path)?)?)))
+        }
+        _ => Ok(Box::new(file)),
+    }
 }
 
 /// The model of a history at `store/WORKLOAD/TIME/`, if that workload of Maelstrom is eventually consistent. Its
@@ -73,7 +98,9 @@ fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
 /// What to do with a file that cannot be read as it is, if its first bytes show that.
 fn conversion_hint(start: &[u8]) -> Option<&'static str> {
     match start {
-        [0x1F, 0x8B, ..] => Some("is compressed: unpack it with gunzip first"),
+        _ if Compression::detect(start).is_some() => Some(
+            "is compressed: pass the name of the file, or decompress it first, for example with `gunzip -c`",
+        ),
         [b'P', b'K', 3, 4, ..] => {
             Some("is a zip archive (or a spreadsheet), not text: write one JSON object per line instead")
         }
@@ -82,7 +109,8 @@ fn conversion_hint(start: &[u8]) -> Option<&'static str> {
         | [1..=0x7F, 0, 0, 0, ..]
         | [0, 0, 0, 1..=0x7F, ..] => Some("is in UTF-32: save it as UTF-8"),
         _ if is_for_porcupine(start) => Some(
-            "is JSON for Porcupine, which `harness convert` only exports: check the history that it was made from",
+            "is JSON for Porcupine, which is not supported because only its Go model knows what `Input` and `Output` \
+             mean: write one JSON line for each call and each return, with the fields in docs/testing/histories.md",
         ),
         _ => None,
     }
@@ -161,15 +189,12 @@ impl Source {
     pub fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
         let folder = path.is_dir();
         let path = if folder { history_in(path)? } else { path.to_owned() };
-        let recorded = path.ends_with(HISTORY) || path.ends_with(SMALL);
+        let recorded = plain_or_compressed(HISTORY).any(|name| path.ends_with(name)) || path.ends_with(SMALL);
         let run = if recorded { read_run(&path, folder)? } else { None };
         let from: Box<dyn BufRead> = if path == Path::new("-") {
             Box::new(BufReader::new(io::stdin()))
         } else {
-            Box::new(BufReader::with_capacity(
-                64 << 10,
-                File::open(&path).map_err(|error| refuse(&path, error))?,
-            ))
+            open_file(&path).map_err(|error| refuse(&path, error))?
         };
         Source::from_lines(from, path, format, reading, run)
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! INFO  jepsen.util - 0 :invoke :cas [0 3]
-//! 2024-02-26 23:39:01,300{GMT} INFO [jepsen worker 1] jepsen.util: 1 :invoke :write [0 2]
+//! 2024-02-26 23:39:01,300{GMT} INFO [jepsen worker 1] jepsen.print: 1 :invoke :write [0 2]
 //! 1 :ok :write [0 2]
 //! ```
 //!
@@ -41,8 +41,8 @@ use crate::json::{RawLine, Type};
 /// How each line of 2014 begins, in columns.
 const LOGGER: [&str; 3] = ["INFO", "jepsen.util", "-"];
 
-/// The logger of ops.
-const OP_LOGGER: &str = "jepsen.util";
+/// The logger of ops, in current and in older versions of Jepsen.
+const OP_LOGGERS: [&str; 2] = ["jepsen.print", "jepsen.util"];
 
 /// A log of one of the three kinds. The first line decides which.
 #[derive(Debug, Default)]
@@ -67,7 +67,8 @@ impl Kind {
     fn of(line: &str) -> Option<Kind> {
         let mut rest = line;
         match next_word(&mut rest) {
-            word if word == LOGGER[0] && rest.trim_start().starts_with('[') => Some(Kind::JepsenLog),
+            "INFO" | "WARN" | "ERROR" if rest.trim_start().starts_with('[') => Some(Kind::JepsenLog),
+            "INFO" if rest.trim_start().starts_with(OP_LOGGERS[0]) => Some(Kind::JepsenLog),
             word if word == LOGGER[0] => Some(Kind::Log2014),
             word if is_date(word) => Some(Kind::JepsenLog),
             _ => columns(line).ok().flatten().map(|_| Kind::HistoryTxt),
@@ -115,7 +116,9 @@ impl Log {
                 None => return Err(NotALine::Columns { found: line.split_whitespace().count() }),
             },
             Kind::JepsenLog => {
-                let Some((_, op)) = line.split_once(OP_LOGGER) else { return Ok(None) };
+                // The error of an op may name the other logger, so the first name counts.
+                let splits = OP_LOGGERS.iter().filter_map(|logger| line.split_once(logger));
+                let Some((_, op)) = splits.min_by_key(|(before, _)| before.len()) else { return Ok(None) };
                 let op = op.trim_start_matches([' ', '-', ':']);
                 // The colon of `:nemesis` was removed with the logger's.
                 let op = if op.starts_with("nemesis") { format!(":{op}") } else { op.to_owned() };
@@ -155,8 +158,12 @@ fn columns(line: &str) -> Result<Option<Vec<(Edn, Edn)>>, NotALine> {
     // Tabs separate columns, and an error may be any text.
     let mut parts = rest.splitn(3, '\t');
     if let (Some(f), Some(value)) = (parts.next(), parts.next()) {
-        for column in [f, value] {
-            data.extend(Edn::read_all(column).map_err(|error| error.why)?);
+        data.extend(Edn::read_all(f).map_err(|error| error.why)?);
+        match Edn::read_all(value) {
+            Ok(value) => data.extend(value),
+            // A nemesis may return any Clojure object, and no checker reads it.
+            Err(_) if process == ":nemesis" => data.push(Edn::Text(value.to_owned())),
+            Err(error) => return Err(error.why.into()),
         }
         error = parts.next().map(|why| Edn::Text(why.trim().to_owned()));
     } else {

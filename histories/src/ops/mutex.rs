@@ -5,6 +5,8 @@
 //! | acquire | `"f":"acquire","value":null` | the same |
 //! | release | `"f":"release","value":null` | the same |
 //!
+//! A number or a string in `value`, such as a request ID, is ignored.
+//!
 //! To acquire a held mutex is a `fail`, and so is a release by a process that does not hold it: neither
 //! changes anything. An `ok` line that says `false` is therefore refused.
 
@@ -43,10 +45,9 @@ impl Operation for MutexOp {
             "release" => MutexOp::Release,
             other => return Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
         };
-        // A name here may be that of one of several mutexes.
-        if !(asked.value.is_null() || asked.value.is_number() || asked.value == "anyone") {
-            let expected =
-                "null, a number or \"anyone\" (the name of a mutex has a field of its own: \"key\")";
+        // A list may hold the name of one of several mutexes.
+        if asked.value.is_array() || asked.value.is_object() || asked.value.is_boolean() {
+            let expected = "null, a number or a string (the name of a mutex has a field of its own: \"key\")";
             return Err(op.bad("value", expected, &asked.value));
         }
         Ok(op)

@@ -46,6 +46,11 @@ impl<O: Operation> Invocation<O> {
         Ok((op.clone(), Invocation { op, value, announced, has_result }))
     }
 
+    /// Returns the argument if it is a string that the op did not keep.
+    pub(super) fn ignored_string(&self) -> Option<&str> {
+        self.value.as_str().filter(|_| self.op.ask().value.is_null())
+    }
+
     /// Applies a modifier. Returns the changed op, if it knows that modifier.
     pub(super) fn modify(&mut self, name: &str) -> Option<O> {
         self.op = self.op.modified(name)?;

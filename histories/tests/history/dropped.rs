@@ -105,7 +105,7 @@ fn mutex_refuses_names_and_answers_of_false() {
     for (invocation, end, why) in [
         ("'value':null", "'type':'ok','result':false", Some("ends with `fail`")),
         ("'value':null", "'type':'ok','value':false", Some("ends with `fail`")),
-        ("'value':'door'", "'type':'ok'", Some("a field of its own")),
+        ("'value':['door',1]", "'type':'ok'", Some("a field of its own")),
         ("'value':'anyone'", "'type':'ok','result':{'lease':7}", None),
     ] {
         let text = json("acquire", invocation, end);

@@ -4,8 +4,9 @@ use history::NemesisOp;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::evidence::draw::imported_faults;
 use crate::evidence::draw::text::shortened;
-use crate::evidence::proof::{INTERRUPTED, INVARIANTS, ROLES};
+use crate::evidence::proof::{HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
 
 /// A fault, or a wait of the nemesis.
 #[derive(Serialize)]
@@ -25,21 +26,44 @@ pub(crate) struct Fault {
     pub(crate) awaits: bool,
 }
 
-/// All faults of a history, in the order of their beginnings.
-pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
-    struct Band<'a> {
-        f: &'a str,
-        on: Value,
-        from: u64,
-        began: u64,
-        lines: u32,
-        to: Option<u64>,
-        ended: Option<u64>,
-        error: Option<&'a str>,
+/// The lines of one fault.
+pub(super) struct Band<'a> {
+    f: &'a str,
+    /// The nodes or links that it affects, and its other settings.
+    on: Value,
+    from: u64,
+    began: u64,
+    lines: u32,
+    to: Option<u64>,
+    ended: Option<u64>,
+    pub(super) error: Option<&'a str>,
+}
+
+impl<'a> Band<'a> {
+    /// Creates a fault that begins with this line.
+    pub(super) fn new(line: &'a NemesisOp, on: Value) -> Band<'a> {
+        let error = line.error.as_deref();
+        Band { f: &line.f, on, from: line.index, began: line.time, lines: 1, to: None, ended: None, error }
     }
+
+    pub(super) fn end_at(&mut self, line: &NemesisOp) {
+        self.to = Some(line.index);
+        self.ended = Some(line.time);
+    }
+}
+
+/// True if only our own runs write such a line.
+fn is_ours(line: &NemesisOp) -> bool {
+    line.f == "await-health"
+        || line.value.get("evidence").is_some()
+        || (line.f.starts_with(HEAL) && fault(line).is_some())
+}
+
+/// Pairs the lines of our own runs, in which `heal-X` ends the fault `X` that has the same value.
+fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
     let mut bands: Vec<Band<'_>> = Vec::new();
-    for op in nemesis.iter().filter(|op| ![ROLES, INVARIANTS, INTERRUPTED].contains(&op.f.as_str())) {
-        let (f, heals) = match op.f.strip_prefix("heal-") {
+    for op in lines {
+        let (f, heals) = match op.f.strip_prefix(HEAL) {
             Some(f) => (f, true),
             None => (op.f.as_str(), false),
         };
@@ -51,24 +75,23 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
         let waits = f.starts_with("await") || f == "restart-all";
         let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
         match known {
-            Some(band) if heals || waits => (band.to, band.ended) = (Some(op.index), Some(op.time)),
+            Some(band) if heals || waits => band.end_at(op),
             Some(band) if band.lines == 1 && band.to.is_none() => {
                 band.lines = 2;
                 band.error = op.error.as_deref();
             }
             _ if heals => {}
-            _ => bands.push(Band {
-                f,
-                on,
-                from: op.index,
-                began: op.time,
-                lines: 1,
-                to: None,
-                ended: None,
-                error: op.error.as_deref(),
-            }),
+            _ => bands.push(Band::new(op, on)),
         }
     }
+    bands
+}
+
+/// All faults of a history, in the order of their beginnings.
+pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
+    let lines: Vec<_> =
+        nemesis.iter().filter(|op| ![ROLES, INVARIANTS, INTERRUPTED].contains(&op.f.as_str())).collect();
+    let bands = if nemesis.iter().any(is_ours) { own_bands(&lines) } else { imported_faults::bands(&lines) };
     let drawn = bands.iter().map(|band| {
         let label = format!("{}{}", band.f, nodes_of(&band.on));
         let name = format!("{label}{}", details_of(&band.on));

@@ -15,6 +15,7 @@ mod cycle;
 mod details;
 pub mod html;
 pub(super) mod impact;
+mod imported_faults;
 mod locks;
 mod run;
 #[cfg(test)]

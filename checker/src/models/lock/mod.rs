@@ -81,7 +81,9 @@ impl Operation for Op {
     }
 
     fn read_ask(asked: &Asked) -> Result<Op, Unreadable> {
-        let hold = if asked.value.is_null() { Some(0) } else { asked.value.as_u64() };
+        // A string, such as a request ID, is ignored. But the value of a write must be its fencing token.
+        let is_ignored = asked.value.is_null() || (asked.value.is_string() && asked.f != "write");
+        let hold = if is_ignored { Some(0) } else { asked.value.as_u64() };
         let hold = hold.ok_or_else(|| bad_value(&asked.f, "the number of the hold, or null", &asked.value));
         match asked.f.as_str() {
             "acquire" => hold.map(Op::Acquire),

@@ -9,14 +9,13 @@ use checker::draw::html::RunSummary;
 use checker::proof::unproven;
 use checker::{Assessment, Budget, By, Caveat, Checker, Diagnosis, Property, TimeUse, Verdict, Witness};
 use frontend::exit::Refusal;
-use frontend::flags::quote;
 use history::{
     Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
-use serde_json::Value;
 use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
 
+use super::initial_hint::initial_value_hint;
 use super::online::{self, Lag};
 use super::{guesses, report, ties};
 use crate::args::CheckArgs;
@@ -161,7 +160,7 @@ pub(super) fn at_once<O: Operation>(
     of_checker.extend(run.and_then(RunRecord::note_on_service));
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
     let verdict = &assessment.verdict;
-    let unread_modifier = guesses::unread_modifier(checker.name(), args, verdict, &remarks);
+    let ignored_field = guesses::ignored_field(checker.name(), args, verdict, &remarks);
 
     let doubt = if ignores_times { Some("some of its lines have no time") } else { remarks.doubt };
     let has_all_times = remarks.has_times && !remarks.lacks_some_times;
@@ -194,7 +193,7 @@ pub(super) fn at_once<O: Operation>(
     };
     let found = Findings {
         diagnosis,
-        unproven: if valid { unproven(&history).or(unchecked) } else { unread_modifier },
+        unproven: if valid { unproven(&history).or(unchecked) } else { ignored_field },
         verdict: verdict.clone(),
         ops: history.attempts.len(),
         lines,
@@ -292,27 +291,6 @@ fn write_page(
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))
 }
 
-/// A hint for histories that only lack `--initial`: a register whose initial value is unknown looks broken
-/// when that value is read.
-fn initial_value_hint(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<String> {
-    let culprit = witness.ops.iter().find(|op| op.completed == Some(witness.prefix_ends))?;
-    let seen = if culprit.f == "cas" { culprit.value.get(0)? } else { &culprit.value };
-    let mut writes =
-        history.attempts.iter().filter(|attempt| attempt.key == witness.key).filter_map(|attempt| {
-            let asked = attempt.op.ask();
-            let put = if asked.f == "cas" { asked.value.get(1)?.clone() } else { asked.value };
-            let known = attempt.ret().and(attempt.completed).is_some_and(|at| at.index < culprit.invoked);
-            (asked.f != "read").then_some((put, known))
-        });
-    let hidden = seen.is_null() || culprit.f == "write" || writes.any(|(put, known)| known || put == *seen);
-    let value = match seen {
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    };
-    let word = quote(&value);
-    (!hidden).then(|| format!("if every key had the value {value} before the first op, add --initial {word}"))
-}
-
 /// Checks the history while it is read.
 pub(super) fn by_line<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
@@ -346,7 +324,7 @@ pub(super) fn by_line<O: Operation>(
         return Err(source::refuse(&path, guesses::ask_for_unit(units)));
     }
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);
-    let unread_modifier = guesses::unread_modifier(checker.name(), args, &watched.verdict, &remarks);
+    let ignored_field = guesses::ignored_field(checker.name(), args, &watched.verdict, &remarks);
     let unchecked = audit(checker, &path, &watched.excerpt)?;
     let mut notes = with_idle_flags(args, remarks);
     notes.extend(watched.remarks);
@@ -370,7 +348,7 @@ pub(super) fn by_line<O: Operation>(
     Ok(Findings {
         verdict: watched.verdict,
         diagnosis: None,
-        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { unread_modifier },
+        unproven: if valid { unproven(&watched.excerpt).or(unchecked) } else { ignored_field },
         ops: watched.ops,
         lines: watched.lines,
         torn: reader.torn().is_some(),

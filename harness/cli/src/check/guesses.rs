@@ -17,14 +17,21 @@ pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
     args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
 }
 
-/// Why a contradiction may not be one: an op before it has a modifier that the model does not know.
-pub(super) fn unread_modifier(
+/// Explains why a contradiction may not be real, if the model has ignored a field that could matter.
+pub(super) fn ignored_field(
     model: &str,
     args: &CheckArgs,
     verdict: &Verdict,
     remarks: &Remarks,
 ) -> Option<String> {
     let Verdict::Invalid { witness } = verdict else { return None };
+    if let Some(name) = &remarks.possible_lock_name {
+        return Some(format!(
+            "the value `{}` may name one of several locks: if so, move the names to the field `key`, and otherwise \
+             remove the values",
+            printable(name)
+        ));
+    }
     let mut unread = remarks.unread_modifiers.iter();
 
     // Final reads come last, and would have chosen another model.

@@ -77,7 +77,7 @@ impl Inference {
                 None
             }
             "get" | "put" | "append" => of(Model::Kv),
-            "acquire" | "release" if line.value == "anyone" => of(Model::Mutex),
+            "acquire" | "release" if line.value.is_string() => of(Model::Mutex),
             "acquire" | "release" => of(Model::Lock),
             "change" | "watch" | "compact" => of(Model::Watch),
             "generate" => of(Model::UniqueIds),

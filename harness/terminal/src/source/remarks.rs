@@ -30,6 +30,8 @@ pub struct Remarks {
     pub units: Option<(TimeUnit, TimeUnit)>,
     /// The modifiers that the model does not know, each with the index of the first op that has it.
     pub unread_modifiers: Vec<(String, u64)>,
+    /// A value of lock ops that the model has ignored, but that [may name a lock](Reader::possible_lock_name).
+    pub possible_lock_name: Option<String>,
     /// The first read whose answer [no correct system gives](Reader::with_impossible_answers).
     pub impossible_answer: Option<Attempt<Plain, Answered>>,
 }
@@ -49,6 +51,8 @@ impl Remarks {
         self.has_ambiguous_lines |= reader.has_ambiguous_lines();
         self.unread_modifiers.extend(reader.unread_modifiers().map(|(name, index)| (name.to_owned(), index)));
         self.impossible_answer = self.impossible_answer.take().or(reader.impossible_answer().cloned());
+        self.possible_lock_name =
+            self.possible_lock_name.take().or(reader.possible_lock_name().map(str::to_owned));
         self.has_times |= reader.has_times();
         self.lacks_some_times |= reader.lacks_some_times();
         self.doubt = self.doubt.or(reader.doubtful_times());
