@@ -3,6 +3,7 @@
 use history::{Attempt, Moment, Operation, Outcome};
 use serde::Serialize;
 
+use crate::evidence::draw::html::Totals;
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::interface::Caveat;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
@@ -19,6 +20,8 @@ pub struct Assessment {
     pub caveat: Option<Caveat>,
     /// What became of the writes, if only this checker can tell.
     pub fates: Option<Fates>,
+    /// The figures of the whole history, if the checker got only some of its keys.
+    pub totals: Option<Box<Totals>>,
     /// The anomaly that the witness describes, if the history consists of transactions.
     pub isolation_anomaly: Option<IsolationAnomaly>,
     /// The weaker properties that hold although the verdict is *unknown*. The `remarks` describe them too.
@@ -33,6 +36,7 @@ impl Assessment {
             remarks,
             caveat: None,
             fates: None,
+            totals: None,
             isolation_anomaly: None,
             verified: Vec::new(),
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use history::{History, Key, Operation};
 use serde::Serialize;
 
+use super::draw::html::Totals;
 use super::draw::impact::{Loss, Outage, unsettled_keys};
 use crate::assessment::Fates;
 
@@ -29,11 +30,23 @@ impl Writes {
         is_invalid: bool,
         fates: Option<&Fates>,
     ) -> Writes {
-        let loss = Loss::assessed(history, is_invalid, fates);
+        Writes::new(&Loss::assessed(history, is_invalid, fates), Outage::longest(history), is_invalid)
+    }
+
+    /// Counts the writes of a long run. `history` has only the keys that `totals` has not omitted.
+    pub fn with_totals<O: Operation>(
+        history: &History<O, O::Ret>,
+        is_invalid: bool,
+        totals: &Totals,
+    ) -> Writes {
+        Writes::new(&totals.complete(Loss::of(history, is_invalid)), totals.longest_outage(), is_invalid)
+    }
+
+    fn new(loss: &Loss, outage: Option<Outage>, is_invalid: bool) -> Writes {
         // After a violation, the last reads may have gone to a node whose writes were about to be discarded.
         let is_unproven = is_invalid && loss.lacks_final_reads;
         let is_exact = loss.is_exact() && loss.acknowledged > 0 && !is_unproven;
-        let outage = Outage::longest(history).map(|outage| Duration::from_nanos(outage.duration()));
+        let outage = outage.map(|outage| Duration::from_nanos(outage.duration()));
         Writes {
             acknowledged: loss.acknowledged,
             lost: (is_exact || loss.lost > 0).then_some(loss.lost),

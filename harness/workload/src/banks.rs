@@ -67,6 +67,10 @@ impl Workload for Banks {
         Box::new(per_key(ops, Keys::new(self.spread, self.share), seed))
     }
 
+    fn retires_keys(&self) -> bool {
+        true
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
         vec![bank::bank(self.bank).into()]
     }

@@ -56,6 +56,10 @@ impl Workload for Counters {
         Some((Some(key.clone()), Op::Read))
     }
 
+    fn retires_keys(&self) -> bool {
+        true
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
         vec![counter::counter().into()]
     }

@@ -257,6 +257,12 @@ pub trait Workload: Send + Sync + 'static {
         false
     }
 
+    /// True if the generator uses each key for a bounded number of ops, and the only checker looks at each key separately.
+    /// A long run then doesn't need to keep its history in memory.
+    fn retires_keys(&self) -> bool {
+        false
+    }
+
     /// The checkers for the history.
     fn checkers(&self) -> Vec<Box<dyn Checker<Self::Op, Self::Ret>>>;
 }

@@ -52,6 +52,10 @@ impl Workload for Sets {
         Some((Some(key.clone()), Op::Read))
     }
 
+    fn retires_keys(&self) -> bool {
+        true
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
         vec![set::set().into()]
     }

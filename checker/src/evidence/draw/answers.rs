@@ -19,6 +19,7 @@ use crate::evidence::draw::cycle;
 use crate::evidence::draw::impact::{Holds, Loss, Outage};
 use crate::evidence::draw::run::RunSummary;
 use crate::evidence::draw::text::abridged;
+use crate::evidence::draw::totals::Totals;
 use crate::evidence::draw::words::{counted, duration, escaped, grouped};
 use crate::verdict::Witness;
 
@@ -38,6 +39,7 @@ pub(super) struct Answers<'a> {
     pub(super) diagnosis: Diagnosis,
     pub(super) loss: Loss,
     pub(super) outage: Option<Outage>,
+    pub(super) totals: Option<&'a Totals>,
     pub(super) holds: Holds,
     pub(super) faults: Vec<Fault>,
     pub(super) leaders: Vec<NewLeader>,
@@ -80,13 +82,20 @@ impl<'a> Answers<'a> {
             let mut ended = history.attempts.iter().filter_map(|op| Some((op.invoked, op.completed?)));
             ended.find(|(_, end)| end.index == witness.prefix_ends).map(|(began, end)| (began.time, end.time))
         });
+        let totals = assessment.totals.as_deref();
+        let loss = Loss::assessed(history, word == "invalid", assessment.fates.as_ref());
+        let (loss, outage) = match totals {
+            Some(totals) => (totals.complete(loss), totals.longest_outage()),
+            None => (loss, Outage::longest(history)),
+        };
         Answers {
             word,
             witness,
             start,
             diagnosis: diagnosis.unwrap_or_default(),
-            loss: Loss::assessed(history, word == "invalid", assessment.fates.as_ref()),
-            outage: start.and_then(|_| Outage::longest(history)),
+            loss,
+            outage: start.and(outage),
+            totals,
             holds: Holds::of(history),
             faults: faults(&history.nemesis),
             leaders: leaders.collect(),

@@ -10,7 +10,7 @@ use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::impact::succeeded;
 
 const MIN_COLUMNS: usize = 40;
-const MAX_COLUMNS: usize = 240;
+pub(super) const MAX_COLUMNS: usize = 240;
 
 /// The average number of ops in a column, where the limits above allow it.
 const OPS_PER_COLUMN: usize = 16;
@@ -26,24 +26,49 @@ struct Column {
     reads: Vec<u64>,
     fail: u64,
     info: u64,
-    /// How many of the writes were lost later.
-    lost: u64,
 }
 
 /// The data for the charts; `null` for a history without times.
 pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>, answers: &Answers<'_>) -> Value {
     let Some((length, origin)) = length(history).zip(answers.start) else { return Value::Null };
-    let last = length + (start(history) - origin);
-    let count = (history.attempts.len() / OPS_PER_COLUMN).clamp(MIN_COLUMNS, MAX_COLUMNS);
-    let place = |time: u64| {
-        let place = u128::from(time.saturating_sub(origin)) * count as u128 / (u128::from(last) + 1);
-        usize::try_from(place).unwrap_or(count - 1)
+    let (last, mut columns) = if let Some(totals) = answers.totals {
+        totals.columns()
+    } else {
+        let last = length + (start(history) - origin);
+        (last, columns(history, origin, last))
     };
 
+    let mut lost: Vec<u64> = answers.loss.moments.iter().map(|moment| moment.time).collect();
+    let mut lost_by_column = vec![0_u64; columns.len()];
+    for &time in &lost {
+        lost_by_column[place(time.saturating_sub(origin), last, columns.len())] += 1;
+    }
+    for (column, lost) in columns.iter_mut().zip(lost_by_column) {
+        column["lost"] = lost.into();
+    }
+    lost.dedup_by_key(|time| *time / (last / MAX_MARKS));
+
+    json!({
+        "last": last,
+        "columns": columns,
+        "lost": { "count": answers.loss.moments.len(), "times": lost },
+        "outage": answers.outage.map(|outage| json!({ "from": outage.from, "to": outage.to })),
+        "violation": answers.violation.map(|(_, answered)| answered),
+    })
+}
+
+/// Returns the column of a time, if `count` columns cover the times from 0 to `last`.
+fn place(time: u64, last: u64, count: usize) -> usize {
+    let place = u128::from(time) * count as u128 / (u128::from(last) + 1);
+    usize::try_from(place).map_or(count - 1, |place| place.min(count - 1))
+}
+
+fn columns<O: Operation>(history: &History<O, O::Ret>, origin: u64, last: u64) -> Vec<Value> {
+    let count = (history.attempts.len() / OPS_PER_COLUMN).clamp(MIN_COLUMNS, MAX_COLUMNS);
     let mut columns = vec![Column::default(); count];
     for attempt in &history.attempts {
         let Some(ended) = attempt.completed else { continue };
-        let column = &mut columns[place(ended.time)];
+        let column = &mut columns[place(ended.time.saturating_sub(origin), last, count)];
         let latency = ended.time.saturating_sub(attempt.invoked.time) / 1_000;
         if attempt.failed() {
             column.fail += 1;
@@ -57,22 +82,10 @@ pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>, answers: &Answe
             }
         }
     }
-    let mut lost: Vec<u64> = answers.loss.moments.iter().map(|moment| moment.time).collect();
-    for &time in &lost {
-        columns[place(time)].lost += 1;
-    }
-    lost.dedup_by_key(|time| *time / (last / MAX_MARKS));
-
-    let columns = columns.into_iter().map(|Column { writes, reads, fail, info, lost }| {
-        json!({ "writes": series(writes), "reads": series(reads), "fail": fail, "info": info, "lost": lost })
+    let columns = columns.into_iter().map(|Column { writes, reads, fail, info }| {
+        json!({ "writes": series(writes), "reads": series(reads), "fail": fail, "info": info })
     });
-    json!({
-        "last": last,
-        "columns": columns.collect::<Vec<Value>>(),
-        "lost": { "count": answers.loss.moments.len(), "times": lost },
-        "outage": answers.outage.map(|outage| json!({ "from": outage.from, "to": outage.to })),
-        "violation": answers.violation.map(|(_, answered)| answered),
-    })
+    columns.collect()
 }
 
 fn series(mut latencies: Vec<u64>) -> Value {

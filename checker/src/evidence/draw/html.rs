@@ -23,6 +23,7 @@ use crate::verdict::Verdict;
 
 pub use crate::evidence::draw::details::{LogKind, LogLine, RunDetails};
 pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
+pub use crate::evidence::draw::totals::Totals;
 
 const BEGINNING: &str = include_str!("assets/beginning.html");
 const TEMPLATE: &str = include_str!("assets/page.html");
@@ -104,7 +105,7 @@ pub fn report<O: Operation>(
         "cycle": cycle,
         "locks": locks::figure(&answers.holds, witness),
         "charts": charts(history, &answers),
-        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers.holds, start),
+        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers, start),
         "logs": logs(more, &answers.diagnosis),
     });
     make_printable(&mut scene);
@@ -125,11 +126,11 @@ pub fn report<O: Operation>(
         ("{{answers}}", answers.html()),
         ("{{explanation}}", answers.explanation()),
         ("{{remarks}}", remarks(verdict, run, more, has_lost_commits)),
-        ("{{facts}}", escaped(&abridged(&facts(history, verdict)))),
+        ("{{facts}}", escaped(&abridged(&facts(history, verdict, answers.totals)))),
         ("{{below}}", witness.map_or_else(String::new, details)),
         ("{{faults}}", run.sent() + &run.described_faults()),
         ("{{commands}}", run.commands()),
-        ("{{foot}}", escaped(&footer(history, witness, &drawn.ops))),
+        ("{{foot}}", escaped(&footer(history, witness, &drawn.ops, answers.totals))),
         ("{{scene}}", scene),
         ("{{scripts}}", SCRIPTS.join("\n")),
     ];

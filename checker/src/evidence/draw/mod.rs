@@ -6,6 +6,7 @@
 //! - `impact` measures lost writes, outages and overlapping holds of locks, and `answers` puts them into words.
 //! - `cycle`, `locks`, `charts` and `timeline` compute the data of one figure each. The script of the same name
 //!   in `assets` draws it. `bands` has the faults, which several figures show.
+//! - `totals` has the figures of a history that is too long to keep in memory.
 //! - `words` and `run` write the remaining text. `details` has the logs of a run, which `logs.js` shows.
 
 mod answers;
@@ -22,4 +23,5 @@ mod run;
 pub(super) mod testing;
 pub mod text;
 mod timeline;
+mod totals;
 mod words;

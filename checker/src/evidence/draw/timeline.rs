@@ -17,8 +17,10 @@ use history::{Attempt, History, Key, NodeId, Operation, Process};
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
-use crate::evidence::draw::impact::{Hold, Holds};
+use crate::evidence::draw::answers::Answers;
+use crate::evidence::draw::impact::Hold;
 use crate::evidence::draw::text::{label, shortened};
+use crate::evidence::draw::totals::Totals;
 use crate::evidence::draw::words::{counted, grouped, pairs};
 use crate::evidence::explain::witness_op;
 use crate::span::Span;
@@ -87,7 +89,7 @@ pub(super) fn figure<O: Operation>(
     verdict: &Verdict,
     witness: Option<&Witness>,
     drawn: &Drawn,
-    holds: &Holds,
+    answers: &Answers<'_>,
     start: u64,
 ) -> Value {
     let lanes = Lanes::of(history, drawn);
@@ -96,7 +98,7 @@ pub(super) fn figure<O: Operation>(
         Verdict::Valid { linearization: Some(linearization), .. } => orders(linearization, history, drawn),
         _ => FxHashMap::default(),
     };
-    let holds: FxHashMap<u64, &Hold> = holds.0.iter().map(|hold| (hold.asked, hold)).collect();
+    let holds: FxHashMap<u64, &Hold> = answers.holds.0.iter().map(|hold| (hold.asked, hold)).collect();
     let ends = witness.map(|witness| witness.prefix_ends);
     let culprit = witness.and_then(Witness::culprit).map(|op| op.invoked);
     let ops = drawn.ops.iter().map(|&place| {
@@ -135,10 +137,10 @@ pub(super) fn figure<O: Operation>(
         "ends": ends,
         "lines": lines,
         "window": [drawn.window.0, drawn.window.1],
-        "density": density(history),
+        "density": answers.totals.map_or_else(|| density(history), Totals::density),
         "caption": format!(
             "The whole history: {} in {} lines. All lines are equally wide, whatever their time. The frame is the part drawn below, which scrolls.",
-            counted(history.attempts.len(), "op"),
+            counted(answers.totals.map_or(history.attempts.len(), |totals| totals.ops), "op"),
             grouped(lines)
         ),
     })

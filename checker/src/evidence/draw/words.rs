@@ -6,6 +6,7 @@ use std::time::Duration;
 use history::{Attempt, History, Key, Operation, printable_lines};
 
 use crate::evidence::draw::text::{label, shortened};
+use crate::evidence::draw::totals::Totals;
 use crate::verdict::{By, Verdict, Why, Witness, WitnessOp};
 
 /// How many characters of a value are shown.
@@ -33,11 +34,15 @@ pub(super) fn capitalized(reason: &str) -> String {
     format!("{}{}.", first.unwrap_or_default(), letters.as_str())
 }
 
-pub(super) fn facts<O: Operation>(history: &History<O, O::Ret>, verdict: &Verdict) -> String {
+pub(super) fn facts<O: Operation>(
+    history: &History<O, O::Ret>,
+    verdict: &Verdict,
+    totals: Option<&Totals>,
+) -> String {
     let torn = if history.torn.is_some() { " Its last line is torn." } else { "" };
     match verdict {
         Verdict::Valid { linearization: Some(found), .. } => {
-            let keys = found.keys.len();
+            let keys = found.keys.len() + totals.map_or(0, |totals| totals.omitted_keys);
             format!(
                 "An order was found for the ops of {}, and verified. Dots show when each took effect.{torn}",
                 if keys == 1 {
@@ -85,9 +90,10 @@ pub(super) fn footer<O: Operation>(
     history: &History<O, O::Ret>,
     witness: Option<&Witness>,
     drawn: &[usize],
+    totals: Option<&Totals>,
 ) -> String {
-    let left_out = (history.attempts.len() - drawn.len()) as u64;
-    if left_out == 0 {
+    let ops = totals.map_or(history.attempts.len(), |totals| totals.ops);
+    if ops == drawn.len() {
         return "All ops are drawn.".to_owned();
     }
     let same_key = |attempt: &&Attempt<O, O::Ret>| witness.is_some_and(|witness| attempt.key == witness.key);
@@ -105,7 +111,7 @@ pub(super) fn footer<O: Operation>(
     format!(
         "{} of {} ops are drawn, {near} The rest is counted in the strip above the timeline.",
         grouped(drawn.len() as u64),
-        grouped(history.attempts.len() as u64)
+        grouped(ops as u64)
     )
 }
 

@@ -2,10 +2,12 @@
 //! compiled once for each. So there is little of it: [`Ops`] hides the types from the rest of the run.
 
 use std::any::Any;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
+use checker::draw::html::Totals;
 use checker::{Assessment, Budget, Checker, Fates, IsolationAnomaly, Verdict, Writes, proof};
 use history::{History, Key, Kind, Line, Observation, Operation, Outcome, Pairing, Process, Untyped};
 use nemesis::{NodeId, Nodes};
@@ -18,10 +20,12 @@ use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 use crate::cluster::interface::protocol::PendingOp;
 use crate::error::Error;
 use crate::execution::findings::Check;
+use crate::execution::long_history::{LongHistory, Omitted};
 use crate::execution::online_check::{OnlineCheck, WAITING};
 use crate::execution::open_op::{Cause, Open};
 use crate::execution::read_round::ReadRound;
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
+use crate::execution::resources::{check_budget, max_resident_history};
 use crate::execution::script::Script;
 use crate::settings::Settings;
 use crate::settings::overrides::ScriptedOp;
@@ -74,6 +78,9 @@ pub(crate) trait Ops: Send {
     /// Whether the final reads are repeated after all nodes were killed and started again.
     fn outlive_all_nodes(&self) -> bool;
 
+    /// Allows a [long history](LongHistory) to leave memory, because it can be read back from this file.
+    fn rely_on_file(&mut self, history: PathBuf);
+
     /// Also checks all that is recorded from now on at once.
     fn check_online(&mut self, online: &mut OnlineCheck);
 
@@ -113,6 +120,8 @@ pub(crate) struct Checked {
     pub(crate) redeliveries: Option<u64>,
     /// For the report, which measures, explains and draws it.
     pub(crate) history: Box<dyn AnyHistory>,
+    /// The figures of the whole history, if `history` has only some of its keys.
+    pub(crate) totals: Option<Totals>,
     /// What became of the writes, if only a checker can tell.
     pub(crate) fates: Option<Fates>,
     /// The anomaly of isolation that each of the `checks` has found, if any.
@@ -120,10 +129,24 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
+    /// Adds the results for the keys of a long history that were checked before.
+    fn including(mut self, omitted: Option<Omitted>) -> Checked {
+        let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
+        self.totals = Some(totals);
+        self.unproven = unproven;
+        self.caveat = caveat.or(self.caveat);
+        self.took += took;
+        if let Some(check) = self.checks.last_mut() {
+            check.remarks.extend(remark);
+        }
+        self
+    }
+
     /// Returns what the check with this index has found.
     pub(crate) fn assessment(&self, index: usize) -> Assessment {
         let mut assessment = Assessment::new(self.checks[index].verdict.clone(), Vec::new());
         assessment.fates.clone_from(&self.fates);
+        assessment.totals = self.totals.clone().map(Box::new);
         assessment.isolation_anomaly = self.isolation_anomalies.get(index).cloned().flatten();
         assessment
     }
@@ -204,7 +227,10 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     nodes: usize,
     /// The workload's generator during a round of reads.
     suspended: Option<BoxedGenerator<'a, W>>,
+    /// The lines that are in memory.
     pub(super) history: Pairing<W::Op, W::Ret>,
+    /// Present if ops may leave memory.
+    long: Option<LongHistory<W::Op>>,
     /// Checkers that get every line at once. Without its type, since a queue is much code.
     online: Vec<SyncSender<Box<dyn Any + Send>>>,
     sql: Option<Terms>,
@@ -234,6 +260,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
             suspended: None,
             clients: ClientSlots::new(concurrency, nodes, generator),
             history: Pairing::default(),
+            long: None,
             online: Vec::new(),
             sql: None,
             timeout: PATIENCE,
@@ -263,7 +290,10 @@ impl<'a, W: Workload> OpsOf<'a, W> {
     fn push(&mut self, line: Line<W::Op, W::Ret>) {
         // A checker that has found a violation receives no more.
         self.online.retain(|checker| checker.send(Box::new(line.clone())).is_ok());
-        self.history.push(line);
+        match &mut self.long {
+            Some(long) => long.push(line, &mut self.history),
+            None => self.history.push(line),
+        }
     }
 }
 
@@ -333,6 +363,9 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
 
     fn conclude(&mut self) {
         self.clients.conclude();
+        if let Some(long) = &mut self.long {
+            long.conclude();
+        }
     }
 
     fn can_read_keys(&self) -> bool {
@@ -344,7 +377,11 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             return Vec::new();
         }
         self.push_nemesis();
-        Writes::unsettled_keys(&self.history.history().untyped())
+        let checkers = self.checkers();
+        match self.long.as_mut().filter(|long| long.has_dropped_ops()) {
+            Some(long) => long.unsettled_keys(self.history.history(), &*checkers[0]),
+            None => Writes::unsettled_keys(&self.history.history().untyped()),
+        }
     }
 
     fn begin_read_round(&mut self, keys: &[Key], max_failures: u32) {
@@ -380,12 +417,20 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         self.workload.outlives_all_nodes()
     }
 
+    fn rely_on_file(&mut self, history: PathBuf) {
+        let has_other_checker =
+            self.other_checker.as_ref().is_some_and(|(find, choice)| find(choice).is_some());
+        if self.workload.retires_keys() && !has_other_checker {
+            self.long = Some(LongHistory::new(history, max_resident_history()));
+        }
+    }
+
     fn check_online(&mut self, online: &mut OnlineCheck) {
         for checker in self.checkers().into_iter().filter(|checker| checker.can_fail_early()) {
             let (sender, lines) = sync_channel(WAITING);
             self.online.push(sender);
+            let budget = Budget { time: Duration::MAX, ..check_budget(0) };
             online.add(Box::new(move || {
-                let budget = Budget { time: Duration::MAX, ..Budget::default() };
                 let typed =
                     |line: Box<dyn Any + Send>| *line.downcast().expect("the lines are of this workload");
                 checker.watch(&mut lines.into_iter().map(typed), &budget, &mut |_| {})
@@ -402,17 +447,17 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         self.push_nemesis();
         self.online.clear(); // there are no more lines
         let checkers = self.checkers();
-        let OpsOf { workload, history, .. } = *self;
-        let (history, found_online) = (history.finish(), online.conclude());
-        let unproven = proof::unproven(&history.untyped());
-        let unproven = unproven.map(|why| match history.attempts.first().map(|first| &first.outcome) {
-            Some(Outcome::Fail(first) | Outcome::Info(first))
-                if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>
-            {
-                format!("{why}; the first one: {first}")
-            }
-            _ => why,
-        });
+        let OpsOf { workload, history, long, recorder, .. } = *self;
+        let found_online = online.conclude();
+        let mut history = history.finish();
+        let mut omitted = None;
+        if let Some(long) = long.filter(LongHistory::has_dropped_ops) {
+            let (selected, others) = long.finish(&history, &*checkers[0]);
+            history = selected;
+            omitted = Some(others);
+        }
+        let unproven = if omitted.is_some() { None } else { unproven(&history.untyped()) };
+        let budget = check_budget(recorder.tally().invoked);
         let began = Instant::now();
         let mut is_excused = may_lose_from.is_some();
         let mut all_fates = None;
@@ -421,11 +466,11 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let mut anomalies = Vec::new();
         for checker in checkers {
             let Assessment { mut verdict, remarks, caveat, fates, mut isolation_anomaly, .. } =
-                checker.assess(&history, &Budget::default());
+                checker.assess(&history, &budget);
             first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
             all_fates = all_fates.or(fates);
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
-                let before = checker.assess(&history.before(from), &Budget::default());
+                let before = checker.assess(&history.before(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
                     verdict = before.verdict;
                     isolation_anomaly = before.isolation_anomaly;
@@ -450,7 +495,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let invariants = history.nemesis.iter().flat_map(Finding::recorded_in).collect();
         let redeliveries = workload.redeliveries(&history);
         let history = Box::new(history);
-        Checked {
+        let checked = Checked {
             checks,
             is_excused,
             took,
@@ -460,10 +505,25 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             invariants,
             redeliveries,
             history,
+            totals: None,
             fates: all_fates,
             isolation_anomalies: anomalies,
-        }
+        };
+        checked.including(omitted)
     }
+}
+
+/// Explains why the history could not have shown a violation, if so.
+fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
+    let why = proof::unproven(history)?;
+    Some(match history.attempts.first().map(|first| &first.outcome) {
+        Some(Outcome::Fail(first) | Outcome::Info(first))
+            if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>
+        {
+            format!("{why}; the first one: {first}")
+        }
+        _ => why,
+    })
 }
 
 /// What the history has in place of an invalid response.

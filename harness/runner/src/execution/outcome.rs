@@ -56,6 +56,8 @@ pub(crate) struct Ending {
     pub(crate) own_failure: Option<String>,
     /// The same, or why another part of the harness has not done its job.
     pub(crate) harness_failure: Option<String>,
+    /// The explanation if the main phase ended early to keep enough memory or disk space for the check.
+    pub(crate) shortage: Option<String>,
     /// Whether the run was cancelled.
     pub(crate) interrupted: bool,
     /// Whether some final reads have no answer.

@@ -1,6 +1,8 @@
 //! The record of a run's settings, builds and machine: `run.json`.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use nemesis::NodeId;
@@ -109,12 +111,19 @@ pub(super) fn resolved(program: &Path) -> PathBuf {
 pub(super) fn fingerprint(program: &Path) -> Value {
     let found = find_program_of(program);
     let (target, program) = (resolved(&found), &found);
-    match std::fs::read(program) {
-        Ok(content) => json!({
+    match size_and_checksum(program) {
+        Ok((bytes, checksum)) => json!({
             "path": target.to_string_lossy(),
-            "bytes": content.len(),
-            "crc32c": format!("{:08x}", crc32c::crc32c(&content)),
+            "bytes": bytes,
+            "crc32c": format!("{checksum:08x}"),
         }),
         Err(error) => json!({ "path": target.to_string_lossy(), "error": error.to_string() }),
     }
+}
+
+/// Reads the file in pieces, because a program can be larger than all other memory of the run.
+fn size_and_checksum(path: &Path) -> io::Result<(u64, u32)> {
+    let mut checksum = crc32c::Crc32cWriter::new(io::sink());
+    let bytes = io::copy(&mut File::open(path)?, &mut checksum)?;
+    Ok((bytes, checksum.crc32c()))
 }

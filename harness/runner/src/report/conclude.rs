@@ -85,6 +85,7 @@ pub(crate) fn conclude(
     };
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&report, layout, &played));
+    coverage_notes.extend(ending.shortage.clone());
     let durability_note = note_on_durability(layout, &played);
 
     // Explain a run that is not valid.
@@ -102,7 +103,10 @@ pub(crate) fn conclude(
     report.faults = played.faults;
 
     // Write the page and the results.
-    let writes = Writes::with_fates(&history, verdict == Invalid, fates);
+    let writes = match &checked.totals {
+        Some(totals) => Writes::with_totals(&history, verdict == Invalid, totals),
+        None => Writes::with_fates(&history, verdict == Invalid, fates),
+    };
     let mut results = Results {
         own_faults: played.own.reports,
         left: ending.left,
@@ -132,9 +136,9 @@ pub(crate) fn conclude(
     coverage_notes.extend(note.iter().chain(&durability_note).cloned());
     results.report.notes.extend(coverage_notes.iter().cloned());
     results.coverage_notes = coverage_notes;
-    explanations.extend(note.into_iter().chain(durability_note));
+    explanations.extend(note.into_iter().chain(durability_note).chain(ending.shortage));
     write_page(&results, &history, &shown, explanations, settings, folder)?;
-    keep_certificates(folder, &mut results.report.checks)?;
+    keep_certificates(folder, &mut results.report.checks, checked.totals.is_none())?;
     folder.write_json("results.json", &results)?;
     Ok(results)
 }
@@ -210,8 +214,8 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 
-/// Moves certificates into a file of their own: they are as long as the history.
-fn keep_certificates(folder: &Folder, checks: &mut [Check]) -> Result<(), Error> {
+/// Moves certificates into a file of their own: they are as long as the history. Drops those that cover only some keys.
+fn keep_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) -> Result<(), Error> {
     let mut certificates = BTreeMap::new();
     for check in checks {
         if let Verdict::Valid { linearization } = &mut check.verdict
@@ -220,7 +224,7 @@ fn keep_certificates(folder: &Folder, checks: &mut [Check]) -> Result<(), Error>
             certificates.insert(check.name, certificate);
         }
     }
-    if certificates.is_empty() {
+    if certificates.is_empty() || !are_complete {
         return Ok(());
     }
     let json = serde_json::to_vec(&certificates).expect("names and numbers are JSON");

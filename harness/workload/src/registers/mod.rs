@@ -92,6 +92,10 @@ impl Workload for Registers {
         Some((Some(key.clone()), Op::Read))
     }
 
+    fn retires_keys(&self) -> bool {
+        true
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker<Op, Ret>>> {
         match self.values {
             Values::Unique => vec![register::register().into()],

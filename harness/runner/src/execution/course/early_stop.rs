@@ -1,20 +1,39 @@
-//! The steps that follow a violation under `--fail-fast`.
+//! The steps that follow an early end of the main phase: a violation under `--fail-fast`, or a
+//! [shortage](crate::execution::resources) of memory or disk space.
 //!
-//! A read that misses a write doesn't show whether the write is lost. So the run stops writing, heals the cluster and
+//! A read that misses a write doesn't show whether the write is lost. So after a violation the run stops writing, heals the cluster and
 //! does its final reads. No write may happen in between, because it could replace the one that was missed.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use history::Key;
+use nemesis::Time;
 
 use super::Run;
 use super::final_reads::{FINAL_READS, TRIES_PER_NODE};
 use super::recovery::AFTER_HEAL;
 use crate::error::Error;
+use crate::execution::doubt::Reason;
 use crate::execution::drive::Drive;
 use crate::execution::recorder::Recorder;
 
+/// A run that has to stop sooner than this has tested too little to be valid.
+const MIN_MEANINGFUL_RUN: Duration = Duration::from_secs(10);
+
 impl Run {
+    /// Records why the main phase ends now. The run then heals and checks as it would at its time limit.
+    pub(super) fn note_shortage(&mut self, why: &str, recorder: &Recorder) {
+        let lasted = recorder.time().since(Time::default());
+        let planned = self.settings.plan.time_limit;
+        let note =
+            format!("stopped early, after {:.1} of {} s: {why}", lasted.as_secs_f64(), planned.as_secs_f64());
+        if lasted < MIN_MEANINGFUL_RUN.min(planned / 2) {
+            self.ending.doubts.push(Reason::TooFewOps.because(note));
+        } else {
+            self.ending.shortage = Some(note);
+        }
+    }
+
     /// Reads the key of the violation at every node while the faults are still active.
     ///
     /// The online check lags behind the clients, so they have often overwritten the missed write by now. A node that is

@@ -21,7 +21,7 @@ use crate::execution::recorder::Recorder;
 /// How often the nodes are compared until they agree: by the harness, and by a command of the system file.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// How long the final reads may take.
+/// How long the final reads may take in a short run.
 pub(super) const FINAL_READS: Duration = Duration::from_mins(1);
 /// How long after its acknowledgement a write may be missing at every node before it counts as lost.
 const MAX_LAG: Duration = Duration::from_secs(5);
@@ -191,12 +191,14 @@ impl Run {
             return Ok(());
         }
         drive.conclude();
-        let end = drive.run(Instant::now() + FINAL_READS, &self.cancel).await?;
+        // A longer run has used more keys.
+        let limit = FINAL_READS.max(self.ending.lasted / 4);
+        let end = drive.run(Instant::now() + limit, &self.cancel).await?;
         self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
         let missing = match (end, drive.given_up()) {
             (End::Done, 0) | (End::Cancelled, _) => return Ok(()),
             (End::Done, some) => format!("{some} of the final reads were never answered"),
-            (End::OutOfTime, _) => format!("the final reads did not finish within {FINAL_READS:?}"),
+            (End::OutOfTime, _) => format!("the final reads did not finish within {limit:.0?}"),
         };
         let error = recorder
             .with_log(|log| log.latest_error().map(|error| format!("; the last error: {error:.200}")));
@@ -209,11 +211,13 @@ impl Run {
     ///
     /// This ends when the nodes show the writes, or after a round that began at least [`MAX_LAG`] after the newest one.
     async fn reread_unsettled_keys(&self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
-        let deadline = Instant::now() + FINAL_READS;
+        let mut deadline = None;
         let mut pause = Duration::ZERO;
         let mut last_round = None;
-        while !self.cancel.is_cancelled() && Instant::now() < deadline {
+        while !self.cancel.is_cancelled() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
             let (keys, acknowledged): (Vec<Key>, Vec<Duration>) = drive.unsettled_keys().into_iter().unzip();
+            // Finding the keys for the first time takes long if the history has to be read back.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + FINAL_READS);
             let Some(newest) = acknowledged.into_iter().max() else { break };
             let overdue = recorder.instant(Time::default().after(newest + MAX_LAG));
             if last_round.is_some_and(|began| began >= overdue) {

@@ -14,7 +14,8 @@
 //! clean up ─ stop all nodes ─ check the history
 //! ```
 //!
-//! A violation under `--fail-fast` ends the main phase early: see [`early_stop`]. An interruption skips to the cleanup.
+//! A violation under `--fail-fast` ends the main phase early, and so does a shortage of memory or disk space: see
+//! [`early_stop`]. An interruption skips to the cleanup.
 
 mod early_stop;
 mod final_reads;
@@ -61,6 +62,7 @@ use crate::execution::outcome::{Ending, Outcome};
 use crate::execution::play::{Player, Recovery};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::recorder::Recorder;
+use crate::execution::resources::shortage;
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
 use crate::execution::schedule::nemesis_of;
 use crate::folder::Folder;
@@ -135,6 +137,7 @@ impl Run {
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
         let mut ops = ops_of(&self.settings, &recorder)?;
+        ops.rely_on_file(self.folder.file("history.jsonl"));
         if let Some(cluster) = cluster {
             Box::pin(self.carry_out_on(cluster, &mut *ops, &recorder, &mut record)).await?;
         } else {
@@ -415,6 +418,7 @@ impl Run {
             end = drive.run_beside_faults(deadline, follows_system, self.online.ending()) => driven = end,
             // The nemesis ends by itself only if it fails.
             ended = &mut nemesis => failed = Some(ended),
+            why = shortage(self.folder.file("history.jsonl")) => self.note_shortage(&why, recorder),
         }
         let lasted = recorder.time().since(Time::default());
         self.ending.lasted = lasted;

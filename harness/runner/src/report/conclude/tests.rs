@@ -57,6 +57,7 @@ fn good_run() -> Scenario {
         invariants: Vec::new(),
         redeliveries: None,
         history: Box::new(history::Pairing::<history::Plain, _>::default().finish()),
+        totals: None,
         fates: None,
         isolation_anomalies: Vec::new(),
     };

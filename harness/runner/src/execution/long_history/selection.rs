@@ -1,0 +1,87 @@
+//! Chooses the keys of a long history whose ops stay in memory for the final check and the report.
+
+use std::collections::HashSet;
+
+use checker::{Assessment, Verdict};
+use history::Key;
+
+/// The most keys that are kept for each [`Reason`].
+pub(super) const MAX_KEYS: usize = 200;
+
+/// The reason to keep a key. Each has its own quota, so that many lost writes can't displace one stale read.
+#[derive(Clone, Copy)]
+enum Reason {
+    Violation,
+    ViolationInFinalRead,
+    Undecided,
+    /// The run will read the key again.
+    Unsettled,
+}
+
+/// The results of checking keys one at a time.
+#[derive(Default)]
+pub(super) struct Selection {
+    kept: HashSet<Option<Key>>,
+    /// The number of keys for each [`Reason`], whether they were kept or not.
+    counts: [usize; 4],
+    valid: usize,
+}
+
+/// The facts about one key, after its check.
+pub(super) struct KeyResult<'a> {
+    pub(super) key: &'a Option<Key>,
+    pub(super) assessment: &'a Assessment,
+    pub(super) is_unsettled: bool,
+    /// True if the report needs the key whatever its verdict.
+    pub(super) is_shown: bool,
+}
+
+impl Selection {
+    /// Counts a key, and returns whether to keep it. The final reads begin at the line `final_reads`.
+    pub(super) fn add(&mut self, result: &KeyResult<'_>, final_reads: u64) -> bool {
+        let reason = match &result.assessment.verdict {
+            Verdict::Invalid { witness } if witness.prefix_ends < final_reads => Some(Reason::Violation),
+            Verdict::Invalid { .. } => Some(Reason::ViolationInFinalRead),
+            Verdict::Valid { .. } if result.assessment.caveat.is_none() => {
+                self.valid += 1;
+                result.is_unsettled.then_some(Reason::Unsettled)
+            }
+            Verdict::Valid { .. } | Verdict::Unknown { .. } => Some(Reason::Undecided),
+        };
+        let mut is_kept = result.is_shown;
+        if let Some(reason) = reason {
+            self.counts[reason as usize] += 1;
+            is_kept |= self.counts[reason as usize] <= MAX_KEYS;
+        }
+        if is_kept {
+            self.kept.insert(result.key.clone());
+        }
+        is_kept
+    }
+
+    #[expect(clippy::ref_option, reason = "the set is looked up by reference")]
+    pub(super) fn contains(&self, key: &Option<Key>) -> bool {
+        self.kept.contains(key)
+    }
+
+    /// Tells the user how the history was checked.
+    pub(super) fn remark(&self) -> String {
+        let failed =
+            self.counts[Reason::Violation as usize] + self.counts[Reason::ViolationInFinalRead as usize];
+        let retried = match self.counts[Reason::Undecided as usize] {
+            0 => String::new(),
+            keys => format!(", {keys} needed a longer search"),
+        };
+        format!(
+            "the history was too long to keep in memory, so its keys were checked one at a time: {} passed, {failed} \
+             failed{retried}",
+            self.valid
+        )
+    }
+
+    /// Returns a caveat if the final check doesn't get every undecided key.
+    pub(super) fn caveat(&self) -> Option<String> {
+        let undecided = self.counts[Reason::Undecided as usize];
+        (undecided > MAX_KEYS).then(|| format!("the checker could not decide {undecided} keys in time"))
+    }
+}
