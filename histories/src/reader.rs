@@ -275,7 +275,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
         if self.lock_labels.differ() {
             remarks.push(
-                "the values of `acquire` and `release` were ignored, so all ops use the same lock".to_owned(),
+                "the values of `acquire` and `release` were ignored; to check several locks, name them in `key`".to_owned(),
             );
         }
         remarks

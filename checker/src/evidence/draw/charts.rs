@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::impact::succeeded;
+use crate::evidence::proof::ROLES;
 
 const MIN_COLUMNS: usize = 40;
 pub(super) const MAX_COLUMNS: usize = 240;
@@ -17,6 +18,9 @@ const OPS_PER_COLUMN: usize = 16;
 
 /// Lost writes get at most about this many marks; the others would be drawn on top of them.
 const MAX_MARKS: u64 = 1_000;
+
+/// A nemesis line that seems to come more than a day before the first op has no timestamp of its own.
+const MAX_LEAD_TIME: u64 = 86_400 * 1_000_000_000;
 
 /// The ops that ended in one column.
 #[derive(Clone, Default)]
@@ -101,9 +105,11 @@ pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> 
     (length > history.lines.max(1_000_000)).then_some(length)
 }
 
-/// When the first op was invoked. The clocks of recorders may have begun long before.
+/// The time of the first op or fault. The clocks of recorders may have begun long before.
 pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
-    history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default()
+    let first_op = history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default();
+    let faults = history.nemesis.iter().filter(|line| line.f != ROLES).map(|line| line.time);
+    faults.filter(|time| first_op.saturating_sub(*time) < MAX_LEAD_TIME).fold(first_op, u64::min)
 }
 
 /// The smallest value that at least `permille` of a thousand values do not exceed.

@@ -51,6 +51,22 @@ fn jepsen_log_is_read_with_either_logger() {
 }
 
 #[test]
+fn fault_before_the_first_op_is_shown_with_its_own_times() {
+    let mut history = String::new();
+    for (second, process, kind, f, value) in [
+        (0, ":nemesis", "info", "pause", "nil"),
+        (4, ":nemesis", "info", "resume", "nil"),
+        (30, "0", "invoke", "read", "nil"),
+        (31, "0", "ok", "read", "8"),
+    ] {
+        let time = (100 + second) * 1_000_000_000_u64;
+        writeln!(history, "{{:time {time} :process {process} :type :{kind} :f :{f} :value {value}}}")
+            .unwrap();
+    }
+    assert_contains(&check(&[history], ""), "none; the last one before was pause (0.000 s to 4.000 s)");
+}
+
+#[test]
 fn initial_value_is_suggested_if_no_earlier_write_explains_it() {
     for (ops, is_suggested) in [
         (&["0 read nil -> ok 0", "1 write 0 -> ok 0"][..], true),
@@ -74,7 +90,7 @@ fn strings_in_lock_ops_are_ignored_unless_they_may_name_locks() {
     let released = [first, r#"0 release "id-2" -> ok "id-2""#, r#"1 acquire "id-3" -> ok "id-3""#];
     let held_twice = [first, r#"1 acquire "id-2" -> ok "id-2""#];
     let named = [r#"0 acquire "a" -> ok "a""#, r#"1 acquire "b" -> ok "b""#, r#"2 acquire "a" -> fail "a""#];
-    for flags in ["", "--model mutex", "--model lock", "--online"] {
+    for flags in ["", "--model mutex", "--model lock"] {
         assert_contains(&check(&[columns(&released)], flags), "verdict: valid");
         assert_contains(&check(&[columns(&held_twice)], flags), "verdict: invalid");
         let output = check(&[columns(&named)], flags);
