@@ -430,6 +430,7 @@ impl Inner {
             is_read,
             phase,
             answer,
+            count: 1,
         };
         self.log.push(op, error);
         if op.has_written() {

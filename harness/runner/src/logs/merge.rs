@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, SeekFrom, Write};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use checker::draw::html::LogKind;
 use nemesis::NodeId;
@@ -19,6 +19,8 @@ use super::reported::LogReport;
 /// How many bytes of all nodes are copied, and how many are searched.
 const COPIED: u64 = 32 << 20;
 const SEARCHED: u64 = 256 << 20;
+/// A long run searches more, because output that wasn't searched can make its verdict *unknown*.
+const SEARCHED_PER_SECOND: u64 = 1 << 20;
 /// Times and escapes make lines longer. At so many times the budget, the file takes only marks and reported lines.
 const MAX_EXPANSION: u64 = 2;
 /// So many reported lines of each kind are copied even from a flood.
@@ -72,7 +74,8 @@ struct Sink<W> {
 
 impl Merge<'_> {
     pub(crate) fn write_to(self, out: impl Write) -> io::Result<LogReport> {
-        self.write_within(out, COPIED, SEARCHED)
+        let seconds = Duration::try_from_secs_f64(self.stopped).unwrap_or_default().as_secs();
+        self.write_within(out, COPIED, SEARCHED.max(seconds * SEARCHED_PER_SECOND))
     }
 
     pub(super) fn write_within(

@@ -9,13 +9,14 @@ mod service_record;
 pub(crate) mod symptoms;
 #[cfg(test)]
 mod tests;
+mod thinning;
 
 use std::time::Duration;
 
 use engine::{Coverage, Fact};
 use nemesis::{Fault, Kind, NodeId, Nodes, Time};
 
-use self::op_log::{Answer, OpLog, Phase};
+use self::op_log::{Answer, LoggedOp, OpLog, Phase};
 use super::findings::FaultReport;
 use super::play::Played;
 use crate::cluster::leaders::LeaderChange;
@@ -126,11 +127,11 @@ pub(super) fn tried(
     let successes = log.all().iter().filter(|op| op.answer == Answer::Success);
     if let Some((_, healed)) = played.span() {
         let is_effective = |time| faults.iter().any(|fault| fault.is_active_at(time));
-        let during = count(successes.clone(), |op| op.phase == Phase::Fault && is_effective(op.began));
+        let during = count_ops(successes.clone(), |op| op.phase == Phase::Fault && is_effective(op.began));
         coverage.add(Fact::OP_DURING_FAULT, during);
-        coverage.add(Fact::WRITE_AFTER_FAULTS, count(successes, |op| op.is_write && op.began >= healed));
+        coverage.add(Fact::WRITE_AFTER_FAULTS, count_ops(successes, |op| op.is_write && op.began >= healed));
     } else {
-        coverage.add(Fact::OP, successes.count() as u64);
+        coverage.add(Fact::OP, count_ops(successes, |_| true));
     }
     coverage
 }
@@ -159,6 +160,10 @@ pub(super) fn silence(
 fn asks_deposed_leaders(layout: &Layout) -> bool {
     let asks_every_node = layout.roles.default_role().nodes().is_subset(&layout.clients);
     layout.can_show_failover() && asks_every_node && !layout.follows_leader
+}
+
+fn count_ops<'a>(entries: impl Iterator<Item = &'a LoggedOp>, counts: impl Fn(&LoggedOp) -> bool) -> u64 {
+    entries.filter(|op| counts(op)).map(|op| u64::from(op.count)).sum()
 }
 
 fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64 {
@@ -225,7 +230,7 @@ fn deposed_leaders(
         let (_, later) = log.split_at(change.at);
         let later = later.iter().take_while(|op| op.ended < until.after(LONGEST_OP));
         let Some(write) = later.clone().find(|op| op.has_written() && op.node != deposed) else { continue };
-        let ops = count(later, |op| op.node == deposed && (write.ended..until).contains(&op.began));
+        let ops = count_ops(later, |op| op.node == deposed && (write.ended..until).contains(&op.began));
         all.push(DeposedLeader { node: deposed, lasted: until.since(write.ended), ops });
     }
     all

@@ -7,6 +7,7 @@ use std::time::Duration;
 use nemesis::{NodeId, Time};
 
 use super::service_record::ServiceRecord;
+use super::thinning::thin;
 
 /// One or two failures between successes can be accidents of the service.
 const ENOUGH_ALTERNATIONS: u32 = 3;
@@ -16,7 +17,7 @@ const MAX_REASONS: usize = 10_000;
 const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 
 /// How an op has ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Answer {
     Success,
     /// The system has refused it because of the data, as when a seat is taken.
@@ -28,7 +29,7 @@ pub(crate) enum Answer {
 }
 
 /// What the nemesis did while an op was open.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Phase {
     /// No fault was active.
     Calm,
@@ -71,6 +72,8 @@ pub(crate) struct LoggedOp {
     pub(crate) is_read: bool,
     pub(crate) phase: Phase,
     pub(crate) answer: Answer,
+    /// The number of ops that this entry stands for. It is 1 until the log is [thinned](super::thinning).
+    pub(crate) count: u32,
 }
 
 impl LoggedOp {
@@ -133,10 +136,12 @@ impl Refusals {
     }
 }
 
-/// All ops of a run that have ended, in that order.
+/// All ops of a run that have ended, in that order. In a long run, one entry may stand for several old ops.
 #[derive(Default)]
 pub(crate) struct OpLog {
     ops: Vec<LoggedOp>,
+    /// The number of entries at the start of `ops` that have been thinned.
+    thinned: usize,
     names: Vec<Name>,
     refusals: Refusals,
     /// The service record without the learned refusals, and with them.
@@ -184,6 +189,7 @@ impl OpLog {
         strict.observe(&op, !op.is_error());
         lenient.observe(&op, self.refusals.is_served(&op));
         self.ops.push(op);
+        self.thinned = thin(&mut self.ops, self.thinned);
     }
 
     /// Records that a fault has ended.

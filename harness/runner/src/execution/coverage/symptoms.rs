@@ -25,6 +25,8 @@ struct Sample {
     node: NodeId,
     latency: Duration,
     is_error: bool,
+    /// The number of ops that it stands for.
+    count: usize,
 }
 
 type HasSymptom<'a> = &'a dyn Fn(&Sample) -> bool;
@@ -46,14 +48,18 @@ pub(crate) fn symptom(
     // Collect both groups. An open op tells nothing until it is slow.
     let (before, since) = log.split_at(began);
     let refusals = log.refusals();
-    let sample =
-        |op: &LoggedOp| Sample { node: op.node, latency: op.latency(), is_error: !refusals.is_served(op) };
+    let sample = |op: &LoggedOp| Sample {
+        node: op.node,
+        latency: op.latency(),
+        is_error: !refusals.is_served(op),
+        count: op.count as usize,
+    };
     let calm =
         before.iter().rev().filter(|op| op.phase == Phase::Calm).take(CALM_OPS).map(sample).collect_vec();
     let median = calm.iter().map(|op| op.latency).sorted().nth(calm.len() / 2)?;
     let limit = SHORTEST_DELAY.max(median * SLOWDOWN);
     let hanging = open.iter().filter(|(_, age)| *age > limit);
-    let hanging = hanging.map(|&(node, latency)| Sample { node, latency, is_error: false });
+    let hanging = hanging.map(|&(node, latency)| Sample { node, latency, is_error: false, count: 1 });
     let during = since.iter().map(sample).chain(hanging).collect_vec();
 
     // Many ops at healthy nodes can hide a few at the nodes of the fault, so those are also compared alone.
@@ -64,8 +70,8 @@ pub(crate) fn symptom(
         for (what, has_symptom) in symptoms {
             let share = |ops: &[Sample]| {
                 let compared = ops.iter().filter(|op| only.is_none_or(|nodes| nodes.contains(&op.node)));
-                let with_symptom = compared.clone().filter(|op| has_symptom(op)).count();
-                Share { with_symptom, all: compared.count() }
+                let with_symptom = compared.clone().filter(|op| has_symptom(op)).map(|op| op.count).sum();
+                Share { with_symptom, all: compared.map(|op| op.count).sum() }
             };
             let now = share(&during);
             let usual = share(&calm);

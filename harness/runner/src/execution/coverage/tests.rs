@@ -45,6 +45,7 @@ impl Recording {
         let began = self.now;
         self.now = began.after(Duration::from_millis(10));
         let op = LoggedOp {
+            count: 1,
             began,
             ended: Time(self.now.0 - 1),
             node: NodeId(node),

@@ -39,7 +39,9 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
         let kind = (op.node, op.name, op.is_write, op.is_read, op.phase, op.answer);
         match latest.get_mut(&kind) {
             _ if op.latency() > MAX_LATENCY => merged.push(op),
-            Some(last) => *last = Some(LoggedOp { count: op.count + last.map_or(0, |last| last.count), ..op }),
+            Some(last) => {
+                *last = Some(LoggedOp { count: op.count + last.map_or(0, |last| last.count), ..op })
+            }
             None => {
                 latest.insert(kind, None);
                 merged.push(op);
@@ -69,7 +71,20 @@ mod tests {
             let answer = if op == 12_345 { Answer::Unknown } else { Answer::Success };
             let (began, ended) = (at(op), at(op + 1));
             let phase = Phase::Calm;
-            log.push(LoggedOp { began, ended, node, name, is_write: true, is_read: false, phase, answer, count: 1 }, None);
+            log.push(
+                LoggedOp {
+                    began,
+                    ended,
+                    node,
+                    name,
+                    is_write: true,
+                    is_read: false,
+                    phase,
+                    answer,
+                    count: 1,
+                },
+                None,
+            );
         }
 
         assert!(log.all().len() < EXACT_OPS + 11_000, "{} entries", log.all().len());
