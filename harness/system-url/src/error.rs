@@ -81,10 +81,6 @@ pub(crate) enum Problem {
     UnreadableIncludeDirectory { directory: PathBuf, why: io::Error },
     #[error("{}:{line}: {why}", file.display())]
     FileLine { file: PathBuf, line: usize, why: LineError },
-    #[error(
-        "an option file has `password` without a value, but the harness can't prompt for a password; add the value there or in the URL"
-    )]
-    PasswordPrompt,
     #[error("{}: option files include each other more than {max} times", file.display())]
     IncludeDepth { file: PathBuf, max: usize },
     #[error("the password file has different passwords for its hosts; a run needs one for all")]

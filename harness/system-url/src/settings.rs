@@ -93,23 +93,15 @@ pub(crate) fn is_same_word(one: &str, other: &str) -> bool {
 pub(crate) struct Settings {
     values: BTreeMap<Key, String>,
     pub(crate) password: Option<Password>,
-    /// Set if a source says explicitly that it has no password. That hides the passwords of later sources.
-    pub(crate) no_password: Option<NoPassword>,
-}
-
-/// The reason why a source has no password.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NoPassword {
-    Empty,
-    /// The client would ask the user.
-    Prompt,
+    /// True if a source says explicitly that it has no password. That hides the passwords of later sources.
+    has_empty_password: bool,
 }
 
 impl Settings {
     pub(crate) fn of_login(given: &GivenLogin) -> Settings {
         let parts = [(Key::User, given.user.clone()), (Key::Database, given.database.clone())];
         let values = parts.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-        Settings { values, password: given.password.clone(), no_password: None }
+        Settings { values, password: given.password.clone(), has_empty_password: false }
     }
 
     /// The settings that the variables of these parameters give.
@@ -155,15 +147,15 @@ impl Settings {
     pub(crate) fn set(&mut self, key: Key, value: &str) {
         if key == Key::Password {
             self.password = Some(value.to_owned().into()).filter(|_| !value.is_empty());
-            self.no_password = None;
+            self.has_empty_password = false;
         } else {
             self.values.insert(key, value.to_owned());
         }
     }
 
-    pub(crate) fn clear_password(&mut self, reason: NoPassword) {
+    pub(crate) fn clear_password(&mut self) {
         self.password = None;
-        self.no_password = Some(reason);
+        self.has_empty_password = true;
     }
 
     pub(crate) fn set_default(&mut self, key: Key, value: &str) {
@@ -183,9 +175,9 @@ impl Settings {
         for (key, value) in other.values {
             self.values.entry(key).or_insert(value);
         }
-        if self.password.is_none() && self.no_password.is_none() {
+        if self.password.is_none() && !self.has_empty_password {
             self.password = other.password;
-            self.no_password = other.no_password;
+            self.has_empty_password = other.has_empty_password;
         }
     }
 

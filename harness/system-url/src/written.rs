@@ -12,7 +12,7 @@ use crate::error::{Problem, UrlError};
 use crate::host::{is_name, parse_port};
 use crate::login::Password;
 use crate::scheme::Scheme;
-use crate::settings::{Key, Meaning, NoPassword, Settings};
+use crate::settings::{Key, Meaning, Settings};
 
 const EMPTY_PASSWORD: &str = "password=";
 
@@ -204,7 +204,7 @@ impl WrittenUrl {
             let is_password = matches!(meaning, Meaning::Sets(Key::Password));
             let hides_variable = text == EMPTY_PASSWORD && self.scheme.protocol == "postgres";
             if hides_variable {
-                self.settings.clear_password(NoPassword::Empty);
+                self.settings.clear_password();
             }
             if !is_password || hides_variable {
                 self.public.extend([separator, text]);

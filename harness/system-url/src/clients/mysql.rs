@@ -7,7 +7,7 @@ use super::{Client, nothing};
 use crate::environment::Environment;
 use crate::error::{BadValue, Problem};
 use crate::settings::Meaning::{Chooses, Harmless, Sets, Unsupported};
-use crate::settings::{Key, Meaning, NoPassword, Parameter, SWITCH, Settings, parameter, variable};
+use crate::settings::{Key, Meaning, Parameter, SWITCH, Settings, parameter, variable};
 
 pub(crate) static MYSQL: Client = Client {
     parameters: PARAMETERS,
@@ -78,9 +78,6 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     let own_socket = settings.get(Key::Socket).map(str::to_owned);
     let has_own_port = settings.get(Key::Port).is_some();
     settings.add_missing(defaults);
-    if settings.no_password == Some(NoPassword::Prompt) {
-        return Err(Problem::PasswordPrompt);
-    }
     settings.fill_list(Key::Host, "localhost");
     settings.fill_list(Key::Port, &default_port);
     settings.set_default(Key::User, environment.user.as_deref().unwrap_or_default());
@@ -164,9 +161,10 @@ fn apply_option(
     }
     let value = value.map(str::from_utf8).transpose().map_err(|_| BadValue::NotUtf8)?;
     match (meaning, modifier, value) {
-        (Sets(Key::Password), None, None) => settings.clear_password(NoPassword::Prompt),
-        (Sets(Key::Password), None, Some("")) | (Sets(Key::Password), Some(Modifier::Disable), None) => {
-            settings.clear_password(NoPassword::Empty);
+        // After a bare `password`, the client prompts for one and ignores the other sources.
+        (Sets(Key::Password), None, None | Some(""))
+        | (Sets(Key::Password), Some(Modifier::Disable), None) => {
+            settings.clear_password();
         }
         (Chooses(..), None | Some(Modifier::Enable), _) => {
             settings.apply_default(meaning, value.map_or("1", as_digit))?;
