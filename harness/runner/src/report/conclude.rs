@@ -6,7 +6,7 @@ use checker::draw::html::{self, RunSummary};
 use checker::{Assessment, Leadership, Verdict, Writes};
 use engine::Verdict::Invalid;
 use history::{History, Operation};
-use nemesis::{Kind, NodeId, Time};
+use nemesis::{NodeId, Time};
 
 use crate::error::Error;
 use crate::execution::findings::Check;
@@ -207,10 +207,11 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
 
 /// Says so if a fault could have lost writes, and no invariant of the system file would have noticed.
 fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
-    const LOSES_DATA: [Kind; 5] = [Kind::Kill, Kind::Power, Kind::Restart, Kind::FailedSync, Kind::Wipe];
     const NOTE: &str = "not tested: whether acknowledged writes survive; add an [[invariant]] with \
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
-    let could_lose_data = played.faults.iter().any(|report| LOSES_DATA.contains(&report.fault.kind()));
+    // A fault of the system file may be a kill too, especially on an external cluster.
+    let could_lose_data =
+        played.faults.iter().any(|report| report.fault.restarts_nodes()) || !played.own.reports.is_empty();
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 

@@ -75,8 +75,7 @@ impl Listing {
 
         let not_a_list = || {
             format!(
-                "`{field}` does not lead to a list of strings or numbers in {:.120}; `appears-in.op` needs a path such \
-                 as \"{op}.items.id\"",
+                "`{field}` does not lead to a list of strings or numbers in {:.120}; correct the path in `appears-in.op`",
                 recorded.to_string()
             )
         };
