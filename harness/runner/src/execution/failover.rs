@@ -32,6 +32,8 @@ pub(crate) struct Failovers {
     pub(crate) first_hit: Option<String>,
     /// A sentence for each failover that did not happen.
     pub(crate) missing: Vec<String>,
+    /// True if the last of those was still being awaited when the run ended.
+    pub(crate) was_cut_short: bool,
 }
 
 /// How a run waits for failovers.
@@ -78,6 +80,7 @@ impl Failovers {
         });
 
         let seconds = self.waited.saturating_sub(waited_before).as_secs_f64();
+        self.was_cut_short = stop.is_cancelled() && !(has_failed_over && successor.is_some());
         let remedy = if stop.is_cancelled() {
             "the run ended first"
         } else {

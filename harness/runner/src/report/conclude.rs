@@ -10,6 +10,7 @@ use nemesis::{NodeId, Time};
 
 use crate::error::Error;
 use crate::execution::findings::Check;
+use crate::execution::ops::Checked;
 use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
@@ -32,7 +33,6 @@ pub(crate) fn conclude(
     let Outcome { recorder, mut ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
     let history = checked.history.untyped();
-    let fates = checked.fates.as_ref();
     let logs =
         write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
     let leadership = observed(&ending.leadership, layout);
@@ -59,13 +59,7 @@ pub(crate) fn conclude(
     } = facts.judge(&history);
     let all_findings = findings.iter().map(|(finding, _)| finding);
     suspects::count_as_tried(all_findings, &mut ending.played, &mut ending.coverage, &mut untested);
-    // The HTML report draws the first contradiction, if there is one.
-    let wrong = checked.checks.iter().position(|check| matches!(check.verdict, Verdict::Invalid { .. }));
-    let shown = if checked.checks.is_empty() {
-        Assessment::new(Verdict::Valid { linearization: None }, Vec::new())
-    } else {
-        checked.assessment(wrong.unwrap_or_default())
-    };
+    let shown = shown_assessment(&checked);
 
     let played = ending.played;
     let mut report = Report {
@@ -103,10 +97,7 @@ pub(crate) fn conclude(
     report.faults = played.faults;
 
     // Write the page and the results.
-    let writes = match &checked.totals {
-        Some(totals) => Writes::with_totals(&history, verdict == Invalid, totals),
-        None => Writes::with_fates(&history, verdict == Invalid, fates),
-    };
+    let writes = count_writes(&checked, &history, verdict == Invalid);
     let mut results = Results {
         own_faults: played.own.reports,
         left: ending.left,
@@ -141,6 +132,22 @@ pub(crate) fn conclude(
     keep_certificates(folder, &mut results.report.checks, checked.totals.is_none())?;
     folder.write_json("results.json", &results)?;
     Ok(results)
+}
+
+/// Returns the assessment that the HTML report draws: the first one with a contradiction, if there is one.
+fn shown_assessment(checked: &Checked) -> Assessment {
+    if checked.checks.is_empty() {
+        return Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
+    }
+    let wrong = checked.checks.iter().position(|check| matches!(check.verdict, Verdict::Invalid { .. }));
+    checked.assessment(wrong.unwrap_or_default())
+}
+
+fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
+    match &checked.totals {
+        Some(totals) => Writes::with_totals(history, is_invalid, totals),
+        None => Writes::with_fates(history, is_invalid, checked.fates.as_ref()),
+    }
 }
 
 /// Writes the HTML report.

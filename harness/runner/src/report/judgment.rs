@@ -224,7 +224,10 @@ impl Facts<'_> {
             if settings.has_faults() {
                 add(Reason::FaultUntested, &mut without_effect(&ending.played).into_iter());
             }
-            add(Reason::NoFailover, &mut ending.played.failovers.missing.iter().cloned());
+            // The system isn't to blame for a failover that a shortage of memory or disk space has cut short.
+            let failovers = &ending.played.failovers;
+            let unfinished = usize::from(failovers.was_cut_short && ending.shortage.is_some());
+            add(Reason::NoFailover, &mut failovers.missing.iter().dropping_back(unfinished).cloned());
         }
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
         add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());

@@ -135,6 +135,20 @@ fn run_with_an_effective_fault_is_valid() {
 }
 
 #[test]
+fn run_that_stopped_for_lack_of_memory_keeps_its_verdict_and_says_so() {
+    let stopped_with = |missing_failovers: usize| {
+        results_after(|run| {
+            run.ending.shortage = Some("stopped early".to_owned());
+            run.ending.played.failovers.missing = vec!["no failover".to_owned(); missing_failovers];
+            run.ending.played.failovers.was_cut_short = true;
+        })
+    };
+    let report = stopped_with(1).report;
+    assert_eq!((report.verdict, &report.notes[..]), ("valid", &["stopped early".to_owned()][..]));
+    assert_eq!(stopped_with(2).report.verdict, "unknown");
+}
+
+#[test]
 fn each_doubt_makes_a_run_unknown_and_says_whether_it_is_suspicious() {
     use engine::Kind::{Inconclusive, Undecided};
     let kind_of = |change: &dyn Fn(&mut Scenario)| {
