@@ -3,7 +3,7 @@
 //! Adds commute, so only the reads need an order, and each read needs a set of adds that leads from the previous sum
 //! to its own. The general search tries all subsets of the timed-out adds instead, and there are too many.
 //!
-//! This search is greedy. For each read it takes the cheapest [`Step`]: few timed-out adds, and otherwise the ops
+//! This search is greedy. For each read it takes the cheapest [`Step`]: few timed-out adds, and otherwise the adds
 //! that end soonest, which leaves the most choices for later reads. When it gets stuck, it goes back a few reads and
 //! repeats them as a beam search, which keeps several steps for each read. If that fails, it goes back further with a
 //! wider beam.

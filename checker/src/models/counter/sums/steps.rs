@@ -14,6 +14,9 @@ use super::subsets::{Group, Subset, subsets};
 /// The limits on timed-out adds in one step. The search tries them in turn.
 const TIMEOUT_LIMITS: [u32; 5] = [0, 1, 2, 4, u32::MAX];
 
+/// A search that wants this many subsets tries all limits, even if a lower one has steps.
+const THOROUGH: usize = 8;
+
 /// A set of positions in a [`ByEnd`].
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 struct Positions {
@@ -98,7 +101,7 @@ impl Step {
     pub(super) fn cost(&self, ops: &Ops) -> (u32, u64) {
         let Applied { adds, reads, .. } = &self.applied;
         let now = ops.reads[reads.first_missing + reads.later.len() - 1].from;
-        (self.timeouts_used, adds.lines_early(&ops.adds, now) + reads.lines_early(&ops.reads, now))
+        (self.timeouts_used, adds.lines_early(&ops.adds, now))
     }
 
     /// The steps that explain one more read. For each read, about `count` subsets of adds are tried.
@@ -118,7 +121,8 @@ impl Step {
                 }
             }
             // The cheapest steps may be dead ends, so a beam also gets steps with the next limit.
-            if had_steps || ops.timeouts.is_empty() || (count == 1 && !steps.is_empty()) {
+            if (had_steps && count < THOROUGH) || ops.timeouts.is_empty() || (count == 1 && !steps.is_empty())
+            {
                 break;
             }
         }
@@ -136,7 +140,12 @@ impl Step {
         let begun = ops.reads.begun_before(done.first_missing, self.deadline(ops));
         let waiting = begun.filter(|&read| !done.contains(read));
         if ops.direction == 0 {
-            return waiting.collect();
+            // If a read fits without any add, applying it now leaves all choices for the others.
+            let waiting: Vec<usize> = waiting.collect();
+            let next_add_ends = ops.adds.end(self.applied.adds.first_missing);
+            let fits =
+                |&&read: &&usize| ops.reads[read].value == self.sum && ops.reads[read].from < next_add_ends;
+            return waiting.iter().find(fits).map_or_else(|| waiting.clone(), |&read| vec![read]);
         }
         // If the sum moves in only one direction, the results of the reads tell their order.
         Vec::from_iter(
