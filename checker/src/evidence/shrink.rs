@@ -22,7 +22,7 @@
 //!
 //! 1. the ops that the explanation names, in the whole prefix;
 //! 2. the same ops, ignoring what came before one of them began;
-//! 3. the contradiction that a rule or a precheck has found, which needs no test;
+//! 3. the contradiction that a rule or a precheck has found, which needs no test; if it is long, 4 comes first;
 //! 4. the latest line after which there is any contradiction, and what is needed after it; it is searched
 //!    from the end backwards, so that the cost depends on its distance from the end and not on the length of
 //!    the history;
@@ -154,16 +154,17 @@ impl Shrink<'_> {
             let named = candidates.into_iter().filter(|op| hinted.contains(op)).collect();
             return self.reduced(scope, named);
         }
-        let start = match known {
-            Some(Contradiction { needed, since, .. }) => {
-                Some((since.map_or_else(|| self.whole(), |since| self.after(since)), needed))
+        // A long list of known ops usually hides a short contradiction near its end.
+        let is_short = known.as_ref().is_some_and(|known| known.needed.len() <= MOST_NEEDED);
+        let latest = if is_short { None } else { self.latest() };
+        let start = match (latest, known) {
+            (Some(scope), _) => Some((self.candidates(&scope), scope)),
+            (None, Some(Contradiction { needed, since, .. })) => {
+                Some((needed, since.map_or_else(|| self.whole(), |since| self.after(since))))
             }
-            None => self.latest().map(|scope| {
-                let candidates = self.candidates(&scope);
-                (scope, candidates)
-            }),
+            (None, None) => None,
         };
-        if let Some((scope, candidates)) = start {
+        if let Some((candidates, scope)) = start {
             let candidates = self.preferred(candidates, &hinted);
             let found = self.reduced(scope, candidates);
             // These answers also contradict each other with the whole past, and perhaps fewer of them are

@@ -50,6 +50,11 @@ impl<S> Bisection<S> {
         }
     }
 
+    /// Replaces the known contradiction with one that ends earlier.
+    pub(super) fn adopt(&mut self, clue: Clue) {
+        self.refutation.clue = Some(clue);
+    }
+
     /// The first line at which a prefix may have no order.
     pub(super) fn first_suspect(&self) -> u64 {
         self.ends[self.low.min(self.high)]

@@ -67,6 +67,17 @@ pub(super) struct Clue {
     pub since: Option<u64>,
 }
 
+impl<S> From<Found<S>> for Decision<S> {
+    fn from(found: Found<S>) -> Decision<S> {
+        match found {
+            Found::Order(order) => Decision::Order(order),
+            Found::NoOrder { stuck, bad, states } => {
+                Decision::NoOrder(Refutation { stuck, bad, states, clue: None })
+            }
+        }
+    }
+}
+
 impl<S> Decision<S> {
     fn from_ruling<O: Operation>(ruling: Ruling, spans: &[Span<'_, O>]) -> Option<Decision<S>> {
         match ruling {
@@ -185,13 +196,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
             }
         }
         let task = Task { model, spans, initial: &initial, setup: *setup, meter, turn: self.turn };
-        let decision = match engine::search(&task)? {
-            Found::Order(order) => Decision::Order(order),
-            Found::NoOrder { stuck, bad, states } => {
-                Decision::NoOrder(Refutation { stuck, bad, states, clue: None })
-            }
-        };
-        Ok((setup.engine.by(), decision))
+        Ok((setup.engine.by(), engine::search(&task)?.into()))
     }
 
     /// The verified order, as the lines of the invocations.

@@ -9,6 +9,7 @@ mod compiled;
 mod key;
 mod keys;
 mod online;
+mod window;
 mod witness;
 
 use history::{History, Line};

@@ -3,7 +3,7 @@
 //! The explanation blames the last response of the prefix, the *culprit*. That is right only if the contradiction
 //! depends on this response, which is known in three cases:
 //!
-//! - The prefix is the shortest one without an order.
+//! - The prefix is the shortest one without an order, in the whole history or in a [window](super::window).
 //! - A rule or a precheck has objected to the response.
 //! - The contradiction was reduced to a minimal one, and the prefix was cut after its last response.
 //!
@@ -46,6 +46,12 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         // The shortest prefix is worth as much time as the verdict took, or a second if that is more.
         let meter = self.meter.part(self.meter.elapsed().max(Duration::from_secs(1)));
         bisection.run(&|cut| self.decide_prefix(cut, &meter));
+        if bisection.first_suspect() < bisection.cut()
+            && let Some(clue) =
+                WINDOWS.iter().find_map(|&size| self.earlier_contradiction(bisection.cut(), size))
+        {
+            bisection.adopt(clue);
+        }
         let witness = self.reduce(by, &bisection);
         if !witness.lacks_culprit() || self.meter.left().is_zero() {
             return witness;
@@ -148,6 +154,10 @@ fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
         format!("{contradiction}, but the checker ran out of time or memory before it found the wrong one");
     Explanation { sentence, named: Vec::new() }
 }
+
+/// The numbers of ops to search for an earlier contradiction if there is no time to search all of them. A small window
+/// comes first, because timeouts can make even a few hundred ops hard to search.
+const WINDOWS: [usize; 3] = [16, 64, 256];
 
 /// Prefixes of up to this many ops are searched only to learn the possible states.
 const MAX_OPS_TO_SEARCH: usize = 32;

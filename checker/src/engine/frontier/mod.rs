@@ -102,16 +102,15 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
     if race && problem.ops.iter().any(|op| op.is_open) {
         match cheap_sweep::<W>(problem, Precision::Beam(BEAM_WIDTH))? {
             Swept::Order(order) => return Ok(Solution::Order(order)),
-            Swept::Stuck(op) => {
-                good = Some(op);
-                if let Swept::Stuck(op) = cheap_sweep::<W>(problem, Precision::Relaxed)? {
-                    if good == Some(op) {
-                        return Ok(no_order(problem, good, op, true));
-                    }
-                    bad = Some(op);
-                }
-            }
+            Swept::Stuck(op) => good = Some(op),
             Swept::TooLarge => {}
+        }
+        // The relaxed sweep is the faster one, so it may find a contradiction even if the beam ran out of time.
+        if let Swept::Stuck(op) = cheap_sweep::<W>(problem, Precision::Relaxed)? {
+            if good == Some(op) {
+                return Ok(no_order(problem, good, op, true));
+            }
+            bad = Some(op);
         }
     }
     // Once the verdict is certain, the exact sweep can only find an earlier answer. It must leave time for the evidence.

@@ -103,3 +103,28 @@ fn culprit_is_found_without_the_shortest_prefix() {
     }
     assert!(shortened > 50, "only {shortened} prefixes were cut after their culprit");
 }
+
+#[test]
+fn contradiction_in_a_window_is_one_in_the_whole_history() {
+    let checker = cas_register();
+    let mut found = 0;
+    for seed in 0..u64::from(cases(16_000)) {
+        let history = small(seed).broken(seed);
+        let (key, attempts) = by_key(&history).remove(0);
+        let meter = Meter::new(&Budget::default());
+        let check = KeyCheck { checker: &checker, key, attempts: &attempts, turn: 0, meter: &meter };
+        let ends: Vec<u64> = check.spans(u64::MAX).iter().filter_map(Span::to).collect();
+        let Some(&bad) = ends.iter().max() else { continue };
+        let Some(clue) = check.earlier_contradiction(bad, 6) else { continue };
+        found += 1;
+        let mut bisection =
+            Bisection::new(ends, Refutation { stuck: 0, bad, states: Vec::new(), clue: None });
+        bisection.adopt(clue);
+
+        let witness = check.reduce(&Choice::Frontier.by(), &bisection);
+
+        assert_is_true(&history, &witness, seed);
+        assert!(witness.prefix_ends < bad, "seed {seed}: {witness:#?}");
+    }
+    assert!(found > 50, "only {found} windows had a contradiction");
+}

@@ -34,11 +34,7 @@ pub(super) static PRECHECK: Precheck<Register> = Precheck {
 /// The content of a register. `None` is the empty register.
 type Content = Option<u64>;
 
-#[expect(
-    clippy::trivially_copy_pass_by_ref,
-    clippy::ref_option,
-    reason = "all prechecks have this signature"
-)]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "all prechecks have this signature")]
 fn find(
     _: &Register,
     initial: &Content,
