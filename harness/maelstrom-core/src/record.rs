@@ -31,7 +31,7 @@ pub struct Record {
     pub ending: Ending,
     /// Mistakes in the protocol that did not end the run.
     pub complaints: Vec<Complaint>,
-    /// What still didn't work when clients stopped waiting for the recovery from the last fault.
+    /// Names the op or node that still didn't work when clients stopped waiting for the recovery from the last fault.
     pub outage: Option<String>,
     pub(crate) error_codes: ErrorCodes,
 }

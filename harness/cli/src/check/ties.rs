@@ -40,7 +40,7 @@ pub(super) fn assess_merged<O: Operation>(
         if matches!(exact, Some(Verdict::Unknown { .. })) {
             exact = checker.check_by_time(history, &half);
         }
-        if let Some(verdict @ (Verdict::Valid { .. } | Verdict::Invalid { .. })) = exact {
+        if let Some(verdict) = exact {
             return Assessment::new(verdict, Vec::new());
         }
         let remark =
@@ -137,7 +137,7 @@ fn clients_with_consecutive_ops(tick: &[Event]) -> Vec<Process> {
         match kind {
             EventKind::Completion if !completed.contains(process) => completed.push(*process),
             EventKind::Invocation if completed.contains(process) && !busy.contains(process) => {
-                busy.push(*process)
+                busy.push(*process);
             }
             _ => {}
         }

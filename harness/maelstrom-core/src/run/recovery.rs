@@ -16,6 +16,8 @@ pub(super) struct Recovery {
     served_kinds: BTreeSet<String>,
     /// The nodes that have replied to an op at some time.
     responsive_nodes: BTreeSet<usize>,
+    /// True if all nodes replied before the first heal, so that replying can't be a privilege of leaders.
+    did_all_reply_at_first: bool,
     /// The index of the first history line after the latest heal.
     healed_at: u64,
     /// The kinds that have not been served since then.
@@ -45,6 +47,9 @@ impl Recovery {
     /// Records any reply to the op that was invoked at this line.
     pub(super) fn on_reply(&mut self, invoked: u64, node: usize) {
         self.responsive_nodes.insert(node);
+        if self.healed_at == 0 {
+            self.did_all_reply_at_first = self.responsive_nodes.len() >= self.nodes_with_clients;
+        }
         if invoked >= self.healed_at {
             self.unproven_nodes.remove(&node);
         }
@@ -69,6 +74,9 @@ impl Recovery {
     pub(super) fn outage(&self, nodes: &[NodeId]) -> Option<String> {
         if let Some(kind) = self.unproven_kinds.first() {
             return Some(format!("no {kind} was served after the last fault"));
+        }
+        if !self.did_all_reply_at_first {
+            return None;
         }
         Some(format!("{} did not reply to any op after it was killed or paused", nodes[self.silent_node()?]))
     }
@@ -121,5 +129,10 @@ mod tests {
         recovery.on_heal(10, Some(0));
         serve(&mut recovery, 11, 1, "`write`");
         assert!(recovery.is_complete());
+
+        // Each node has led once. That doesn't make a silent follower a failure.
+        recovery.on_heal(20, Some(1));
+        serve(&mut recovery, 21, 2, "`write`");
+        assert_eq!(recovery.outage(&NODES), None);
     }
 }

@@ -6,7 +6,7 @@ use checker::draw::html::{self, RunSummary};
 use checker::{Assessment, Leadership, Verdict, Writes};
 use engine::Verdict::Invalid;
 use history::{History, Operation};
-use nemesis::{NodeId, Time};
+use nemesis::{Fault, NodeId, Time};
 
 use crate::error::Error;
 use crate::execution::findings::Check;
@@ -217,8 +217,9 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     const NOTE: &str = "not tested: whether acknowledged writes survive; add an [[invariant]] with \
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
     // A fault of the system file may be a kill too, especially on an external cluster.
+    let can_lose_data = |fault: &Fault| fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. });
     let could_lose_data =
-        played.faults.iter().any(|report| report.fault.restarts_nodes()) || !played.own.reports.is_empty();
+        played.faults.iter().any(|report| can_lose_data(&report.fault)) || !played.own.reports.is_empty();
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 

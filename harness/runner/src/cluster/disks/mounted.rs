@@ -47,6 +47,8 @@ pub(crate) struct NodeDisk {
     troubles: Vec<(Trouble, Counts)>,
     /// What the disk had done when the node's process started.
     at_start: Counts,
+    /// The number of syncs that had been requested when the latest trouble that caused errors ended.
+    syncs_at_last_error: u64,
     /// The last flipped bit.
     flip: Option<Flip>,
     pub(super) power_failures: u32,
@@ -76,6 +78,7 @@ impl MountedDisks {
             data,
             troubles: Vec::new(),
             at_start: Counts::default(),
+            syncs_at_last_error: 0,
             flip: None,
             power_failures: 0,
             damaged_files: Vec::new(),
@@ -205,6 +208,9 @@ impl NodeDisk {
         let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();
         let before = ended.map(|(_, counts)| counts).unwrap_or_default();
         let now = self.disk.counts();
+        if now.refused > before.refused || now.failed_syncs > before.failed_syncs {
+            self.syncs_at_last_error = now.syncs;
+        }
         match trouble {
             Trouble::Slow(_) => DiskCounts { slowed: now.slowed - before.slowed, ..DiskCounts::default() },
             Trouble::Full => DiskCounts { errors: now.refused - before.refused, ..DiskCounts::default() },
@@ -241,8 +247,13 @@ impl NodeDisk {
         self.has_returned_errors() || self.flip.is_some() || self.disk.has_overflowed()
     }
 
+    /// True if the node's current process got a disk error, and has not synced anything since.
+    pub(super) fn has_stopped_writing(&self) -> bool {
+        self.has_returned_errors() && self.disk.counts().syncs == self.syncs_at_last_error
+    }
+
     /// True if a write or a sync of the node's current process has failed.
-    pub(super) fn has_returned_errors(&self) -> bool {
+    fn has_returned_errors(&self) -> bool {
         let now = self.disk.counts();
         now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs
     }

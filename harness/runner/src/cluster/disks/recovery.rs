@@ -99,10 +99,10 @@ impl Cluster {
         Ok(read)
     }
 
-    /// The nodes whose current process got an error from a full disk or a failed sync. Many servers then stay read-only
-    /// by design, until an operator restarts them.
-    pub(crate) fn nodes_with_disk_errors(&self) -> Nodes {
-        let affected = self.mounted.nodes.iter().filter(|(_, own)| own.has_returned_errors());
+    /// The nodes that have stopped writing since a full disk or a failed sync. Many servers stay read-only by design,
+    /// until an operator restarts them. A node that has resumed writing is not listed: a restart could hide another bug.
+    pub(crate) fn nodes_stalled_by_disk_errors(&self) -> Nodes {
+        let affected = self.mounted.nodes.iter().filter(|(_, own)| own.has_stopped_writing());
         affected.map(|(node, _)| *node).collect()
     }
 

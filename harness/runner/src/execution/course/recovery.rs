@@ -45,7 +45,7 @@ impl Run {
             // A node that detects a flipped bit may refuse to read that file, and keep running.
             let damaged = self.cancel.run_until_cancelled(cluster.damaged_by_flips(&repaired)).await;
             let Some(mut damaged) = damaged else { break missing };
-            let stalled = &cluster.nodes_with_disk_errors() - &repaired;
+            let stalled = &cluster.nodes_stalled_by_disk_errors() - &repaired;
             damaged.extend(self.explain_restarts(stalled.into_iter().filter(|node| missing.contains(node))));
             if damaged.is_empty() {
                 break missing;
@@ -71,9 +71,7 @@ impl Run {
         let nodes: Nodes = nodes.collect();
         if !nodes.is_empty() {
             let names = nodes.iter().join(" ");
-            let note = format!(
-                "the harness restarted {names}, because the system didn't recover from disk errors by itself"
-            );
+            let note = format!("the harness restarted {names}, which had stopped writing after a disk error");
             self.ending.notes.push(note);
         }
         nodes
@@ -168,17 +166,15 @@ impl Run {
             } else if last_failure.elapsed() >= short_limit {
                 break gaps;
             }
-            if began.elapsed() >= short_limit && gaps.iter().any(|gap| gap.is_decisive) {
-                let stalled =
-                    self.explain_restarts((&cluster.nodes_with_disk_errors() - &repaired).into_iter());
-                if !stalled.is_empty() {
-                    block_in_place(|| cluster.repair(&stalled)).map_err(restart_error)?;
-                    repaired.extend(stalled);
-                    began = Instant::now();
-                }
-            }
             if began.elapsed() >= limit {
-                break gaps;
+                let stalled = &cluster.nodes_stalled_by_disk_errors() - &repaired;
+                if stalled.is_empty() {
+                    break gaps;
+                }
+                self.explain_restarts(stalled.iter().copied());
+                block_in_place(|| cluster.repair(&stalled)).map_err(restart_error)?;
+                repaired.extend(stalled);
+                began = Instant::now();
             }
 
             drive.prefer(&gaps.into_iter().filter_map(|gap| gap.op).collect_vec());

@@ -33,7 +33,7 @@ pub(crate) struct Requirement<'a> {
     pub(crate) login: Option<&'a str>,
 }
 
-/// Something that is not shown to work.
+/// A set of ops that is not shown to work.
 pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
@@ -48,7 +48,7 @@ pub(crate) struct Gap {
     last_error: String,
 }
 
-/// Why something is not shown to work.
+/// The reason for a [`Gap`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cause {
     NotInvoked,
@@ -73,8 +73,8 @@ impl Gap {
                 )
             }
             Cause::Rejections => format!(
-                "no {subject} succeeded after {since}: it worked until a fault, and was then rejected in {attempts} \
-                 ({wait}); the last response: {last_error}"
+                "no {subject} succeeded after {since}: it worked until a fault, and was then rejected in {attempts}; \
+                 the last response: {last_error}; if the test data has only run out, provide more"
             ),
         }
     }

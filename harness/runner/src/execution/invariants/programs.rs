@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::time::Duration;
 
-use checker::{Budget, Checker as _, Verdict};
+use checker::{Checker as _, Verdict};
 use history::{History, Key, Operation as _, Reader};
 use itertools::Itertools as _;
 use nemesis_net::process::describe;
@@ -20,6 +20,7 @@ use super::model;
 use super::unredacted::Unredacted;
 use crate::cluster::inquiries::last_line;
 use crate::cluster::programs::Programs;
+use crate::execution::resources::check_budget;
 
 /// The last line of an invariant's program.
 #[derive(Deserialize)]
@@ -92,9 +93,10 @@ pub(super) fn check_model(
         return Err("none of its ops succeeded".to_owned());
     }
 
-    let model = model::start(&program.launch, Budget::default().time, cancel)
+    let budget = check_budget(history.attempts.len() as u64);
+    let model = model::start(&program.launch, budget.time, cancel)
         .map_err(|error| program.redact(&error.to_string()))?;
-    let assessment = model.assess(&history, &Budget::default());
+    let assessment = model.assess(&history, &budget);
     if let Some(caveat) = assessment.caveat {
         return Err(program.redact(&caveat.to_string()));
     }

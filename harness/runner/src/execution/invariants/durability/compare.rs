@@ -34,12 +34,13 @@ impl Comparison<'_> {
         let (listings, errors): (Vec<&Listing>, Vec<&String>) =
             listings.iter().map(Result::as_ref).partition_result();
         let required = self.required();
+        let has_all_nodes = errors.is_empty() && !listings.iter().any(|listing| listing.omits_nodes);
 
         // A violation counts even if there are doubts about the other writes or nodes.
         let mut doubts =
             errors.iter().map(|why| (*why).clone()).chain(self.writes.doubt.clone()).collect_vec();
         let mut findings = Vec::new();
-        match self.find_missing(&required, &listings, errors.is_empty()) {
+        match self.find_missing(&required, &listings, has_all_nodes) {
             Ok(finding) => findings.extend(finding),
             Err(why) => doubts.push(why),
         }
@@ -154,7 +155,7 @@ impl Comparison<'_> {
                 listing.entries,
                 listing.example.as_deref().unwrap_or_default()
             ))
-        } else if missing.len() <= self.writes.unknown_removals {
+        } else if self.writes.has_unknown_batch || missing.len() <= self.writes.unknown_removals {
             let count = self.writes.unknown_removals;
             Some(format!("{count} ops of `unless` may have removed a value without returning it"))
         } else {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use system_file::{Durability, OpField};
 use workload::application::{Call, text_of};
 
-use super::value::{Id, quote, select};
+use super::value::{Id, passes_list, quote, select};
 use super::writes::attempts_of;
 use crate::cluster::interface::invariant::{MAX_LISTED_ROWS, Row};
 use crate::cluster::interface::pagination::Pagination;
@@ -26,6 +26,8 @@ pub(super) struct Listing {
     pub(super) example: Option<String>,
     /// The index at which the final op was invoked. `None` for a query.
     pub(super) final_op: Option<u64>,
+    /// True if the final op asked one of several nodes. The others may have the values that it lacks.
+    pub(super) omits_nodes: bool,
     /// The reason to believe that the final op has returned only a part of the values.
     pub(super) sign_of_more: Option<String>,
 }
@@ -92,6 +94,7 @@ impl Listing {
             entries: ids.len(),
             example: values.last().map(|value| quote(name, &text_of(value), secrets)),
             final_op: Some(attempt.invoked.index),
+            omits_nodes: history.attempts.iter().any(|other| other.node != attempt.node),
             sign_of_more: signs.find_map(|pagination| pagination.sign_of_more_than(ids.len())),
             counts: ids.into_iter().counts(),
         })
@@ -114,12 +117,10 @@ fn value_column(row: &Row, rule: &Durability) -> Result<usize, String> {
 
 /// False if the path selects a single value, or if the result is empty, like the body of a 204 response.
 fn is_list(result: &Value, path: &[String]) -> bool {
-    let mut value = result;
-    for step in path {
-        match value.get(step) {
-            Some(field) => value = field,
-            None => return value.is_array() || step == "*",
-        }
-    }
-    value.is_array() || (value.is_null() && !path.is_empty())
+    // Go, for example, writes an empty list as `null`.
+    let mut fields = path.iter().scan(result, |value, step| {
+        *value = value.get(step)?;
+        Some(*value)
+    });
+    passes_list(result, path) || fields.any(Value::is_null)
 }

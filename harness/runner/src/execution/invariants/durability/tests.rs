@@ -105,6 +105,8 @@ fn only_an_acknowledged_write_must_appear() {
          such as 4 (index 6)"
     );
     assert_says(&with_final_op(LISTED, "ok add 1; ok list 0 []"), "Invalid", "lost write");
+    let nested = "acknowledged = 'add.id'\nappears-in.op = 'list.items.id'";
+    assert_says(&with_final_op(nested, r#"ok add 1; ok list 0 {"items":null}"#), "Invalid", "lost write");
 }
 
 #[test]
@@ -124,6 +126,7 @@ fn removal_that_may_have_happened_exempts_a_write() {
     assert_says(&judge(r#"ok pop 0 {"item":1}; ok pop 0; ok list 0 [2, 3]"#), "Valid", "exempts 1 more");
     assert_says(&judge("info pop 0; ok list 0 [2, 3]"), "Unknown", "may have removed a value");
     assert_says(&judge("info pop 0; ok list 0 [3]"), "Invalid", "lacks 2 of 3");
+    assert_says(&judge(r#"ok pop 0 {"item":[]}; info pop 0; ok list 0 [3]"#), "Unknown", "may have removed");
     assert_says(&judge("ok drop 1; ok drop 2; ok drop 3; ok list 0 []"), "Unknown", "exempts every");
 }
 
@@ -195,6 +198,21 @@ fn write_that_another_node_has_is_not_called_lost() {
         "Invalid [2] lost write",
         "1 of 2",
     );
+}
+
+#[test]
+fn final_op_at_one_of_several_nodes_cannot_prove_a_loss() {
+    let rule = &rule(LISTED);
+    let system_file::Listing::FinalOp(field) = &rule.listing else { unreachable!() };
+    let mut history = history("ok add 1; ok list 0 []");
+    history.attempts[0].node = Some(history::NodeId(2));
+    let secrets = &Secrets::default();
+
+    let listing = Listing::from_final_op(&history, field, Pagination::default(), secrets).unwrap();
+    let writes = &Writes::new(&history, rule, listing.final_op, secrets);
+    let comparison = Comparison { name: "kept", rule, writes, before: &Listing::default(), secrets };
+
+    assert_says(&summary(comparison.judge(&[Ok(listing)])), "Invalid", "missed write");
 }
 
 #[test]

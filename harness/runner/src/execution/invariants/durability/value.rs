@@ -63,6 +63,18 @@ pub(super) fn select<'a>(value: &'a Value, path: &[String]) -> Option<Vec<&'a Va
     }
 }
 
+/// True if a path leads to a list or through one, so that it can select several values.
+pub(super) fn passes_list(value: &Value, path: &[String]) -> bool {
+    let Some((step, rest)) = path.split_first() else { return value.is_array() };
+    match (value, step.parse::<usize>()) {
+        (Value::Array(elements), Ok(index)) => {
+            elements.get(index).is_some_and(|element| passes_list(element, rest))
+        }
+        (Value::Array(_), Err(_)) => true,
+        _ => step == "*" || value.get(step).is_some_and(|field| passes_list(field, rest)),
+    }
+}
+
 /// Some elements may lack the path, but not all of them.
 fn select_in_each<'a>(
     elements: impl ExactSizeIterator<Item = &'a Value>,

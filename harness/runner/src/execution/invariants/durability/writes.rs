@@ -8,7 +8,7 @@ use serde_json::Value;
 use system_file::{Durability, OpField};
 use workload::application::{Call, text_of};
 
-use super::value::{Id, select};
+use super::value::{Id, passes_list, select};
 use crate::settings::secrets::Secrets;
 
 /// A value that an op has written, or may have written.
@@ -32,6 +32,8 @@ pub(super) struct Writes {
     pub(super) removed: HashSet<Id>,
     /// The number of ops of `unless` that may have removed a value without saying which.
     pub(super) unknown_removals: usize,
+    /// True if one of those ops may have removed any number of values.
+    pub(super) has_unknown_batch: bool,
     /// The index of each line that begins or ends a fault.
     pub(super) faults: Vec<u64>,
     /// The first reason why some writes can't be checked.
@@ -73,16 +75,24 @@ impl Writes {
     fn add_removals(&mut self, history: &History<Call, Value>, field: &OpField, secrets: &Secrets) {
         let mut has_field = false;
         let mut without_field = Vec::new();
+        let mut has_timed_out = false;
+        let mut returns_lists = false;
         for attempt in attempts_of(history, &field.op).filter(|attempt| !attempt.failed()) {
+            returns_lists |= attempt.ret().is_some_and(|result| passes_list(result, &field.path));
             match values_of(attempt, field, secrets) {
                 Some(values) => {
                     has_field = true;
                     self.removed.extend(values.into_iter().map(|(id, _)| id));
                 }
-                None if attempt.is_open() => self.unknown_removals += 1,
+                None if attempt.is_open() => {
+                    has_timed_out = true;
+                    self.unknown_removals += 1;
+                }
                 None => without_field.push(attempt.invoked.index),
             }
         }
+        self.has_unknown_batch |= has_timed_out && returns_lists;
+
         // Some ops may remove nothing, like a pop from an empty queue. If none has the field, its name is wrong.
         if !has_field && let Some(first) = without_field.first() {
             self.doubt.get_or_insert_with(|| missing_field(field, *first));
