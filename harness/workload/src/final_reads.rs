@@ -1,6 +1,6 @@
 //! Final reads: when the run is over and all faults are healed, everything is read once more.
 //!
-//! A lost write shows here at the latest, so a failed read is retried. Some nodes may never serve it: a PostgreSQL standby
+//! A lost write shows here at the latest, so a failed read is retried. Some nodes may never serve it: a database standby
 //! rejects `SERIALIZABLE` transactions, for example. A retry therefore goes to a process whose last read succeeded. While
 //! there is none, processes take turns, so that every node is asked. Reads that never succeed are counted, because a key
 //! that was not read was not checked.

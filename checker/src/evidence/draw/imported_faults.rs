@@ -185,7 +185,7 @@ fn actions<'a>(lines: &[&'a NemesisOp]) -> Vec<Action<'a>> {
             actions.last_mut().filter(|op| op.first.index == op.last.index && op.first.f == line.f);
         match incomplete {
             Some(op) if are_paired || is_nil(&op.first.value) || op.first.value == line.value => {
-                op.last = line
+                op.last = line;
             }
             _ => actions.push(Action { first: line, last: line, name: Name::parse(&line.f) }),
         }

@@ -57,8 +57,7 @@ pub(crate) fn conclude(
         checker_gave_up,
         diagnosis,
     } = facts.judge(&history);
-    let all_findings = findings.iter().map(|(finding, _)| finding);
-    suspects::count_as_tried(all_findings, &mut ending.played, &mut ending.coverage, &mut untested);
+    suspects::count_as_tried(&findings, &mut ending.played, &mut ending.coverage, &mut untested);
     let shown = shown_assessment(&checked);
 
     let played = ending.played;

@@ -7,12 +7,13 @@ use engine::{Coverage, Finding};
 use itertools::Itertools as _;
 use nemesis::{Effect, Time};
 
+use super::findings::CheckFinding;
 use crate::execution::findings::Untested;
 use crate::execution::play::Played;
 
 /// Counts each fault as tried that a finding names as a possible cause.
-pub(super) fn count_as_tried<'a>(
-    findings: impl Iterator<Item = &'a Finding> + Clone,
+pub(super) fn count_as_tried(
+    findings: &[CheckFinding],
     played: &mut Played,
     coverage: &mut Coverage,
     untested: &mut Vec<Untested>,
@@ -20,7 +21,11 @@ pub(super) fn count_as_tried<'a>(
     let is_suspect = |description: &String, began: Time| {
         let began = began.since(Time::default()).as_millis();
         let follows = |finding: &&Finding| finding.at_millis.is_some_and(|at| u128::from(at) >= began);
-        findings.clone().filter(follows).any(|finding| finding.faults.contains(description))
+        findings
+            .iter()
+            .map(|(finding, _)| finding)
+            .filter(follows)
+            .any(|finding| finding.faults.contains(description))
     };
     let mut count = |kind: &str| {
         coverage.add_faults(kind, 1);

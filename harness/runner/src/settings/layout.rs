@@ -26,6 +26,7 @@ pub enum LeaderSource {
 
 /// The nodes of a cluster, and how a run uses them.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent properties of a system")]
 pub struct Layout {
     pub(crate) roles: Roles,
     /// The nodes that clients connect to. They have the first numbers.

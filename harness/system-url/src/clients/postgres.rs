@@ -128,8 +128,10 @@ struct PasswordFile {
 impl PasswordFile {
     /// Returns `None` if libpq would ignore the file, for example because other users can read it.
     fn read(settings: &Settings, environment: &Environment) -> Result<Option<PasswordFile>, Problem> {
+        const GROUP_AND_OTHERS: u32 = 0o077;
         let path = settings.file(Key::PasswordFile).map(Path::to_owned).or(environment.in_home(".pgpass"));
-        let is_private = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 0o077 == 0;
+        let is_private =
+            |about: fs::Metadata| about.is_file() && about.permissions().mode() & GROUP_AND_OTHERS == 0;
         let Some(path) = path.filter(|path| fs::metadata(path).is_ok_and(is_private)) else {
             return Ok(None);
         };

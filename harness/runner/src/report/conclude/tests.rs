@@ -13,7 +13,6 @@ use super::*;
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
 use crate::execution::findings::{FaultReport, Standing};
-use crate::execution::ops::Checked;
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::logs::Follower;
