@@ -40,7 +40,7 @@ fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
         match latest.get_mut(&kind) {
             _ if op.latency() > MAX_LATENCY => merged.push(op),
             Some(last) => {
-                *last = Some(LoggedOp { count: op.count + last.map_or(0, |last| last.count), ..op })
+                *last = Some(LoggedOp { count: op.count + last.map_or(0, |last| last.count), ..op });
             }
             None => {
                 latest.insert(kind, None);

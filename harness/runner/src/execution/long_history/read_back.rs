@@ -69,8 +69,8 @@ pub(super) fn read_keys(path: &Path, counts: &OpCounts, visit: Visit<'_>) -> Res
         if fault_lines < MAX_EXCERPT_FAULT_LINES {
             excerpt.push(&line);
         }
+        fault_lines += usize::from(matches!(line, Line::Nemesis(_)));
         let Line::Client(Observation { index, time, process, node, key, kind }) = line else {
-            fault_lines += 1;
             continue;
         };
         let at = Moment { index, time };
