@@ -61,7 +61,7 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
             injected,
             healed,
             "lost power",
-            "everything that was written had been synced: no data was lost",
+            "no data was lost: every write was synced, or happened to reach the disk",
         ),
         Fault::Wipe { .. } => {
             loss_effect(injected, healed, "was wiped", "the disks were empty: no data was lost")

@@ -202,7 +202,7 @@ fn power_needs_lost_data() {
     bit(&power, &dark(1, 0), &refused());
     let message = missed(&power, &dark(0, 0), &born());
     assert_eq!(
-        message, "everything that was written had been synced: no data was lost",
+        message, "no data was lost: every write was synced, or happened to reach the disk",
         "this is only a kill"
     );
     assert_eq!(missed(&power, &Evidence::default(), &born()), "no process was killed by it");

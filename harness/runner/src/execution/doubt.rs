@@ -6,6 +6,9 @@
 
 use engine::{Finding, Kind};
 
+/// A kind of op that has failed this often and never succeeded makes a run *unknown*.
+pub(crate) const ATTEMPTS_WITHOUT_SUCCESS: u64 = 10;
+
 /// One reason why a run is *unknown*.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Doubt {

@@ -15,7 +15,7 @@ use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
 use super::findings::{CheckFinding, Timeline};
-use crate::execution::doubt::{Doubt, Reason};
+use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Doubt, Reason};
 use crate::execution::findings::{Check, Untested};
 use crate::execution::ops::Checked;
 use crate::execution::outcome::Ending;
@@ -283,7 +283,9 @@ fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
 
 /// Names a kind of op that clients invoked often and that never succeeded.
 pub(super) fn never_acknowledged(tally: &Tally) -> Option<String> {
-    const OFTEN: u64 = 10;
-    let never = tally.by_f.iter().find(|(_, counts)| counts.ok == 0 && counts.fail + counts.info >= OFTEN);
+    let never = tally
+        .by_f
+        .iter()
+        .find(|(_, counts)| counts.ok == 0 && counts.fail + counts.info >= ATTEMPTS_WITHOUT_SUCCESS);
     never.map(|(f, counts)| format!("of {} ops `{f}`, none was acknowledged", counts.fail + counts.info))
 }

@@ -10,15 +10,16 @@ use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
+use workload::application::Ops;
 
 use super::Run;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::execution::aftermath::restart_error;
 use crate::execution::coverage::service::{Cause, Gap, Requirement};
-use crate::execution::doubt::Reason;
+use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Reason};
 use crate::execution::drive::{Drive, End};
-use crate::execution::recorder::Recorder;
+use crate::execution::recorder::{Recorder, Tally};
 
 /// How long clients continue at least after the heal, and between two checks of their results.
 pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
@@ -156,7 +157,10 @@ impl Run {
                 began = Instant::now();
             }
             let gaps = recorder.with_log(|log| requirement.gaps(log));
-            if gaps.is_empty() || !can_continue {
+            let mut wanted = gaps.iter().filter_map(|gap| gap.op.clone()).collect_vec();
+            let may_try_more = requirement.can_choose_ops && began.elapsed() < short_limit;
+            let untried = if may_try_more { untried_ops(&layout.ops, &recorder.tally()) } else { Vec::new() };
+            if (gaps.is_empty() && untried.is_empty()) || !can_continue {
                 break gaps;
             }
 
@@ -177,7 +181,8 @@ impl Run {
                 began = Instant::now();
             }
 
-            drive.prefer(&gaps.into_iter().filter_map(|gap| gap.op).collect_vec());
+            wanted.extend(untried);
+            drive.prefer(&wanted);
             drive.go_on();
             can_continue = drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await? != End::Done;
         };
@@ -204,5 +209,44 @@ impl Run {
             }
         };
         self.ending.doubts.push(reason.because(sentence));
+    }
+}
+
+/// Returns the ops of an application that have never succeeded, but were tried too rarely to call them broken.
+fn untried_ops(ops: &Ops, tally: &Tally) -> Vec<String> {
+    let is_untried = |name: &String| {
+        let counts = tally.by_f.get(name).copied().unwrap_or_default();
+        counts.ok == 0 && counts.fail + counts.info < ATTEMPTS_WITHOUT_SUCCESS
+    };
+    let chosen_by_clients = ops.iter().filter(|(_, op)| op.weight > 0 && !op.is_login);
+    chosen_by_clients.map(|(name, _)| name.clone()).filter(is_untried).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use workload::application::OpSpec;
+
+    use super::*;
+    use crate::execution::recorder::Counts;
+
+    #[test]
+    fn rare_op_is_tried_until_it_succeeds_or_is_known_to_fail() {
+        let mut ops = Ops::new();
+        let mut tally = Tally::default();
+        for (name, weight, ok, info) in [
+            ("works", 1, 1, 3),
+            ("broken", 1, 0, 10),
+            ("failed", 1, 0, 9),
+            ("never", 1, 0, 0),
+            ("final", 0, 0, 0),
+        ] {
+            let mut op = OpSpec::default();
+            op.weight = weight;
+            ops.insert(name.to_owned(), op);
+            if ok + info > 0 {
+                tally.by_f.insert(name.to_owned(), Counts { ok, fail: 0, info });
+            }
+        }
+        assert_eq!(untried_ops(&ops, &tally), ["failed", "never"]);
     }
 }
