@@ -271,7 +271,10 @@ fn export_to_porcupine_drops_no_modifier_and_is_not_read_back() {
         file_with_times(folder.path(), &format!(r#"[[1,"read",null,null,{fields}]]"#), |_| Value::Null)
     };
     refused(&["convert", &with(r#"{"final?":true}"#), "--to", "porcupine-json"], &["`final?` at index 0"]);
-    refused(&["check", &converted(&[with("{}")], "porcupine-json")[0]], &["only exports"]);
+    refused(
+        &["check", &converted(&[with("{}")], "porcupine-json")[0]],
+        &["JSON for Porcupine, which is not supported"],
+    );
 }
 
 #[test]
