@@ -388,7 +388,7 @@ static PRECHECK: Precheck<Bank> = Precheck {
     find,
 };
 
-/// Checks each read by itself, and whether all reads have the same total.
+/// Checks each read separately, and whether all reads have the same total.
 #[expect(
     clippy::trivially_copy_pass_by_ref,
     clippy::unnecessary_wraps,

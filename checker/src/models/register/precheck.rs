@@ -9,7 +9,7 @@
 //! A write that timed out may take effect at any later time, so it counts as never ending. There is one exception:
 //! if a response shows a value that only this write can have written, the write took effect before that response.
 //!
-//! Each response is checked by itself, so the pass doesn't notice when two responses need the same write at
+//! Each response is checked separately, so the pass doesn't notice when two responses need the same write at
 //! different times. The search finds those contradictions.
 
 use std::cmp::Reverse;

@@ -39,7 +39,7 @@ pub(crate) struct FailedRecovery {
     pub(crate) output: Vec<String>,
 }
 
-/// A restart that no fault has scheduled, because a node didn't recover from a fault of its disk by itself.
+/// An unscheduled restart of a node that exited or stopped writing after a disk fault.
 pub(crate) struct Repair {
     pub(crate) at: Instant,
     pub(crate) node: NodeId,
