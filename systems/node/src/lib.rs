@@ -64,6 +64,7 @@ mod signals;
 mod size;
 mod start;
 mod steady;
+mod table;
 mod timers;
 pub mod tls;
 mod unserved;
@@ -89,6 +90,7 @@ pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};
 pub use size::size;
 pub use start::{Hooks, StartError, start, start_secured, start_with};
+pub use table::table;
 
 /// The name of earlier releases.
 #[doc(hidden)]
