@@ -100,10 +100,15 @@ impl Gate {
         let sender = u16::try_from(frames.from).map(NodeId);
         let name = sender.map_or_else(|_| frames.from.to_string(), |sender| sender.to_string());
         if frames.cluster != *cluster {
-            let why = format!(
+            let mut why = format!(
                 "{name} of cluster {:?} tried to connect to {id} of cluster {cluster:?}",
                 frames.cluster
             );
+            let sender = wal::Identity { cluster: frames.cluster.clone(), ..self.identity.clone() };
+            if sender.token() == self.identity.token() {
+                why += ": the nodes were not restored to the same state. Restore every node from the same \
+                        backup, with the same options";
+            }
             return Err(Status::permission_denied(why));
         }
         match sender {
