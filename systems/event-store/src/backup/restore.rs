@@ -1,16 +1,19 @@
-//! `event-store restore`: writes the data folder of a node of a new cluster.
+//! `event-store restore`: writes the data directory of one node of a new cluster.
 //!
-//! As with etcd, the command runs once for each node. The new cluster's name has a suffix that depends on the last event, so
-//! nodes that were restored from different backups refuse each other, and so do nodes of the old cluster.
+//! As with etcd, the command runs once for each node. Raft assumes that nodes with the same log position have the same
+//! state, and never compares the restored snapshots. So the new cluster's name gets a suffix that is a hash of the snapshot.
+//! Nodes with different cluster names reject each other, which also keeps out the nodes of the old cluster.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use clap::Args;
-use events::{Event, Store};
+use events::Store;
 use node::DraftFolder;
 use node::members::Members;
 use node::place;
+use raft::StateMachine as _;
 use replica::Salvaged;
 use sha2::{Digest as _, Sha256};
 use wal::attachment::file_name;
@@ -63,7 +66,7 @@ impl Restore {
         }
 
         let last = event_at(&store, draft.path(), position)?;
-        identity.cluster = identity.recovered(last.as_ref().map_or(0, fingerprint));
+        identity.cluster = identity.recovered(fingerprint(&store, &identity.members));
         let mut salvaged = Salvaged::from_state(store);
         // Later events must not get earlier times, whatever the new clocks say.
         salvaged.stamp = last.map_or(salvaged.stamp, |event| event.stamp);
@@ -71,9 +74,11 @@ impl Restore {
         salvaged.plant(&identity, place::first_membership(&members), disk).map_err(at(&target))?;
         draft.finish().map_err(at(&target))?;
         Ok(format!(
-            "{}: restored up to position {position}\nstart the node with the same --name, --initial-cluster, \
-             --initial-cluster-token and --data-dir",
-            target.display()
+            "{}: restored up to position {position}\n\
+             the new cluster is {:?}; this name must be the same for all nodes\n\
+             start the node with the same --name, --initial-cluster, --initial-cluster-token and --data-dir",
+            target.display(),
+            identity.cluster
         ))
     }
 
@@ -112,8 +117,15 @@ impl Restore {
     }
 }
 
-fn fingerprint(event: &Event) -> u32 {
-    let numbers = [event.position, event.stamp.0].map(u64::to_le_bytes);
-    let digest = Sha256::new().chain_update(numbers.as_flattened()).chain_update(event.sent.id.0).finalize();
+/// Hashes everything that the nodes of the new cluster must agree on: the member list and the whole state. The state
+/// includes the hashes of its event files.
+fn fingerprint(store: &Store, members: &[String]) -> u32 {
+    let mut hasher = Sha256::new();
+    let members = Bytes::from(members.join(","));
+    for piece in std::iter::once(members).chain(store.freeze()) {
+        hasher.update((piece.len() as u64).to_le_bytes());
+        hasher.update(&piece);
+    }
+    let digest = hasher.finalize();
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
 }

@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use wire::event_store::client::groups::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use wire::event_store::client::groups::{DefineReq, Settings, define_req};
+
 use super::*;
 
 const COUNTS: &str = "name = 'counts'\n[[rule]]\ncount = 'events'";
@@ -25,13 +28,49 @@ async fn fill(server: &Running, ids: std::ops::Range<u64>) {
     until(|| server.metric("event_store_files"), |now| *now > files);
 }
 
+/// Creates the group `workers` on a stream.
+async fn create_group(server: &Running, stream: &str) {
+    let options = define_req::Options {
+        stream_identifier: Some(name(stream)),
+        group_name: "workers".to_owned(),
+        settings: Some(Settings::default()),
+        ..Default::default()
+    };
+    let url = format!("http://{}", server.port.address());
+    let mut client = PersistentSubscriptionsClient::new(Endpoint::from_shared(url).unwrap().connect_lazy());
+    client.create(DefineReq { options: Some(options) }).await.unwrap();
+}
+
 fn back_up(server: &Running, backup: &Path) -> Output {
     server.run(&format!("backup {}", backup.display()), "")
 }
 
 fn restore(backup: &Path, folder: &TempDir) -> Output {
+    restore_with(backup, folder, &[])
+}
+
+fn restore_with(backup: &Path, folder: &TempDir, flags: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));
-    command.arg("restore").arg(backup).arg("--data-dir").arg(folder.path().join("data")).output().unwrap()
+    command.arg("restore").arg(backup).args(flags);
+    command.arg("--data-dir").arg(folder.path().join("data")).output().unwrap()
+}
+
+/// Restores a node with `restore_flags` and `flags`, and starts it with `flags`.
+fn start_restored(backup: &Path, restore_flags: &[&str], flags: &[&str]) -> Running {
+    let folder = tempfile::tempdir().unwrap();
+    let output = restore_with(backup, &folder, &[restore_flags, flags].concat());
+    assert!(output.status.success(), "{output:?}");
+    let port = Port::reserve().unwrap();
+    let admin = Port::reserve().unwrap();
+    Running { process: spawn_with(&port, &admin, &folder, flags), port, admin, folder }
+}
+
+/// Restores a node, and returns the name of its new cluster.
+fn restored_cluster(backup: &Path, flags: &[&str]) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    let output = restore_with(backup, &folder, flags);
+    assert!(output.status.success(), "{output:?}");
+    wal::Identity::in_folder(&folder.path().join("data")).unwrap().unwrap().cluster
 }
 
 #[tokio::test]
@@ -101,15 +140,7 @@ async fn member_that_is_restored_again_does_not_start() {
     let peers = [(); 2].map(|()| Port::reserve().unwrap());
     let urls = peers.each_ref().map(|port| format!("http://{}", port.address()));
     let list = format!("n1={},n2={}", urls[0], urls[1]);
-    let restored = |name: &str| {
-        let (port, admin, folder) =
-            (Port::reserve().unwrap(), Port::reserve().unwrap(), tempfile::tempdir().unwrap());
-        let flags = ["--name", name, "--initial-cluster", &list];
-        let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));
-        command.arg("restore").arg(&backup).args(flags).arg("--data-dir").arg(folder.path().join("data"));
-        assert!(command.output().unwrap().status.success());
-        Running { process: spawn_with(&port, &admin, &folder, &flags), port, admin, folder }
-    };
+    let restored = |name: &str| start_restored(&backup, &[], &["--name", name, "--initial-cluster", &list]);
     let (_first, mut second) = (restored("n1"), restored("n2"));
 
     // A member has run once it has published its client addresses.
@@ -124,4 +155,40 @@ async fn member_that_is_restored_again_does_not_start() {
     }
     second.process.kill().unwrap();
     restored("n2").logged("has already run");
+}
+
+/// Creating a group doesn't append an event, so both backups end with the same event.
+#[tokio::test]
+async fn nodes_restored_to_different_states_reject_each_other() {
+    let old = Running::start();
+    append(&mut old.client().await, "a", vec![event(1, "1")]).await.unwrap();
+    let [without_group, with_group] = ["monday", "tuesday"].map(|name| old.folder.path().join(name));
+    assert!(back_up(&old, &without_group).status.success());
+    create_group(&old, "a").await;
+    assert!(back_up(&old, &with_group).status.success());
+
+    let peers = [(); 3].map(|()| Port::reserve().unwrap());
+    let [n1, n2, n3] = peers.each_ref().map(Port::address);
+    let list = format!("n1=http://{n1},n2=http://{n2},n3=http://{n3}");
+    let start = |backup, name| start_restored(backup, &[], &["--name", name, "--initial-cluster", &list]);
+    let majority = [start(&with_group, "n1"), start(&with_group, "n2")];
+    let outsider = start(&without_group, "n3");
+
+    majority[0].client().await;
+    for node in majority.iter().chain([&outsider]) {
+        node.logged("the nodes were not restored to the same state");
+    }
+    assert!(get(&outsider.port, "/health").starts_with("HTTP/1.1 503 "));
+}
+
+#[tokio::test]
+async fn restored_cluster_name_depends_on_shared_options_only() {
+    let old = store_with_files().await;
+    let backup = old.folder.path().join("backup");
+    assert!(back_up(&old, &backup).status.success());
+    let cluster = |flags: &str| restored_cluster(&backup, &flags.split(' ').collect::<Vec<_>>());
+
+    let first = cluster("--name a --initial-cluster a=http://h:1,b=http://h:2");
+    assert_eq!(cluster("--name b --initial-cluster b=http://h:2,a=http://h:1"), first);
+    assert_ne!(cluster("--name b --initial-cluster a=http://h:1,b=http://h:2,c=http://h:3"), first);
 }
