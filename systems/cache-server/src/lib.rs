@@ -64,7 +64,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn start(arguments: Vec<OsString>) -> ExitCode {
     let configuration = match configuration::resolve(&Flags::command(), arguments) {
         Ok(configuration) => configuration,
-        Err(why) => return complain(&why, WRONG),
+        Err(why) => return complain(&why.to_string(), WRONG),
     };
     let flags = match Flags::try_parse_from(&configuration.arguments) {
         Ok(flags) => flags,
@@ -89,10 +89,10 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         Ok(plan) => plan,
         Err(why) => return complain(&why.to_string(), WRONG),
     };
-    if configuration.is_protected && plan.is_exposed() {
-        let why = "`protected-mode yes`: this server would admit other hosts without a password; use --requirepass, a \
-                   loopback address for --bind, or --protected-mode no";
-        return complain(why, WRONG);
+    if let Some(error) = &configuration.protected_mode
+        && plan.is_exposed()
+    {
+        return complain(&error.to_string(), WRONG);
     }
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
     // Threads that are started from now on inherit this mask.

@@ -1,0 +1,59 @@
+//! Splits a command line into this server's flags, configuration files and Redis directives.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::Command;
+use node::settings::{flag_named, name_in};
+
+use super::Directive;
+use crate::commands::Settings;
+
+/// The Redis directives that are also accepted as flags. Other unknown flags are rejected, because they are probably typos.
+const FLAGS: &str = "aclfile activedefrag appenddirname appendfilename appendfsync appendonly \
+    client-output-buffer-limit cluster-config-file cluster-enabled cluster-node-timeout daemonize databases \
+    dbfilename dir hz include io-threads loadmodule logfile loglevel masterauth maxmemory-samples \
+    min-replicas-to-write notify-keyspace-events pidfile protected-mode rename-command replicaof save slaveof \
+    supervised tcp-backlog tcp-keepalive timeout tls-ciphers tls-ciphersuites unixsocket unixsocketperm user";
+
+pub(super) struct CommandLine {
+    /// The program name and this server's own flags.
+    pub(super) arguments: Vec<OsString>,
+    pub(super) files: Vec<PathBuf>,
+    pub(super) directives: Vec<Directive>,
+}
+
+pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine {
+    let mut rest = arguments.into_iter().peekable();
+    let mut own: Vec<OsString> = rest.next().into_iter().collect();
+    // As with Redis, the file may come first.
+    let is_file = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-") && Path::new(word).is_file();
+    let is_meant_as_file = |word: &OsString| Path::new(word).extension().is_some_and(|end| end == "conf");
+    let first = rest
+        .next_if(|word| command.find_subcommand(word).is_none() && (is_file(word) || is_meant_as_file(word)));
+    let mut files = Vec::from_iter(first.map(PathBuf::from));
+
+    let mut directives = Vec::new();
+    while let Some(argument) = rest.next() {
+        let name = name_in(&argument).unwrap_or_default().to_owned();
+        let attached = argument.to_string_lossy().split_once('=').map(|(_, value)| value.to_owned());
+        let is_directive =
+            name == "bind" || FLAGS.split(' ').any(|flag| flag == name) || Settings::has(&name);
+        if is_directive {
+            let words = std::iter::from_fn(|| rest.next_if(|next| name_in(next).is_none()));
+            let words: Vec<String> =
+                attached.into_iter().chain(words.map(|word| word.display().to_string())).collect();
+            if name == "include" {
+                files.extend(words.iter().map(PathBuf::from));
+            }
+            directives.push(Directive { name, arguments: words, location: None });
+        } else if name == "config-file" && (attached.is_some() || rest.peek().is_some()) {
+            files.extend(attached.map(PathBuf::from).or_else(|| rest.next().map(PathBuf::from)));
+        } else {
+            own.push(argument);
+            // The value of a flag may look like a directive.
+            own.extend(rest.next_if(|_| attached.is_none() && flag_named(command, &name).is_some()));
+        }
+    }
+    CommandLine { arguments: own, files, directives }
+}

@@ -1,0 +1,174 @@
+use std::fs;
+
+use clap::{CommandFactory as _, Parser as _};
+
+use super::*;
+use crate::args::Flags;
+
+/// The SHA-256 of `sesame`.
+const SESAME_HASH: &str = "d0c04f4b1951e4aeaaec8223ed2039e542f3aae805a6fa7f6d794e5afff5d272";
+
+/// Resolves `redis.conf`, which is the first of these files. `DIR` stands for their directory, also in the error.
+fn resolve_files(files: &[(&str, &[u8])], flags: &[&str]) -> Result<Configuration, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().to_str().unwrap();
+    for (name, content) in files {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        match str::from_utf8(content) {
+            Ok(text) => fs::write(path, text.replace("DIR", root)).unwrap(),
+            Err(_) => fs::write(path, content).unwrap(),
+        }
+    }
+    let mut arguments = vec!["cache-server".into(), directory.path().join(files[0].0).into()];
+    arguments.extend(flags.iter().map(OsString::from));
+    resolve(&Flags::command(), arguments).map_err(|error| error.to_string().replace(root, "DIR"))
+}
+
+fn resolved(file: &str, flags: &[&str]) -> Result<Configuration, String> {
+    resolve_files(&[("redis.conf", file.as_bytes())], flags)
+}
+
+fn password(configuration: &Configuration) -> Option<String> {
+    Flags::try_parse_from(&configuration.arguments).unwrap().plan().unwrap().password
+}
+
+#[test]
+fn flags_override_the_file() {
+    let file = "# cache\r\nPORT 7\r\nbind 127.0.0.1 -::1\r\nrequirepass \"a b\"\r\nsave 60 1\r\nhz 10\r\nslowlog-max-len 3";
+    let found = resolved(file, &["--save", "", "--port", "8"]).unwrap();
+    assert_eq!(found.arguments[1..], ["--port", "8", "--bind=127.0.0.1", "--requirepass=a b"]);
+    assert!(found.warnings[1].ends_with("no effect: hz"), "{found:?}");
+    assert!(format!("{:?}", found.settings).contains("slowlog_length: 3"));
+}
+
+#[test]
+fn invalid_or_unsupported_line_is_rejected_with_its_location() {
+    for (line, expected) in [
+        ("save 60 1", "`save`: this server never writes"),
+        ("appendonly yes", "`appendonly`: this server never writes"),
+        ("rename-command KEYS ''", "`rename-command`: this server cannot restrict"),
+        ("replicaof a 1", "`replicaof`: this server does not replicate"),
+        ("port 0\ntls-port 0", "`port`: this server has no Unix socket"),
+        ("port \"7", "unbalanced quotes"),
+        ("port seven\nport 7", "`port`: invalid value"),
+        ("requirepass sesame # shop", "`requirepass`: a comment can't follow"),
+        ("requirepass open sesame", "`requirepass`: expected 1 argument, found 2"),
+        ("requirepass=sesame", "a value is missing"),
+        ("protected-mode yes #keep", "`protected-mode`: a comment can't follow"),
+        ("protected-mode true\nprotected-mode no", "`protected-mode`: the value must be `yes` or `no`"),
+        ("rdbchecksum 1", "`rdbchecksum`: the value must be `yes` or `no`"),
+        ("tls-auth-clients maybe", "`tls-auth-clients`: invalid value: expected one of yes, no, optional"),
+        ("bind 0.0.0.0 # everywhere", "`bind`: a comment can't follow"),
+        ("bind \"\"", "`bind`: invalid value"),
+        ("zone rack 1", "`zone`: expected 1 argument"),
+        ("requirepas sesame", "`requirepas`: unknown directive; did you mean `requirepass`?"),
+        ("password sesame", "`password`: unknown directive; did you mean `requirepass`?"),
+        ("protected_mode yes", "`protected_mode`: unknown directive; did you mean `protected-mode`?"),
+        ("inlcude secrets.conf", "`inlcude`: unknown directive; did you mean `include`?"),
+        ("include DIR/missing.conf", "`include`: DIR/missing.conf: No such file"),
+        ("include DIR/redis.conf", "`include`: the files include each other"),
+        ("# comment\rrequirepass sesame", "Redis doesn't treat a carriage return"),
+    ] {
+        let error = resolved(&format!("\n{line}\n"), &[]).unwrap_err();
+        assert!(error.starts_with(&format!("DIR/redis.conf:2: {expected}")), "{line}: {error}");
+        assert!(!error.contains("sesame"), "{error}");
+    }
+    assert!(resolved("", &["--save", "60", "1"]).is_err());
+}
+
+#[test]
+fn protected_mode_is_on_by_default_only_with_a_file() {
+    let error = |file, flags| resolved(file, flags).unwrap().protected_mode.map(|error| error.to_string());
+    assert!(error("", &[]).unwrap().contains("add the line `protected-mode no`"));
+    assert!(error("protected-mode no\nProtected-Mode YES", &[]).unwrap().contains("redis.conf:2"));
+    assert_eq!(error("protected-mode 'no'", &[]), None);
+    assert_eq!(error("protected-mode yes", &["--protected-mode", "no"]), None);
+
+    let flags_only = ["cache-server", "--bind", "0.0.0.0"].map(OsString::from);
+    assert!(resolve(&Flags::command(), flags_only.into()).unwrap().protected_mode.is_none());
+}
+
+#[test]
+fn encodings_are_read_correctly_or_rejected() {
+    let read = |content: &[u8]| resolve_files(&[("redis.conf", content)], &[]).map(|found| password(&found));
+    assert_eq!(read(b"\xef\xbb\xbfrequirepass sesame\r\n"), Ok(Some("sesame".to_owned())));
+    assert_eq!(read(b"# caf\xe9\nrequirepass #sesame"), Ok(Some("#sesame".to_owned())));
+    assert!(read(b"requirepass caf\xe9").unwrap_err().contains("redis.conf:1: a value is not UTF-8"));
+    let utf16: Vec<u8> = "# cache\nrequirepass sesame".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(read(&utf16).unwrap_err().contains("UTF-16"));
+}
+
+#[test]
+fn unrestricted_default_user_is_accepted() {
+    let hashed = format!("user default on sanitize-payload #{SESAME_HASH} ~* &* +@all");
+    for (file, expected) in [
+        ("user default on nopass ~* &* +@all", None),
+        ("user default reset ON allkeys resetchannels allchannels allcommands >sesame", Some("sesame")),
+        ("user default on >sesame ~* &* +@all\nrequirepass other", Some("sesame")),
+        ("requirepass sesame\nuser default on nopass ~* &* +@all", Some("sesame")),
+        (&format!("requirepass sesame\n{hashed}"), Some("sesame")),
+    ] {
+        assert_eq!(password(&resolved(file, &[]).unwrap()).as_deref(), expected, "{file}");
+    }
+    for file in [
+        &hashed,
+        &format!("requirepass other\n{hashed}"),
+        "user bob on nopass ~* &* +@all\nuser default on nopass ~* &* +@all",
+        "user default on >sesame ~* &* +@all\nuser default on nopass ~* &* +@all",
+        "user default on nopass ~* &* +@all -flushall",
+        "user default on nopass ~app:* &* +@all",
+        "user default on nopass ~* &* +@all off",
+        "user default on ~* &* +@all",
+        "user default on >a >b ~* &* +@all",
+    ] {
+        assert!(resolved(file, &[]).unwrap_err().contains("`user`: "), "{file}");
+    }
+}
+
+#[test]
+fn wildcard_includes_are_read_in_order() {
+    for main in ["include DIR/conf.d/*.conf", "dir DIR\ninclude c*/[!x]?.conf\ninclude none/*.conf"] {
+        let files = [
+            ("redis.conf", main.as_bytes()),
+            ("conf.d/20.conf", b"requirepass second"),
+            ("conf.d/10.conf", b"requirepass first\nport 7"),
+            ("conf.d/30.conf.old", b"requirepass old"),
+            ("conf.d/.hidden.conf", b"maxmemory 1"),
+        ];
+        let found = resolve_files(&files, &[]).unwrap();
+        assert_eq!(found.arguments[1..], ["--port=7", "--requirepass=second"], "{main}");
+    }
+}
+
+#[test]
+fn keywords_ignore_case() {
+    let found =
+        resolved("save ''\nmaxmemory-policy ALLKEYS-LRU\nsupervised SYSTEMD\nsupervised auto", &[]).unwrap();
+    assert_eq!(found.arguments[1..], ["--maxmemory-policy=allkeys-lru"]);
+    assert_eq!(found.warnings, [""; 0]);
+}
+
+#[test]
+fn unknown_directive_gets_its_own_warning() {
+    let warnings = resolved("save ''\nhz 10\nmaxmemroy 1gb", &[]).unwrap().warnings;
+    assert!(warnings[0].contains("redis.conf:3: `maxmemroy`: unknown directive"), "{warnings:?}");
+    assert!(warnings[0].ends_with("did you mean `maxmemory`?"), "{warnings:?}");
+    assert!(warnings[1].ends_with("no effect: hz"), "{warnings:?}");
+}
+
+#[test]
+fn later_file_does_not_replace_an_earlier_one() {
+    for flags in [&["--config-file", "/dev/null"][..], &["--include", "/dev/null", "--include", "/dev/null"]]
+    {
+        assert_eq!(resolved("requirepass a", flags).unwrap().arguments[1..], ["--requirepass=a"]);
+    }
+}
+
+#[test]
+fn password_may_look_like_a_directive() {
+    assert_eq!(
+        resolved("", &["--requirepass", "--save"]).unwrap().arguments[1..],
+        ["--requirepass", "--save"]
+    );
+}
