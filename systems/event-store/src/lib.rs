@@ -15,6 +15,7 @@ mod batches;
 mod client;
 mod convert;
 mod deadlines;
+mod deletion_links;
 mod errors;
 mod features;
 mod figures;

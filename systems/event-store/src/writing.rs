@@ -12,6 +12,7 @@ use bytes::Bytes;
 use events::append::check_name;
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
+use events::links::deletions::deleted_stream;
 use events::{
     Append, Bug, Bugs, Command, Delete, EventId, Expected, Limits, MultiAppend, NewEvent, Refusal, Reply,
     State, Store, View, Write,
@@ -21,6 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::event_store::client::AllStreamPosition;
 
 use crate::args::LARGEST_APPEND;
+use crate::deletion_links::DeletionLinks;
 use crate::errors::{Error, answered};
 use crate::figures::{Figures, Metric};
 use crate::file_size::FileSize;
@@ -49,6 +51,7 @@ pub(crate) struct Writer {
     bugs: Bugs,
     /// Streams that clients cannot change.
     pub(crate) outputs: Outputs,
+    deletion_links: DeletionLinks,
 }
 
 /// The operation that looks for the events of a refused append, which may have been applied before.
@@ -80,7 +83,8 @@ impl Writer {
     ) -> Writer {
         let (room, outputs) = (Arc::new(Semaphore::new(ROOM as usize)), Outputs::default());
         let incomplete = Incomplete::default();
-        Writer { handle, most, files, room, incomplete, shelf, figures, bugs, outputs }
+        let deletion_links = DeletionLinks::default();
+        Writer { handle, most, files, room, incomplete, shelf, figures, bugs, outputs, deletion_links }
     }
 
     /// Waits until there is memory for an append of this size.
@@ -133,6 +137,10 @@ impl Writer {
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
         warn_of_access_rules(&stream, &events);
+        // A client can also delete a stream by writing its metadata.
+        if events.iter().any(|event| deleted_stream(&stream, event).is_some()) {
+            Box::pin(self.deletion_links.enable(&self.handle)).await?;
+        }
         let write = Write { stream, expected, events };
         if expected == Expected::Exists {
             return Box::pin(self.append_to_existing(write)).await;
@@ -165,6 +173,9 @@ impl Writer {
         for (stream, event) in &append.events {
             self.outputs.check_client(stream)?;
             warn_of_access_rules(stream, slice::from_ref(event));
+        }
+        if append.events.iter().any(|(stream, event)| deleted_stream(stream, event).is_some()) {
+            Box::pin(self.deletion_links.enable(&self.handle)).await?;
         }
         let limits = self.new_limits().await?;
         let mut reply = None;
@@ -264,6 +275,9 @@ impl Writer {
         if is_final && stream.strip_prefix(b"$$").unwrap_or(&stream).starts_with(STREAM_PREFIX.as_bytes()) {
             let why = "the stream of a group cannot be tombstoned; delete it to discard the parked events";
             return Err(Error::Request(why.to_owned()));
+        }
+        if !stream.starts_with(b"$") {
+            self.deletion_links.enable(&self.handle).await?;
         }
         let id = EventId(rand::random());
         let delete = Delete { stream: stream.clone(), expected, is_final, id };

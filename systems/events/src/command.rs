@@ -4,7 +4,8 @@
 //! this command on, so nodes with different settings write the same event files. Version 2 is only read. It is the
 //! same, except that events from before their stream was deleted count as new when they are appended again.
 //!
-//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1.
+//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command that enables
+//! [links to deletions](crate::links::deletions) has level 2.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -51,6 +52,7 @@ pub(crate) enum AnyCommand {
     Level0(Command),
     MultiAppend(MultiAppend),
     Group(Box<group::Command>),
+    EnableDeletionLinks,
 }
 
 impl AnyCommand {
@@ -58,6 +60,7 @@ impl AnyCommand {
         match self {
             AnyCommand::Level0(_) => 0,
             AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
+            AnyCommand::EnableDeletionLinks => 2,
         }
     }
 }
@@ -75,6 +78,7 @@ const APPEND: u8 = 0;
 const DELETE: u8 = 1;
 pub(crate) const MULTI_APPEND: u8 = 2;
 pub(crate) const GROUP: u8 = 3;
+pub(crate) const ENABLE_DELETION_LINKS: u8 = 4;
 
 /// Encodes what comes before the kind of a command that has about this size.
 pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
@@ -172,7 +176,7 @@ impl Command {
     pub fn decode(from: Bytes) -> Result<Command, Malformed> {
         match Command::read(from)?.command {
             AnyCommand::Level0(command) => Ok(command),
-            AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => Err(Malformed::Unknown("kind")),
+            _ => Err(Malformed::Unknown("kind")),
         }
     }
 
@@ -213,6 +217,7 @@ impl Command {
             }
             MULTI_APPEND => AnyCommand::MultiAppend(MultiAppend::decode(from)?),
             GROUP => AnyCommand::Group(Box::new(group::Command::decode(from)?)),
+            ENABLE_DELETION_LINKS => AnyCommand::EnableDeletionLinks,
             _ => return Err(Malformed::Unknown("kind")),
         };
         at_end(Logged { command, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)

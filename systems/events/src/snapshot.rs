@@ -18,6 +18,9 @@
 //!
 //! Version 4 is like 3, and may have groups. Its first piece ends with the last version of any group (u64). It is
 //! written once a command of level 1 was applied.
+//!
+//! Version 5 is written at level 2. Its first piece continues with the first position at which deletions get links (u64,
+//! 0 if they don't).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -40,6 +43,7 @@ use crate::view::{Common, Stream, View};
 const PLAIN: u8 = 2;
 const WITH_ENDS: u8 = 3;
 const LEVEL_1: u8 = 4;
+const LEVEL_2: u8 = 5;
 /// The size after which a piece gets no more items, in bytes.
 const PIECE: usize = 64 << 10;
 
@@ -69,15 +73,19 @@ impl Frozen {
         let version = match view.level {
             0 if view.sealed.is_empty() && !view.tail.is_full(view.limits) => PLAIN,
             0 => WITH_ENDS,
-            _ => LEVEL_1,
+            1 => LEVEL_1,
+            _ => LEVEL_2,
         };
         let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
         if version != PLAIN {
             put_list(&view.sealed, &mut first, |tail, out| out.put_u64_le(tail.last()));
         }
-        if version == LEVEL_1 {
+        if version >= LEVEL_1 {
             first.put_u64_le(view.last_group_version);
+        }
+        if version >= LEVEL_2 {
+            first.put_u64_le(view.deletion_links_from.unwrap_or(0));
         }
         let tails = view.sealed.iter().map(|tail| &**tail).chain([&view.tail]);
         Frozen {
@@ -159,7 +167,7 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS | LEVEL_1) => {
+        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2) => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
             let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
@@ -167,9 +175,15 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
             let ends = ends.map(VecDeque::from);
             let mut thawing = Thawing { store: Store::with(limits), ends, last: FxHashMap::default() };
             thawing.store.view.has_common_limits = Common(true);
-            if version == LEVEL_1 {
-                thawing.store.view.level = 1;
-                thawing.store.view.last_group_version = first.try_get_u64_le()?;
+            let view = &mut thawing.store.view;
+            if version >= LEVEL_1 {
+                view.level = 1;
+                view.last_group_version = first.try_get_u64_le()?;
+            }
+            if version >= LEVEL_2 {
+                view.level = 2;
+                let position = first.try_get_u64_le()?;
+                view.deletion_links_from = (position > 0).then_some(position);
             }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;

@@ -81,6 +81,9 @@ impl Store {
         events.iter().for_each(|kept| kept.record.hash(state));
         self.recent.order().hash(state);
         self.view.groups().for_each(|group| group.hash(state));
+        if let Some(position) = self.view.deletion_links_from {
+            position.hash(state);
+        }
     }
 
     /// The limits at which an event file is full. None if no command and no snapshot has set them yet: until then,
@@ -319,7 +322,7 @@ impl StateMachine for Store {
     }
 
     fn level(&self) -> u32 {
-        1
+        2
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
@@ -342,6 +345,7 @@ impl StateMachine for Store {
                     AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
                     AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
                     AnyCommand::Group(command) => self.change_group(entry, *command),
+                    AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
                 }
             }
             Err(why) => Err(Refusal::Malformed(why)),

@@ -35,6 +35,8 @@ pub struct View {
     pub(crate) last_group_version: u64,
     /// The highest level of the commands that were applied.
     pub(crate) level: u32,
+    /// The first position at which a deletion gets a link. `None` until those links are enabled.
+    pub(crate) deletion_links_from: Option<u64>,
     pub(crate) files: List<Stored>,
     /// Full tails that have no file yet, the oldest first.
     pub(crate) sealed: Vec<Arc<Tail>>,
@@ -90,6 +92,7 @@ impl View {
             groups: Map::default(),
             last_group_version: 0,
             level: 0,
+            deletion_links_from: None,
             files: List::default(),
             sealed: Vec::new(),
             tail: Tail::new(1, 1),

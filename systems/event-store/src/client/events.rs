@@ -318,14 +318,19 @@ impl Read {
                 break;
             }
             next = Some(place + 1);
-            // The target of a link may be hidden or deleted.
-            let Some(event) = event else { continue };
+            // The target of a link may be hidden or deleted. If the link reports a deletion, print the link itself.
+            let Some(event) = event.or(link.filter(is_deletion_link)) else { continue };
             if !print(&line(event).to_string()).map_err(|why| why.to_string())? {
                 break;
             }
         }
         Ok(String::new())
     }
+}
+
+fn is_deletion_link(link: &RecordedEvent) -> bool {
+    serde_json::from_slice::<Value>(&link.custom_metadata)
+        .is_ok_and(|metadata| metadata.get("$deleted").is_some())
 }
 
 /// A field of an event's metadata.

@@ -3,7 +3,8 @@
 //! The index has a [segment](super::segment) for each event file, and one for the events in memory. A segment is a function
 //! of the events alone, so it is not replicated: each node computes it when it is first needed, and stores it if it can.
 //! A stored segment that is missing or damaged is computed again. So the index costs an append nothing, and data of
-//! earlier versions has it, too.
+//! earlier versions has it, too. Enabling [links to deletions](super::deletions) affects only later events, so it doesn't
+//! invalidate any segment.
 //!
 //! The events of a selection are numbered from 0. The running totals of the files tell which segment has a number.
 
@@ -231,7 +232,7 @@ impl<F: Files> Archive<F> {
             if next > *part.positions.end() {
                 return Ok(());
             }
-            builder.extend(&view.events_within(self, next..=*part.positions.end())?);
+            builder.extend(view, &view.events_within(self, next..=*part.positions.end())?);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` also consist of links, but those are not stored. An index
 //! has the positions of their targets, and a reader makes each link from its target.
 
+pub mod deletions;
 pub(crate) mod index;
 mod segment;
 mod selection;
@@ -11,6 +12,7 @@ mod selection;
 use bytes::Bytes;
 use raft::Wall;
 
+use self::deletions::deleted_stream;
 pub(crate) use self::selection::Selection;
 use crate::append::LONGEST_NAME;
 use crate::cursor::Source;
@@ -18,10 +20,13 @@ use crate::event::{Event, EventId, NewEvent};
 use crate::expected::State;
 use crate::file::{Archive, Damaged, Files};
 use crate::recent::hash;
+use crate::store::TOMBSTONE;
 use crate::view::View;
 
 /// The type of links.
 const LINK: &[u8] = b"$>";
+/// The revision that `KurrentDB` gives every tombstone, and therefore writes in a link to one.
+const TOMBSTONE_REVISION: u64 = i64::MAX as u64;
 
 /// An event as a reader gets it. If it is a link, its target may have been looked up.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -79,14 +84,18 @@ pub(crate) struct Resolver {
     pub(crate) computed: Option<(Bytes, Selection)>,
     /// Whether the reader wants the targets of links.
     pub(crate) resolves: bool,
+    /// True if a link to a deletion always resolves to the event that records it. Groups need this: some clients silently
+    /// drop a link without a target, so the group would retry the link and then park it.
+    resolves_deletions: bool,
 }
 
 impl Resolver {
     /// For a reader of this source.
     pub(crate) fn of(view: &View, source: &Source, resolves: bool) -> Resolver {
-        Resolver::new(source, is_computed(view, source), resolves)
+        Resolver { resolves_deletions: false, ..Resolver::new(source, is_computed(view, source), resolves) }
     }
 
+    /// Creates the resolver of a group.
     pub(crate) fn new(source: &Source, is_computed: bool, resolves: bool) -> Resolver {
         let computed = match source {
             Source::Stream(name) if is_computed => {
@@ -94,7 +103,7 @@ impl Resolver {
             }
             _ => None,
         };
-        Resolver { computed, resolves }
+        Resolver { computed, resolves, resolves_deletions: true }
     }
 
     /// The item for an event that has this position or revision in the source.
@@ -105,13 +114,25 @@ impl Resolver {
         (place, event): (u64, Event),
         now: Wall,
     ) -> Result<Item, Damaged> {
-        let Some((stream, _)) = &self.computed else {
+        let Some((stream, selection)) = &self.computed else {
             let is_resolved = self.resolves && event.sent.kind == LINK;
             let target = if is_resolved { look_up(view, archive, &event, now)? } else { Target::Unresolved };
             return Ok(Item { event, target });
         };
-        let link = computed_link(stream, place, &event);
-        let target = if self.resolves { if_visible(view, event, now) } else { Target::Unresolved };
+        let link = computed_link(stream, selection, place, &event);
+        let is_deletion = deleted_stream(&event.stream, &event.sent).is_some();
+        let target = if !self.resolves {
+            Target::Unresolved
+        } else if is_deletion && self.resolves_deletions {
+            Target::Found(Box::new(event))
+        } else if is_deletion && !selection.is_category() {
+            // A link in `$et-$deleted` names the deleted stream, even if a metadata event recorded the deletion.
+            Target::Gone
+        } else if selection.is_category() && parse(&event).is_some() {
+            look_up(view, archive, &event, now)?
+        } else {
+            if_visible(view, event, now)
+        };
         Ok(Item { event: link, target })
     }
 }
@@ -137,13 +158,41 @@ pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
     Some((revision.parse().ok()?, stream)).filter(|_| stream.len() <= LONGEST_NAME)
 }
 
-/// The link with this revision in a computed stream. It is the same on all nodes, and has the position of its target.
-fn computed_link(stream: &Bytes, revision: u64, target: &Event) -> Event {
-    let id = u128::from(hash(stream)) << 64 | u128::from(target.position);
-    let metadata = format!(r#"{{"$causedBy":"{}"}}"#, target.sent.id);
-    let sent = link(EventId(id.to_be_bytes()), address(target).as_bytes(), metadata.into());
-    let Event { position, stamp, .. } = *target;
+/// Creates the link with this revision in a computed stream. It is the same on all nodes, and has the position of the event
+/// that caused it.
+fn computed_link(stream: &Bytes, selection: &Selection, revision: u64, cause: &Event) -> Event {
+    let id = u128::from(hash(stream)) << 64 | u128::from(cause.position);
+    let (data, fields) = link_content(selection, cause);
+    let metadata = format!(r#"{{"$causedBy":"{}"{fields}}}"#, cause.sent.id);
+    let sent = link(EventId(id.to_be_bytes()), data.as_bytes(), metadata.into());
+    let Event { position, stamp, .. } = *cause;
     Event { position, revision, stamp, stream: stream.clone(), is_last: true, sent }
+}
+
+/// Returns the data of a computed link and its additional metadata fields, as `KurrentDB` writes them. `$o` names the
+/// stream that belongs to the category.
+fn link_content(selection: &Selection, cause: &Event) -> (String, String) {
+    let origin =
+        |stream: &[u8]| format!(r#","$o":{}"#, serde_json::Value::from(String::from_utf8_lossy(stream)));
+    if let Some(deleted) = deleted_stream(&cause.stream, &cause.sent) {
+        let revision = if cause.sent.kind == TOMBSTONE { TOMBSTONE_REVISION } else { cause.revision };
+        let (target, origin) = if selection.is_category() {
+            (&cause.stream[..], origin(deleted))
+        } else {
+            (deleted, String::new())
+        };
+        return (
+            format!("{revision}@{}", String::from_utf8_lossy(target)),
+            format!(r#"{origin},"$deleted":-1"#),
+        );
+    }
+    match parse(cause) {
+        // Readers resolve only one link, so a category links directly to the original event.
+        Some((revision, stream)) if selection.is_category() => {
+            (format!("{revision}@{stream}"), origin(&cause.stream))
+        }
+        _ => (address(cause), String::new()),
+    }
 }
 
 /// Reads the target of a stored link.

@@ -17,6 +17,7 @@ use rustc_hash::FxHashMap;
 use super::selection::{Key, key, selections_of};
 use crate::event::Event;
 use crate::file::Files;
+use crate::view::View;
 
 const MAGIC: &[u8] = b"evt-idx1";
 
@@ -34,11 +35,11 @@ impl Builder {
     }
 
     /// Adds the next events.
-    pub(super) fn extend(&mut self, events: &[Event]) {
+    pub(super) fn extend(&mut self, view: &View, events: &[Event]) {
         // Most events share their names with their neighbours, so each name is hashed only once.
         let mut by_name: FxHashMap<_, Vec<u32>> = FxHashMap::default();
         for event in events {
-            for selection in selections_of(event) {
+            for selection in selections_of(event, view.links_deletion(event)) {
                 by_name.entry(selection).or_default().push(self.length);
             }
             self.length += 1;

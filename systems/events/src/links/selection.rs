@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use super::deletions::{DELETED_TYPE, deleted_stream};
 use crate::event::Event;
 use crate::store::TOMBSTONE;
 
@@ -26,15 +27,17 @@ pub(crate) struct Selection {
     kind: Kind,
     /// The category or the type.
     name: Bytes,
+    /// True for streams of links. As in `KurrentDB`, the `$idx-` indexes omit deletions, so their readers skip them.
+    has_deletions: bool,
 }
 
 impl Selection {
     /// The targets of the links in `$ce-CATEGORY`, `$et-TYPE` or `$streams`.
     pub(crate) fn of_stream(stream: &Bytes) -> Option<Selection> {
         if stream == "$streams" {
-            return Some(Selection { kind: Kind::First, name: Bytes::new() });
+            return Some(Selection { kind: Kind::First, name: Bytes::new(), has_deletions: false });
         }
-        Selection::after(b"$", stream)
+        Selection::after(b"$", stream).map(|selection| Selection { has_deletions: true, ..selection })
     }
 
     /// The events of the index `$idx-ce-CATEGORY` or `$idx-et-TYPE`.
@@ -48,11 +51,17 @@ impl Selection {
             (b"et-", name) => (Kind::Type, name),
             _ => return None,
         };
-        Some(Selection { kind, name: Bytes::copy_from_slice(name) })
+        Some(Selection { kind, name: Bytes::copy_from_slice(name), has_deletions: false })
     }
 
+    /// True if the event belongs to the selection. This assumes that links to deletions are enabled, which at worst wakes
+    /// a subscription that has nothing to read.
     pub(crate) fn contains(&self, event: &Event) -> bool {
-        selections_of(event).any(|(kind, name)| kind == self.kind && name == self.name)
+        selections_of(event, self.has_deletions).any(|(kind, name)| kind == self.kind && name == self.name)
+    }
+
+    pub(super) fn is_category(&self) -> bool {
+        self.kind == Kind::Category
     }
 
     pub(super) fn key(&self) -> Key {
@@ -60,14 +69,23 @@ impl Selection {
     }
 }
 
-/// The kind and the name of each selection that contains an event. The store's own events are in none.
-pub(super) fn selections_of(event: &Event) -> impl Iterator<Item = (Kind, &[u8])> {
-    let is_indexed = !event.stream.starts_with(b"$") && event.sent.kind != TOMBSTONE;
-    let dash = event.stream.iter().position(|byte| *byte == b'-');
-    let category = dash.map(|dash| (Kind::Category, &event.stream[..dash]));
-    let kind = Some((Kind::Type, &event.sent.kind[..]));
-    let first = (event.revision == 0).then_some((Kind::First, &[][..]));
-    [category, kind, first].into_iter().flatten().filter(move |_| is_indexed)
+/// The kind and the name of each selection that contains an event. Events in system streams are in none, except for the
+/// metadata event that records a soft delete.
+pub(super) fn selections_of(event: &Event, links_deletion: bool) -> impl Iterator<Item = (Kind, &[u8])> {
+    let selections = if links_deletion && let Some(stream) = deleted_stream(&event.stream, &event.sent) {
+        [category(stream), Some((Kind::Type, DELETED_TYPE)), None]
+    } else if event.stream.starts_with(b"$") || event.sent.kind == TOMBSTONE {
+        [None; 3]
+    } else {
+        let first = (event.revision == 0).then_some((Kind::First, &[][..]));
+        [category(&event.stream), Some((Kind::Type, &event.sent.kind[..])), first]
+    };
+    selections.into_iter().flatten()
+}
+
+fn category(stream: &[u8]) -> Option<(Kind, &[u8])> {
+    let dash = stream.iter().position(|byte| *byte == b'-')?;
+    Some((Kind::Category, &stream[..dash]))
 }
 
 /// Clients choose the names, so the hash must be one for which they cannot find a collision.
