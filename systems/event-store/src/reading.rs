@@ -239,6 +239,22 @@ impl Reader {
         Ok(self.shelf.read(&mut open).await?.1)
     }
 
+    /// Rejects a subscription whose checkpoint is past the end of its source. After a restore, such a checkpoint refers to
+    /// a lost event, and the subscriber would skip the new events up to it.
+    async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
+        // The checkpoint may be valid, and this node just behind.
+        let view = self.view(true).await?;
+        let last = self.last_place(&view, source.clone()).await?;
+        if last >= Some(checkpoint) {
+            return Ok(());
+        }
+        let end = last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
+        Err(Status::out_of_range(format!(
+            "cannot subscribe after {checkpoint}: the stream {end}. This store was restored from a backup, and the \
+             later events were lost; reset the subscriber's checkpoint"
+        )))
+    }
+
     /// Answers a read request.
     pub(crate) async fn read(
         self,
@@ -252,7 +268,16 @@ impl Reader {
         if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
             return Err(end.into());
         }
+        let checkpoint = match (request.begin, request.most) {
+            (Begin::At(checkpoint), None) if view.has_gaps() => Some(checkpoint),
+            _ => None,
+        };
         let (opened, last) = self.shelf.read(&mut Open { request, view }).await?;
+        if let Some(checkpoint) = checkpoint
+            && last < Some(checkpoint)
+        {
+            self.check_checkpoint(&source, checkpoint).await?;
+        }
         let last = last.filter(|_| wants_last);
         let (first, cursor, follower) = match opened {
             Err(why) => (Some(absent(why, &source)?), None, None),

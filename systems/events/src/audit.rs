@@ -67,7 +67,7 @@ impl Audit {
         let stored = |number: u64| self.view.files.get(usize::try_from(number.checked_sub(1)?).ok()?);
         let Some(file) = stored(number) else { return Ok(None) };
         let before = number.checked_sub(1).and_then(stored);
-        let first = before.map_or(1, |before| before.last + 1);
+        let first = self.view.position_at_or_after(before.map_or(1, |before| before.last + 1));
         let bad = |why: Damaged| Fault::unread(first, &why);
         let (length, mut hash, mut offset) = (file.attachment.length, Sha256::new(), 0);
         while offset < length {
@@ -107,8 +107,9 @@ impl Audit {
 
     fn follow(&mut self, event: &Event) -> Result<(), Fault> {
         let (position, stream) = (event.position, String::from_utf8_lossy(&event.stream));
-        if position != self.position + 1 {
-            return Err(Audit::fault(self.position + 1, format!("the event there has position {position}")));
+        let expected = self.view.position_at_or_after(self.position + 1);
+        if position != expected {
+            return Err(Audit::fault(expected, format!("the event there has position {position}")));
         }
         if event.stamp < self.stamp {
             return Err(Audit::fault(position, "the event is older than the one before"));

@@ -407,11 +407,10 @@ impl Cursor {
         }
         // With a filter, more events may have to be examined than are returned.
         let most = if self.filter.is_some() { FIND } else { FIND.min(self.left) };
+        let count = usize::try_from(most).unwrap_or(usize::MAX);
         match &self.source {
-            Source::All if self.is_back => {
-                Ok((first.max((last + 1).saturating_sub(most))..=last).rev().collect())
-            }
-            Source::All => Ok((first..=last.min(first + most - 1)).collect()),
+            Source::All if self.is_back => Ok(view.used_positions(first..=last).rev().take(count).collect()),
+            Source::All => Ok(view.used_positions(first..=last).take(count).collect()),
             Source::Stream(name) => view.places(archive, name, directed(first, last), most),
         }
     }

@@ -20,7 +20,7 @@
 //! written once a command of level 1 was applied.
 //!
 //! Version 5 is written at level 2. Its first piece continues with the first position at which deletions get links (u64,
-//! 0 if they don't).
+//! 0 if they don't), and the gaps in positions: a count (u32), and for each gap the positions on both sides (u64 each).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ use rustc_hash::FxHashMap;
 use crate::codec::{Malformed, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short};
 use crate::event::{Event, EventId};
 use crate::file::Stored;
+use crate::gaps::Gap;
 use crate::group::Group;
 use crate::metadata::Rules;
 use crate::recent::{Key, Place, Recent};
@@ -86,6 +87,7 @@ impl Frozen {
         }
         if version >= LEVEL_2 {
             first.put_u64_le(view.deletion_links_from.unwrap_or(0));
+            put_list(&view.gaps, &mut first, |gap, out| put_numbers([gap.before, gap.after], out));
         }
         let tails = view.sealed.iter().map(|tail| &**tail).chain([&view.tail]);
         Frozen {
@@ -184,6 +186,9 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
                 view.level = 2;
                 let position = first.try_get_u64_le()?;
                 view.deletion_links_from = (position > 0).then_some(position);
+                view.gaps = get_list(&mut first, |from| {
+                    Ok(Gap { before: from.try_get_u64_le()?, after: from.try_get_u64_le()? })
+                })?;
             }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;
@@ -259,6 +264,10 @@ impl Thawing {
             }
             EVENTS => {
                 let event = Event::decode(from)?;
+                // A gap can only come before the first event of a tail.
+                if view.tail.last() < view.tail.first {
+                    view.tail.first = view.position_at_or_after(view.tail.first);
+                }
                 if event.position != view.position() + 1 {
                     return Err(Malformed::Unknown("place for one of its events"));
                 }

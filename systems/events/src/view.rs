@@ -14,6 +14,7 @@ use crate::bug::{Bug, Bugs};
 use crate::event::Event;
 use crate::expected::{Expected, State};
 use crate::file::{Archive, Damaged, Files, Stored, Writing};
+use crate::gaps::Gap;
 use crate::group::Group;
 use crate::metadata::{Rules, described};
 use crate::reply::Refusal;
@@ -37,6 +38,8 @@ pub struct View {
     pub(crate) level: u32,
     /// The first position at which a deletion gets a link. `None` until those links are enabled.
     pub(crate) deletion_links_from: Option<u64>,
+    /// The gaps in positions, in ascending order.
+    pub(crate) gaps: Vec<Gap>,
     pub(crate) files: List<Stored>,
     /// Full tails that have no file yet, the oldest first.
     pub(crate) sealed: Vec<Arc<Tail>>,
@@ -93,6 +96,7 @@ impl View {
             last_group_version: 0,
             level: 0,
             deletion_links_from: None,
+            gaps: Vec::new(),
             files: List::default(),
             sealed: Vec::new(),
             tail: Tail::new(1, 1),
@@ -367,7 +371,7 @@ impl View {
         archive: &Archive<impl Files>,
         positions: RangeInclusive<u64>,
     ) -> Result<Vec<Event>, Damaged> {
-        let wanted: Vec<u64> = positions.take(EVENTS).collect();
+        let wanted: Vec<u64> = self.used_positions(positions).take(EVENTS).collect();
         self.events(archive, &wanted, ENOUGH, true)
     }
 
@@ -396,7 +400,7 @@ impl View {
         archive: &Archive<impl Files>,
         position: u64,
     ) -> Result<Option<Event>, Damaged> {
-        if position == 0 || position > self.position() {
+        if position == 0 || position > self.position() || self.position_at_or_before(position) != position {
             return Ok(None);
         }
         Ok(self.events(archive, &[position], 1, true)?.pop())
@@ -410,10 +414,10 @@ impl View {
         let (mut upto, mut after) = (0, self.position() + 1);
         while upto + 1 < after {
             let middle = upto.midpoint(after);
-            let event = self.stored_event(archive, middle)?;
+            let event = self.stored_event(archive, self.position_at_or_after(middle))?;
             if event.is_some_and(|event| event.stamp <= time) { upto = middle } else { after = middle }
         }
-        Ok(upto)
+        Ok(self.position_at_or_before(upto))
     }
 
     /// Adds an event after all others.

@@ -74,6 +74,8 @@ pub fn state_at(
     (view, archive): (&View, &Archive<impl Files>),
     mut goes_on: impl FnMut() -> bool,
 ) -> Result<(Fold, u64), Damaged> {
+    // The fold can only reach the position of an event.
+    let position = view.position_at_or_before(position);
     let mut fold = storage::latest(files, version, (view, archive), position, scope);
     let begin = fold.position();
     let end = if view.bugs().has(Bug::AsOfIncludesNext) { position + 1 } else { position };

@@ -13,7 +13,7 @@ use events::Store;
 use node::DraftFolder;
 use node::members::Members;
 use node::place;
-use raft::StateMachine as _;
+use raft::{StateMachine as _, Wall};
 use replica::Salvaged;
 use sha2::{Digest as _, Sha256};
 use wal::attachment::file_name;
@@ -45,6 +45,11 @@ pub(crate) struct Restore {
     /// The new cluster's name
     #[arg(long, value_name = "TEXT", default_value = "cluster")]
     initial_cluster_token: String,
+
+    /// Skip this many positions, such as 1000000000, so that subscribers of $all can't miss new events; use
+    /// the same value for all nodes [default: reuse the positions after the backup]
+    #[arg(long, alias = "bump-revision", value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    bump_position: Option<u64>,
 }
 
 impl Restore {
@@ -54,7 +59,7 @@ impl Restore {
         if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
             return Err(Failure::wrong(format!("--data-dir {}: this folder is not empty", target.display())));
         }
-        let store = self.read()?;
+        let mut store = self.read()?;
         let position = store.position();
 
         // Check the copies, since those are what the node will read.
@@ -65,21 +70,36 @@ impl Restore {
                 .map_err(|fault| Failure::of_fault(&self.from, &fault))?;
         }
 
-        let last = event_at(&store, draft.path(), position)?;
+        // Later events must not get earlier times, whatever the new clocks say.
+        let stamp = event_at(&store, draft.path(), position)?.map_or(Wall(0), |last| last.stamp);
+        let positions = self.bump(&mut store, stamp)?;
         identity.cluster = identity.recovered(fingerprint(&store, &identity.members));
         let mut salvaged = Salvaged::from_state(store);
-        // Later events must not get earlier times, whatever the new clocks say.
-        salvaged.stamp = last.map_or(salvaged.stamp, |event| event.stamp);
+        salvaged.stamp = stamp;
         let disk = FolderDisk::open(draft.path(), |_, _| {}).map_err(at(&target))?;
         salvaged.plant(&identity, place::first_membership(&members), disk).map_err(at(&target))?;
         draft.finish().map_err(at(&target))?;
         Ok(format!(
-            "{}: restored up to position {position}\n\
+            "{}: restored up to position {position}\n{positions}\n\
              the new cluster is {:?}; this name must be the same for all nodes\n\
              start the node with the same --name, --initial-cluster, --initial-cluster-token and --data-dir",
             target.display(),
             identity.cluster
         ))
+    }
+
+    /// Applies `--bump-position`. Returns a line that tells the operator which positions new events will get.
+    fn bump(&self, store: &mut Store, stamp: Wall) -> Result<String, Failure> {
+        let Some(count) = self.bump_position else {
+            return Ok(
+                "warning: later positions will be reused, so a subscriber with a later checkpoint will miss \
+                       events; to prevent that, restore with --bump-position 1000000000"
+                    .to_owned(),
+            );
+        };
+        let skipped = store.skip_positions(count, stamp);
+        let position = skipped.map_err(|why| Failure::wrong(format!("--bump-position {count}: {why}")))?;
+        Ok(format!("new events start after position {position}"))
     }
 
     /// The members of the new cluster, and this node's identity in it.

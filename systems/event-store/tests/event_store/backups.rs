@@ -191,4 +191,45 @@ async fn restored_cluster_name_depends_on_shared_options_only() {
     let first = cluster("--name a --initial-cluster a=http://h:1,b=http://h:2");
     assert_eq!(cluster("--name b --initial-cluster b=http://h:2,a=http://h:1"), first);
     assert_ne!(cluster("--name b --initial-cluster a=http://h:1,b=http://h:2,c=http://h:3"), first);
+    assert_ne!(cluster("--name a --initial-cluster a=http://h:1,b=http://h:2 --bump-position 9"), first);
+}
+
+/// Turns a read into a subscription that starts after the read's position or revision.
+fn subscription(mut request: ReadReq) -> ReadReq {
+    let subscription = CountOption::Subscription(read_req::SubscriptionOptions {});
+    request.options.as_mut().unwrap().count_option = Some(subscription);
+    request
+}
+
+#[tokio::test]
+async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
+    let old = store_with_files().await;
+    let backup = old.folder.path().join("backup");
+    assert!(back_up(&old, &backup).status.success());
+    let mut restored = start_restored(&backup, &["--bump-position", "1000"], &[]);
+    let mut client = restored.client().await;
+
+    // The backup ends at position 41 and revision 39. Revisions have no gaps, so a later one must be rejected.
+    for request in [of_stream("a", 45), all(AllFrom::At(2000), 0)] {
+        let error = client.read(subscription(request)).await.unwrap_err();
+        assert!(error.message().contains("restored from a backup"), "{error}");
+    }
+    client.read(subscription(of_stream("a", 39))).await.unwrap();
+
+    append(&mut client, "a", (100..110).map(|id| event(id, "1")).collect()).await.unwrap();
+    restored.process.kill().unwrap();
+    restored.process = spawn(&restored.port, &restored.admin, &restored.folder);
+    let mut client = restored.client().await;
+    let mut messages = client.read(subscription(all(AllFrom::At(46), 0))).await.unwrap().into_inner();
+    let mut positions = Vec::new();
+    loop {
+        match messages.message().await.unwrap().unwrap().content.unwrap() {
+            Content::Event(event) => positions.push(event.event.unwrap().commit_position),
+            Content::CaughtUp(_) => break,
+            _ => {}
+        }
+    }
+    assert_eq!(positions, (1042..=1052).collect::<Vec<u64>>());
+    assert_eq!(restored.answer("query counts --as-of 500"), old.answer("query counts"));
+    assert!(restored.answer("verify").contains("no fault up to position 1052"));
 }

@@ -70,7 +70,7 @@ fn parts(view: &View, skipped: usize) -> impl Iterator<Item = Part> {
     let files = (skipped..view.files.len()).filter_map(|place| {
         let file = view.files.get(place)?;
         let before = place.checked_sub(1).and_then(|before| view.files.get(before));
-        let first = before.map_or(1, |before| before.last + 1);
+        let first = view.position_at_or_after(before.map_or(1, |before| before.last + 1));
         Some(Part {
             number: place as u64 + 1,
             positions: first..=file.last,

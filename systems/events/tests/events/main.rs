@@ -4,6 +4,7 @@
 mod bugs;
 mod deletions;
 mod formats;
+mod gaps;
 mod groups;
 mod links;
 mod multi_appends;

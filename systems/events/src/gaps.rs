@@ -1,0 +1,104 @@
+//! Gaps in positions, which a restore can leave so that it doesn't reuse the positions of lost events.
+//!
+//! Suppose a backup ends at position 10, and a subscriber had reached 15 before the cluster was lost. If new events got
+//! positions 11 to 15, the subscriber would skip them, and no server could tell its checkpoint from a new one. With a gap,
+//! every new event comes after every old checkpoint.
+//!
+//! A gap always lies between two tails, so positions within a tail or an event file remain consecutive. It is always
+//! followed by a `$restored` event, so the store's position is that of an existing event.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use raft::Wall;
+
+use crate::event::{Event, EventId, NewEvent};
+use crate::recent::hash;
+use crate::store::Store;
+use crate::view::View;
+
+/// The stream and the type of the event that follows a gap.
+const STREAM: &[u8] = b"$restores";
+const TYPE: &[u8] = b"$restored";
+/// The highest position that a gap may reach. Some clients store positions as signed 64-bit integers.
+const MAX_POSITION: u64 = 1 << 62;
+
+/// The positions strictly between two events.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Gap {
+    pub(crate) before: u64,
+    pub(crate) after: u64,
+}
+
+/// The gap would make positions too large for some clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("positions would exceed {MAX_POSITION}")]
+#[non_exhaustive]
+pub struct PositionOverflowError;
+
+impl Store {
+    /// Skips `count` positions, and appends a `$restored` event with this time. Returns the position of that event.
+    ///
+    /// This isn't a command. Use it only on the initial state of a new cluster, and in the same way for every node.
+    ///
+    /// # Errors
+    /// The positions would become too large.
+    pub fn skip_positions(&mut self, count: u64, stamp: Wall) -> Result<u64, PositionOverflowError> {
+        let before = self.view.position();
+        let after = before.saturating_add(count).saturating_add(1);
+        if after > MAX_POSITION {
+            return Err(PositionOverflowError);
+        }
+        if self.view.tail.last() >= self.view.tail.first {
+            self.view.seal();
+        }
+        self.view.tail.first = after;
+        self.view.gaps.push(Gap { before, after });
+        // Level 1 releases assume consecutive positions, so they must reject the snapshot.
+        self.view.level = self.view.level.max(2);
+
+        let id = u128::from(hash(STREAM)) << 64 | u128::from(after);
+        let sent = NewEvent {
+            id: EventId(id.to_be_bytes()),
+            kind: Bytes::from_static(TYPE),
+            is_json: true,
+            metadata: Bytes::new(),
+            data: format!(r#"{{"lastRestoredPosition":{before}}}"#).into(),
+        };
+        let revision = self.view.revision(STREAM).map_or(0, |last| last + 1);
+        let stream = Bytes::from_static(STREAM);
+        self.add(&Event { position: after, revision, stamp, stream, is_last: true, sent });
+        Ok(after)
+    }
+}
+
+impl View {
+    /// True if a restore has skipped positions.
+    pub fn has_gaps(&self) -> bool {
+        !self.gaps.is_empty()
+    }
+
+    fn gap_containing(&self, position: u64) -> Option<&Gap> {
+        self.gaps.iter().find(|gap| gap.before < position && position < gap.after)
+    }
+
+    /// Returns this position, or the position of the preceding event if this one is in a gap.
+    pub fn position_at_or_before(&self, position: u64) -> u64 {
+        self.gap_containing(position).map_or(position, |gap| gap.before)
+    }
+
+    /// Returns this position, or the position of the following event if this one is in a gap.
+    pub(crate) fn position_at_or_after(&self, position: u64) -> u64 {
+        self.gap_containing(position).map_or(position, |gap| gap.after)
+    }
+
+    /// Iterates over the positions in a range that aren't in a gap.
+    pub(crate) fn used_positions(&self, range: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = u64> {
+        let (first, last) = range.into_inner();
+        (0..=self.gaps.len()).flat_map(move |index| {
+            let start = index.checked_sub(1).map_or(0, |previous| self.gaps[previous].after);
+            let end = self.gaps.get(index).map_or(u64::MAX, |gap| gap.before);
+            start.max(first)..=end.min(last)
+        })
+    }
+}
