@@ -1,5 +1,6 @@
 //! `event-store append` and `event-store read`: for trying things out, for scripts, and for a look at what happened.
 
+use std::error::Error as _;
 use std::io::{self, BufRead as _, Write as _};
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use history::printable;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use wire::event_store::client::streams::append_req::options::ExpectedStreamRevision;
 use wire::event_store::client::streams::read_req::options::{CountOption, FilterOption, StreamOption};
@@ -80,6 +82,12 @@ struct Failed {
     why: String,
     /// Whether that is certain. Otherwise, they may have been appended.
     is_refusal: bool,
+}
+
+/// The reason why a read ended early.
+enum ReadError {
+    Request(Status),
+    Other(String),
 }
 
 /// An error after some events were appended.
@@ -169,11 +177,7 @@ impl Append {
     }
 
     /// Appends some events, and returns the position of the last one.
-    async fn append(
-        &self,
-        client: &mut StreamsClient<tonic::transport::Channel>,
-        data: Vec<String>,
-    ) -> Result<u64, Failed> {
+    async fn append(&self, client: &mut StreamsClient<Channel>, data: Vec<String>) -> Result<u64, Failed> {
         use wire::event_store::client::streams::append_resp::{Result as Done, success::PositionOption};
         let expected = Some(ExpectedStreamRevision::Any(Empty {}));
         let options = append_req::Options {
@@ -205,7 +209,14 @@ impl Append {
                 Err(status) if !is_open(&status) => {
                     return Err(Failed { why: told(&status), is_refusal: true });
                 }
-                Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
+                Err(_) if Instant::now() < deadline => {
+                    sleep(PAUSE).await;
+                    if self.node.has_alternatives()
+                        && let Ok(channel) = connect(&self.node).await
+                    {
+                        *client = StreamsClient::new(channel);
+                    }
+                }
                 Err(status) => {
                     let why = format!(
                         "{}. It is not known whether the events were appended: check the stream before you \
@@ -271,8 +282,8 @@ impl Read {
         })
     }
 
-    pub(super) async fn run(self) -> Result<String, String> {
-        let channel = connect(&self.node).await?;
+    pub(super) async fn run(mut self) -> Result<String, String> {
+        let mut channel = connect(&self.node).await?;
         let last = match self.as_of {
             Some(at) => {
                 ahead::warn(channel.clone(), self.as_of).await;
@@ -282,6 +293,36 @@ impl Read {
             }
             None => u64::MAX,
         };
+        let mut next = None;
+        loop {
+            let started = Instant::now();
+            let status = match self.print_events(channel, last, &mut next).await {
+                Ok(()) => return Ok(String::new()),
+                Err(ReadError::Other(why)) => return Err(why),
+                Err(ReadError::Request(status)) => status,
+            };
+            let why = match next {
+                Some(next) if self.follow => format!("{}; continue with --from {next}", told(&status)),
+                _ => told(&status),
+            };
+            // A subscription moves to another node when its node fails. A broken connection has a source.
+            let has_node_failed = is_open(&status) || status.source().is_some();
+            if !(self.follow && has_node_failed && self.node.has_alternatives()) {
+                return Err(why);
+            }
+            sleep_until(started + PAUSE).await;
+            channel = connect(&self.node).await.map_err(|error| format!("{error}; {why}"))?;
+            self.from = next.or(self.from);
+        }
+    }
+
+    /// Prints the events up to position `last`, and keeps `next` at the revision or position at which to continue.
+    async fn print_events(
+        &self,
+        channel: Channel,
+        last: u64,
+        next: &mut Option<u64>,
+    ) -> Result<(), ReadError> {
         let subscription = CountOption::Subscription(read_req::SubscriptionOptions {});
         let options = read_req::Options {
             stream_option: Some(self.source()),
@@ -292,13 +333,9 @@ impl Read {
         };
         let mut client = StreamsClient::new(channel).max_decoding_message_size(64 << 20);
         let request = Request::new(ReadReq { options: Some(options) });
-        let mut messages = client.read(request).await.map_err(|status| told(&status))?.into_inner();
-        let mut next = None;
+        let mut messages = client.read(request).await.map_err(ReadError::Request)?.into_inner();
         loop {
-            let message = messages.message().await.map_err(|status| match next {
-                Some(next) if self.follow => format!("{}; continue with --from {next}", told(&status)),
-                _ => told(&status),
-            })?;
+            let message = messages.message().await.map_err(ReadError::Request)?;
             let Some(message) = message else { break };
             let (event, link) = match message.content {
                 Some(Content::CaughtUp(_)) if next.is_none() => {
@@ -308,7 +345,7 @@ impl Read {
                 }
                 Some(Content::Event(event)) => (event.event, event.link),
                 Some(Content::StreamNotFound(_)) => {
-                    return Err(format!("there is no stream `{}`", self.stream));
+                    return Err(ReadError::Other(format!("there is no stream `{}`", self.stream)));
                 }
                 _ => continue,
             };
@@ -317,14 +354,14 @@ impl Read {
             if read.commit_position > last || self.to.is_some_and(|to| place > to) {
                 break;
             }
-            next = Some(place + 1);
+            *next = Some(place + 1);
             // The target of a link may be hidden or deleted. If the link reports a deletion, print the link itself.
             let Some(event) = event.or(link.filter(is_deletion_link)) else { continue };
-            if !print(&line(event).to_string()).map_err(|why| why.to_string())? {
+            if !print(&line(event).to_string()).map_err(|why| ReadError::Other(why.to_string()))? {
                 break;
             }
         }
-        Ok(String::new())
+        Ok(())
     }
 }
 

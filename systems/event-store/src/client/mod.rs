@@ -1,10 +1,12 @@
 //! The subcommands, which talk to a running node.
 
 mod ahead;
+mod connection;
 mod events;
 mod projection;
 mod query;
 mod time;
+mod url;
 mod verify;
 
 use std::error::Error;
@@ -13,13 +15,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use ::events::audit::Fault;
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use history::{printable, printable_lines};
-use node::tls::{self, ClientFlags};
 use projections::Codes;
 use tonic::Status;
-use tonic::transport::Endpoint;
 
+pub(crate) use self::connection::{Node, connect};
 use crate::backup::{Backup, Restore};
 
 /// How long a node may take to answer.
@@ -84,20 +85,6 @@ impl Failure {
     }
 }
 
-#[derive(Args, Clone, Debug)]
-pub(crate) struct Node {
-    /// Client address of any node
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = address)]
-    url: Endpoint,
-
-    #[command(flatten)]
-    certificates: ClientFlags,
-}
-
-fn address(url: &str) -> Result<Endpoint, String> {
-    Ok(Endpoint::from(node::urls::uri(url)?).connect_timeout(PATIENCE).timeout(PATIENCE))
-}
-
 /// Runs a subcommand, and returns what it prints.
 ///
 /// # Errors
@@ -112,15 +99,6 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
         Command::Backup(backup) => backup.run().await,
         Command::Restore(restore) => restore.run(),
     }
-}
-
-pub(crate) async fn connect(node: &Node) -> Result<tonic::transport::Channel, String> {
-    let (uri, tls) = (node.url.uri(), node.certificates.tls());
-    if uri.scheme_str() == Some("https") && tls.is_none() {
-        return Err(format!("--url {uri} needs --cacert, and usually --cert and --key"));
-    }
-    let connected = tls::channel(node.url.clone(), tls).await;
-    connected.map_err(|why| format!("cannot connect to {uri}: {}", innermost(&*why)))
 }
 
 /// The cause of an error that says most.

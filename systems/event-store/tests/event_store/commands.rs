@@ -133,3 +133,28 @@ async fn reader_can_follow_a_stream() {
     reader.kill().unwrap();
     reader.wait().unwrap();
 }
+
+/// The listener stands in for a node that hangs: the kernel accepts connections, but nothing responds.
+#[tokio::test]
+async fn url_list_skips_nodes_that_are_down_or_hang() {
+    let server = Running::start();
+    server.client().await;
+    let down = Port::reserve().unwrap();
+    let hanging = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let run = |url: String| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_event-store"));
+        command.args(["append", "orders", "placed", "1", "--url", &url]).output().unwrap()
+    };
+
+    // On a busy machine, the working node can miss its probe too. Nothing is appended in that case.
+    let nodes = format!("{},{},{}", down.address(), hanging.local_addr().unwrap(), server.port.address());
+    let was_too_slow = format!("{}/ did not respond", server.port.address());
+    let output = until(
+        || run(format!("kurrentdb://{nodes}?tls=false")),
+        |output| !String::from_utf8_lossy(&output.stderr).contains(&was_too_slow),
+    );
+    assert_eq!(output.stdout, b"orders: appended at position 1\n", "{output:?}");
+
+    let output = run(format!("http://{0},http://{0}", down.address()));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no node is available"), "{output:?}");
+}

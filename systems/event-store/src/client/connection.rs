@@ -1,0 +1,77 @@
+//! Connects a subcommand to the first working node in `--url`.
+
+use std::time::Duration;
+
+use clap::Args;
+use node::tls::{self, ClientFlags};
+use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint, Uri};
+use wire::event_store::client::Empty;
+use wire::event_store::client::gossip::gossip_client::GossipClient;
+
+use super::url::{self, NodeList};
+use super::{PATIENCE, innermost, told};
+
+/// The time that a node has to connect, and then to name a leader, before the next node is tried.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Node {
+    /// Client address of any node, a comma-separated list of nodes to try in order, or a connection string
+    /// such as kurrentdb://host1:2113,host2:2113?tls=false
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = url::parse)]
+    url: NodeList,
+
+    #[command(flatten)]
+    certificates: ClientFlags,
+}
+
+impl Node {
+    /// True if there is another node to try when one fails.
+    pub(super) fn has_alternatives(&self) -> bool {
+        self.url.addresses.len() > 1
+    }
+
+    /// Connects to one address, with this command's certificates.
+    pub(super) async fn connect_to(&self, uri: &Uri) -> Result<Channel, String> {
+        let tls = self.certificates.tls().or(self.url.tls.as_ref());
+        if uri.scheme_str() == Some("https") && tls.is_none() {
+            return Err(format!(
+                "--url {uri} needs --cacert, and usually --cert and --key; if the node has no TLS, use http:// or \
+                 add ?tls=false to the connection string"
+            ));
+        }
+        let endpoint = Endpoint::from(uri.clone()).connect_timeout(PATIENCE).timeout(PATIENCE);
+        let connected = tls::channel(endpoint, tls).await;
+        connected.map_err(|why| format!("cannot connect to {uri}: {}", innermost(&*why)))
+    }
+}
+
+/// Connects to the first node that knows a leader. A successful connection isn't enough, because the kernel also accepts
+/// connections for a node that hangs, and a partitioned node can't serve requests.
+pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
+    if let [only] = &node.url.addresses[..] {
+        return node.connect_to(only).await;
+    }
+    let mut errors = Vec::new();
+    let mut leaderless = None;
+    for uri in &node.url.addresses {
+        let probe = async {
+            let channel = node.connect_to(uri).await?;
+            let gossip = GossipClient::new(channel.clone()).read(Empty {}).await;
+            Ok::<_, String>((channel, gossip))
+        };
+        match timeout(PROBE_TIMEOUT, probe).await {
+            Ok(Ok((channel, Ok(_)))) => return Ok(channel),
+            // An error without a source comes from the node itself, not from the connection.
+            Ok(Ok((channel, Err(status)))) if std::error::Error::source(&status).is_none() => {
+                leaderless.get_or_insert(channel);
+            }
+            Ok(Ok((_, Err(status)))) => errors.push(format!("{uri}: {}", told(&status))),
+            Ok(Err(error)) => errors.push(error),
+            Err(_) => errors.push(format!("{uri} did not respond within {} s", PROBE_TIMEOUT.as_secs())),
+        }
+    }
+    // An election may be in progress, so let the request itself wait or fail.
+    leaderless.ok_or_else(|| format!("no node is available: {}", errors.join("; ")))
+}

@@ -1,0 +1,131 @@
+//! Parses `--url`: a list of `http://` or `https://` addresses, or a `KurrentDB` connection string.
+
+use std::path::{Path, PathBuf};
+
+use node::tls::{BadTls, File, Identity, Settings, Tls};
+use percent_encoding::percent_decode_str;
+use tonic::transport::Uri;
+
+const CONNECTION_STRING_SCHEMES: [&str; 6] =
+    ["kurrentdb", "kurrentdb+discover", "kurrent", "kurrent+discover", "esdb", "esdb+discover"];
+const DEFAULT_PORT: u16 = 2113;
+
+/// The nodes that a subcommand may connect to.
+#[derive(Clone, Debug)]
+pub(super) struct NodeList {
+    /// At least one address, in the order in which they are tried.
+    pub(super) addresses: Vec<Uri>,
+    /// The certificates that a connection string names.
+    pub(super) tls: Option<Tls>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UrlError {
+    #[error(
+        "expected http://HOST:PORT, https://HOST:PORT, a comma-separated list of these, or kurrentdb://HOST:PORT,…"
+    )]
+    Scheme,
+    #[error("`{}` is not a valid HOST:PORT", .0.escape_debug())]
+    Address(String),
+    #[error("the option `tls` must be `true` or `false`")]
+    TlsOption,
+    #[error(transparent)]
+    Certificates(#[from] BadTls),
+}
+
+pub(super) fn parse(url: &str) -> Result<NodeList, UrlError> {
+    let (scheme, rest) = url.split_once("://").ok_or(UrlError::Scheme)?;
+    if CONNECTION_STRING_SCHEMES.contains(&scheme) {
+        return parse_connection_string(rest);
+    }
+    let address = |item: &str| match item.trim().split_once("://") {
+        Some((scheme @ ("http" | "https"), host)) => uri(scheme, host),
+        Some(_) => Err(UrlError::Scheme),
+        // In `http://a:1,b:2`, the first scheme applies to every node.
+        None => uri(scheme, item.trim()),
+    };
+    Ok(NodeList { addresses: url.split(',').map(address).collect::<Result<_, _>>()?, tls: None })
+}
+
+/// Parses `[USER:PASSWORD@]HOST[:PORT],…[/][?OPTION=VALUE&…]`. The server has no users, so the credentials are ignored.
+fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
+    let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let hosts = authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts).trim_end_matches('/');
+
+    // Other options tune client libraries, and don't apply here.
+    let option = |name: &str| {
+        let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+        let (_, value) = pairs.rfind(|(key, _)| key.eq_ignore_ascii_case(name))?;
+        Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+    };
+    let uses_tls = match option("tls") {
+        Some(value) => value.to_ascii_lowercase().parse().map_err(|_| UrlError::TlsOption)?,
+        None => true,
+    };
+
+    let scheme = if uses_tls { "https" } else { "http" };
+    let address = |host: &str| {
+        // The colons of an IPv6 address are inside its brackets.
+        let has_port = host.contains(':') && !host.ends_with(']');
+        if has_port { uri(scheme, host) } else { uri(scheme, &format!("{host}:{DEFAULT_PORT}")) }
+    };
+    let addresses = hosts.split(',').map(|host| address(host.trim())).collect::<Result<_, _>>()?;
+
+    let path = |name| option(name).map(PathBuf::from);
+    let tls = match path("tlsCaFile") {
+        Some(ca) if uses_tls => {
+            Some(load_tls(&ca, path("userCertFile").as_deref(), path("userKeyFile").as_deref())?)
+        }
+        _ => None,
+    };
+    Ok(NodeList { addresses, tls })
+}
+
+fn uri(scheme: &str, host: &str) -> Result<Uri, UrlError> {
+    node::urls::uri(&format!("{scheme}://{host}")).map_err(|_| UrlError::Address(host.to_owned()))
+}
+
+fn load_tls(ca: &Path, certificate: Option<&Path>, key: Option<&Path>) -> Result<Tls, BadTls> {
+    let mut settings = Settings::default();
+    settings.authorities.extend(File::of("url tlsCaFile", Some(ca)));
+    settings.identity = Identity::of(("url userCertFile", certificate), ("url userKeyFile", key))?;
+    Tls::load(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_and_connection_strings_are_parsed() {
+        for (url, expected) in [
+            ("http://a:1/", "http://a:1/"),
+            ("http://a:1, https://b:2,c:3", "http://a:1/ https://b:2/ http://c:3/"),
+            ("kurrentdb://a:1,b?tls=false", "http://a:1/ http://b:2113/"),
+            (
+                "esdb://admin:p@ss@[::1],[::1]:2/?keepAliveInterval=1&Tls=False",
+                "http://[::1]:2113/ http://[::1]:2/",
+            ),
+            ("esdb+discover://cluster.example", "https://cluster.example:2113/"),
+        ] {
+            let addresses: Vec<String> = parse(url).unwrap().addresses.iter().map(Uri::to_string).collect();
+            assert_eq!(addresses.join(" "), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn invalid_url_is_explained() {
+        for (url, expected) in [
+            ("a:1", "expected http://HOST:PORT"),
+            ("redis://a:1", "expected http://HOST:PORT"),
+            ("http://a:1,", "`` is not a valid HOST:PORT"),
+            ("esdb://a:port", "`a:port` is not a valid HOST:PORT"),
+            ("esdb://?tls=false", "is not a valid HOST:PORT"),
+            ("esdb://a?tls=no", "must be `true` or `false`"),
+            ("esdb://a?tlsCaFile=%2Fmissing.crt", "tlsCaFile /missing.crt"),
+        ] {
+            let error = parse(url).unwrap_err().to_string();
+            assert!(error.contains(expected), "{url}: {error}");
+        }
+    }
+}
