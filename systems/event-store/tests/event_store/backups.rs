@@ -41,7 +41,7 @@ async fn create_group(server: &Running, stream: &str) {
     client.create(DefineReq { options: Some(options) }).await.unwrap();
 }
 
-fn back_up(server: &Running, backup: &Path) -> Output {
+pub(super) fn back_up(server: &Running, backup: &Path) -> Output {
     server.run(&format!("backup {}", backup.display()), "")
 }
 
@@ -56,7 +56,7 @@ fn restore_with(backup: &Path, folder: &TempDir, flags: &[&str]) -> Output {
 }
 
 /// Restores a node with `restore_flags` and `flags`, and starts it with `flags`.
-fn start_restored(backup: &Path, restore_flags: &[&str], flags: &[&str]) -> Running {
+pub(super) fn start_restored(backup: &Path, restore_flags: &[&str], flags: &[&str]) -> Running {
     let folder = tempfile::tempdir().unwrap();
     let output = restore_with(backup, &folder, &[restore_flags, flags].concat());
     assert!(output.status.success(), "{output:?}");

@@ -7,6 +7,7 @@ mod batches;
 mod clock;
 mod commands;
 mod compatible;
+mod deletions;
 mod emitted;
 mod groups;
 mod orders;
