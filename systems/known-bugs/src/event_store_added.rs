@@ -16,6 +16,9 @@ crate::bugs! {
     EntryPerStream "entry-per-stream":
         "an append to several streams is written as one log entry for each stream"
         => "an append that is visible in only one of its streams";
+    ParkOnDisconnect "park-on-disconnect":
+        "a consumer's disconnect uses up a retry of each event in its buffer"
+        => "an event that is parked although no consumer failed to process it";
 }
 
 impl Bug {

@@ -8,7 +8,8 @@ use serde::Deserialize;
 
 use super::change::{Command, Parked, ParkingNote, Progress};
 use super::settings::{FilterText, Strategy};
-use super::window::{Action, ConsumerId, Key, Parking, Statistics, Unfinished, Window};
+use super::statistics::Statistics;
+use super::window::{Action, ConsumerId, Key, Parking, Unfinished, Window};
 use super::{Group, STREAM_PREFIX, visible_revisions};
 use crate::bug::{AddedBug, Bugs};
 use crate::cursor::{Begin, Cursor, PAGE, Source};
@@ -76,7 +77,7 @@ pub struct Step {
 pub struct Delivery {
     /// The consumer answers with the id of its [event](Item::event).
     pub item: Item,
-    /// How often it was retried.
+    /// How often it was sent before, including to consumers that disconnected.
     pub retries: u32,
 }
 
@@ -96,7 +97,7 @@ impl Dispatcher {
             cursor: Cursor::follow(view, source, begin, filter).with(resolver.clone()),
             resolver,
             next_replayed: 0,
-            window: Window::new(settings.clone()),
+            window: Window::new(settings.clone(), view.bugs),
             last_write: seed,
             unconfirmed: None,
             saved_finished: 0,
@@ -129,7 +130,7 @@ impl Dispatcher {
         self.window.connect(capacity)
     }
 
-    /// Removes a consumer. Its events go to the others.
+    /// Removes a consumer. Its events go to the others, and keep all their retries.
     pub fn disconnect(&mut self, consumer: ConsumerId, now: Mono) {
         self.window.disconnect(consumer, now);
     }

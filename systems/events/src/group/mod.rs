@@ -10,8 +10,10 @@
 //! counts as finished only once its link is committed.
 
 mod change;
+mod consumer;
 mod dispatcher;
 mod settings;
+mod statistics;
 mod window;
 
 use bytes::Bytes;
@@ -21,7 +23,8 @@ pub use self::change::Change;
 pub(crate) use self::change::Command;
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
 pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};
-pub use self::window::{Action, ConsumerId, ConsumerStatistics, Statistics};
+pub use self::statistics::{ConsumerStatistics, Statistics};
+pub use self::window::{Action, ConsumerId};
 use crate::expected::State;
 use crate::view::View;
 

@@ -1,8 +1,8 @@
 //! The unfinished events of a group, and the consumers that have them.
 //!
-//! An event waits, is assigned to a consumer, and is finished by an answer. After a timeout, a rejection or the end of its
-//! consumer it waits again, or is parked. The window has only the positions of events, and a limited number of them. So its
-//! memory depends neither on the size of events nor on how far consumers are behind.
+//! An event waits, is assigned to a consumer, and is finished by a response. After a timeout or a nack it waits again,
+//! or is parked if it has no retries left. After a disconnect it always waits again. The window stores only the positions
+//! of a limited number of events, so its memory depends neither on their size nor on how far consumers are behind.
 
 use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,16 +11,16 @@ use std::time::Duration;
 
 use raft::Mono;
 
+use super::consumer::Consumer;
 use super::settings::{Settings, Strategy};
+use super::statistics::Statistics;
+use crate::bug::{AddedBug, Bugs};
 use crate::event::EventId;
 
-/// How many events one consumer can have, and how many all consumers of a group.
-const MAX_PER_CONSUMER: usize = 2000;
+/// The maximum number of events that all consumers of a group can hold.
 const MAX_ASSIGNED: usize = 20_000;
 /// No more events are read while so many wait for a consumer, or for being parked.
 const MAX_BACKLOG: usize = 1000;
-/// How many of a consumer's latest answers are timed.
-const TIMED: usize = 1000;
 /// How many recipients of an event are remembered.
 const MAX_RECIPIENTS: usize = 4;
 /// How much of the reason for parking an event is kept, in characters.
@@ -66,9 +66,12 @@ pub(super) struct Unfinished {
 #[derive(Debug)]
 struct Entry {
     event: Unfinished,
+    /// The number of deliveries that did not finish the event. Consumers see it as the retry count, as in `KurrentDB`.
     retries: u32,
-    /// The consumer to which it is assigned, and since when.
-    holder: Option<(ConsumerId, Mono)>,
+    /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry limit.
+    failures: u32,
+    /// The consumer to which it is assigned.
+    holder: Option<ConsumerId>,
     /// The last consumers to which it was sent. Only they can answer it.
     recipients: VecDeque<ConsumerId>,
 }
@@ -81,52 +84,6 @@ pub(super) struct Parking {
     pub(super) since: Mono,
 }
 
-#[derive(Debug, Default)]
-struct Consumer {
-    capacity: usize,
-    held: BTreeSet<Key>,
-    /// The held events that were not sent to it yet, in the order in which they were assigned.
-    unsent: VecDeque<Key>,
-    /// Whether an event has timed out before it could be sent. The consumer then gets none until it reads again.
-    is_stalled: bool,
-    delivered: u64,
-    times: VecDeque<Duration>,
-}
-
-impl Consumer {
-    fn has_room(&self) -> bool {
-        self.held.len() < self.capacity && !self.is_stalled
-    }
-}
-
-/// Counts of a group since its dispatcher began.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct Statistics {
-    /// How many events were sent, including retries.
-    pub delivered: u64,
-    /// How many events wait for their first delivery.
-    pub waiting: usize,
-    /// How many events wait for a retry.
-    pub retrying: usize,
-    /// The connected consumers.
-    pub consumers: BTreeMap<ConsumerId, ConsumerStatistics>,
-}
-
-/// Counts of one consumer.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct ConsumerStatistics {
-    /// How many events it was sent.
-    pub delivered: u64,
-    /// How many events it has now.
-    pub in_flight: usize,
-    /// How many more it can take.
-    pub available_slots: usize,
-    /// How long its latest answers took, if the group measures that.
-    pub times: Vec<Duration>,
-}
-
 /// The unfinished events that were read, and the consumers.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -134,8 +91,6 @@ pub(super) struct Window {
     /// The events that wait or are assigned.
     entries: BTreeMap<Key, Entry>,
     waiting: BTreeSet<Key>,
-    /// The assigned events, the longest-held first.
-    assigned: BTreeSet<(Mono, Key)>,
     /// The entries that were sent at least once. Events of different streams may have the same id.
     sent: BTreeSet<(EventId, Key)>,
     pub(super) parking: BTreeMap<Key, Parking>,
@@ -146,19 +101,21 @@ pub(super) struct Window {
     /// The consumer that got the last event.
     turn: ConsumerId,
     delivered: u64,
+    parked_by_nack: u64,
+    parked_after_retries: u64,
     /// How many events consumers have finished or parked.
     pub(super) finished: u64,
     /// The greatest key among them.
     pub(super) last_finished: Option<Key>,
+    bugs: Bugs,
 }
 
 impl Window {
-    pub(super) fn new(settings: Settings) -> Window {
+    pub(super) fn new(settings: Settings, bugs: Bugs) -> Window {
         Window {
             settings,
             entries: BTreeMap::new(),
             waiting: BTreeSet::new(),
-            assigned: BTreeSet::new(),
             sent: BTreeSet::new(),
             parking: BTreeMap::new(),
             consumers: BTreeMap::new(),
@@ -166,8 +123,11 @@ impl Window {
             last_connected: 0,
             turn: ConsumerId(0),
             delivered: 0,
+            parked_by_nack: 0,
+            parked_after_retries: 0,
             finished: 0,
             last_finished: None,
+            bugs,
         }
     }
 
@@ -179,31 +139,41 @@ impl Window {
         }
         self.last_connected += 1;
         let id = ConsumerId(self.last_connected);
-        let capacity = capacity.clamp(1, MAX_PER_CONSUMER);
-        self.consumers.insert(id, Consumer { capacity, ..Consumer::default() });
+        self.consumers.insert(id, Consumer::new(capacity));
         Some(id)
     }
 
-    /// Removes a consumer. An event that it was sent may have made it crash, so that counts as a retry.
+    /// Removes a consumer, whose events then wait again.
+    ///
+    /// This is not a failure of those events: most of them were only in the client's buffer, and the application never
+    /// saw them.
     pub(super) fn disconnect(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.remove(&id) else { return };
-        for key in consumer.held {
-            if consumer.unsent.contains(&key) {
+        for key in consumer.held() {
+            if !consumer.was_sent(key) {
                 self.release(key);
+            } else if self.bugs.has_added(AddedBug::ParkOnDisconnect) {
+                self.fail(key, now);
             } else {
-                self.retry(key, now);
+                self.retry(key);
             }
         }
     }
 
+    /// True if a consumer can take another event.
+    fn has_room(&self) -> bool {
+        let assigned = self.entries.len() - self.waiting.len();
+        assigned < MAX_ASSIGNED && self.consumers.values().any(Consumer::has_room)
+    }
+
     /// Whether more events should be read.
     pub(super) fn wants_events(&self) -> bool {
-        let has_room = self.assigned.len() < MAX_ASSIGNED && self.consumers.values().any(Consumer::has_room);
-        has_room && self.waiting.len() + self.parking.len() < MAX_BACKLOG
+        self.has_room() && self.waiting.len() + self.parking.len() < MAX_BACKLOG
     }
 
     pub(super) fn add(&mut self, key: Key, event: Unfinished) {
-        self.entries.insert(key, Entry { event, retries: 0, holder: None, recipients: VecDeque::new() });
+        let entry = Entry { event, retries: 0, failures: 0, holder: None, recipients: VecDeque::new() };
+        self.entries.insert(key, entry);
         self.waiting.insert(key);
     }
 
@@ -222,39 +192,53 @@ impl Window {
         let with_id = self.sent.range((id, Key::Replayed(0))..=(id, Key::Source(u64::MAX)));
         let mut keys =
             with_id.map(|(_, key)| *key).filter(|key| self.entries[key].recipients.contains(&consumer));
-        let is_own = |key: &Key| self.consumers.get(&consumer).is_some_and(|own| own.held.contains(key));
-        let own = keys.clone().find(is_own);
+        let own = keys.clone().find(|key| self.entries[key].holder == Some(consumer));
         let Some(key) = own.or_else(|| keys.next()) else { return };
-        if own.is_some() {
-            self.note_time(key, now);
+        if let Some(consumer) = self.consumers.get_mut(&consumer) {
+            consumer.mark_answered(key, now, self.settings.measures_times);
         }
         match action {
             Action::Finish => drop(self.remove(key)),
-            Action::Park(reason) => self.park(key, reason, now),
-            Action::Retry if own.is_some() => self.retry(key, now),
+            Action::Park(reason) => {
+                self.parked_by_nack += 1;
+                self.park(key, reason, now);
+            }
+            Action::Retry if own.is_some() => self.fail(key, now),
             // The event was already taken from this consumer.
             Action::Retry => {}
         }
     }
 
+    /// The event of a consumer that times out first, and the time at which it does.
+    fn first_timeout(&self, consumer: &Consumer) -> Option<(Mono, Key)> {
+        if self.settings.timeout_ms == 0 {
+            return None;
+        }
+        let (start, key) = consumer.first_timer()?;
+        Some((start.after(Duration::from_millis(self.settings.timeout_ms.into())), key))
+    }
+
     /// When the next event times out.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let (since, _) = self.assigned.first().filter(|_| self.settings.timeout_ms > 0)?;
-        Some(since.after(Duration::from_millis(self.settings.timeout_ms.into())))
+        let timeouts = self.consumers.values().filter_map(|consumer| self.first_timeout(consumer));
+        timeouts.map(|(deadline, _)| deadline).min()
     }
 
     /// Takes back the events that have timed out.
     pub(super) fn expire(&mut self, now: Mono) {
-        while self.deadline().is_some_and(|deadline| deadline <= now)
-            && let Some(&(_, key)) = self.assigned.first()
-        {
-            let holder = self.entries[&key].holder.and_then(|(id, _)| self.consumers.get_mut(&id));
-            if let Some(consumer) = holder.filter(|consumer| consumer.unsent.contains(&key)) {
-                // The event is not to blame, so this is no retry.
-                consumer.is_stalled = true;
-                self.release(key);
-            } else {
-                self.retry(key, now);
+        let ids: Vec<ConsumerId> = self.consumers.keys().copied().collect();
+        for id in ids {
+            while let Some((deadline, key)) = self.first_timeout(&self.consumers[&id])
+                && deadline <= now
+            {
+                let consumer = self.consumers.get_mut(&id).expect("a timeout disconnects no consumer");
+                if consumer.was_sent(key) {
+                    self.fail(key, now);
+                } else {
+                    // The consumer has stopped reading. The event is not to blame, so this is not a retry.
+                    consumer.is_stalled = true;
+                    self.release(key);
+                }
             }
         }
     }
@@ -269,20 +253,17 @@ impl Window {
     /// Assigns the waiting events, in order, as far as consumers have free slots.
     pub(super) fn assign(&mut self, now: Mono) {
         let mut after = Unbounded;
-        while self.assigned.len() < MAX_ASSIGNED
-            && self.consumers.values().any(Consumer::has_room)
+        while self.has_room()
             && let Some(&key) = self.waiting.range((after, Unbounded)).next()
         {
             after = Excluded(key);
             let pin = self.entries[&key].event.pin;
             let Some(id) = self.choose(pin) else { continue };
             self.waiting.remove(&key);
-            self.assigned.insert((now, key));
-            self.entries.get_mut(&key).expect("a waiting event has an entry").holder = Some((id, now));
+            self.entries.get_mut(&key).expect("a waiting event has an entry").holder = Some(id);
             self.pins.entry(pin).or_insert((id, 0)).1 += 1;
             let consumer = self.consumers.get_mut(&id).expect("a chosen consumer is connected");
-            consumer.held.insert(key);
-            consumer.unsent.push_back(key);
+            consumer.assign(key, now);
             self.turn = id;
         }
     }
@@ -311,60 +292,41 @@ impl Window {
 
     /// The events to send to a consumer, and how often each was retried.
     pub(super) fn unsent(&self, id: ConsumerId) -> impl Iterator<Item = (Unfinished, u32)> {
-        let keys = self.consumers.get(&id).into_iter().flat_map(|consumer| &consumer.unsent);
-        keys.map(|key| (self.entries[key].event, self.entries[key].retries))
+        let keys = self.consumers.get(&id).into_iter().flat_map(Consumer::unsent);
+        keys.map(|key| (self.entries[&key].event, self.entries[&key].retries))
     }
 
-    /// Notes that the first of those was sent. Its timeout begins anew.
+    /// Records that the first of those events was sent, which restarts its timeout.
     pub(super) fn mark_sent(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
-        let Some(key) = consumer.unsent.pop_front() else { return };
-        consumer.delivered += 1;
+        let Some(key) = consumer.mark_sent(now) else { return };
         self.delivered += 1;
 
         let entry = self.entries.get_mut(&key).expect("an assigned event has an entry");
         self.sent.insert((entry.event.id, key));
         entry.recipients.truncate(MAX_RECIPIENTS - 1);
         entry.recipients.push_front(id);
-        if let Some((_, since)) = entry.holder.replace((id, now)) {
-            self.assigned.remove(&(since, key));
-        }
-        self.assigned.insert((now, key));
     }
 
     pub(super) fn statistics(&self) -> Statistics {
         let retrying = self.waiting.iter().filter(|key| self.entries[key].retries > 0).count();
-        let of = |consumer: &Consumer| ConsumerStatistics {
-            delivered: consumer.delivered,
-            in_flight: consumer.held.len(),
-            available_slots: consumer.capacity - consumer.held.len(),
-            times: consumer.times.iter().copied().collect(),
-        };
-        let consumers = self.consumers.iter().map(|(id, consumer)| (*id, of(consumer))).collect();
-        Statistics { delivered: self.delivered, waiting: self.waiting.len() - retrying, retrying, consumers }
-    }
-
-    fn note_time(&mut self, key: Key, now: Mono) {
-        if self.settings.measures_times
-            && let Some((id, since)) = self.entries[&key].holder
-            && let Some(consumer) = self.consumers.get_mut(&id)
-        {
-            if consumer.times.len() == TIMED {
-                consumer.times.pop_front();
-            }
-            consumer.times.push_back(now.since(since));
+        Statistics {
+            delivered: self.delivered,
+            waiting: self.waiting.len() - retrying,
+            retrying,
+            parked_by_nack: self.parked_by_nack,
+            parked_after_retries: self.parked_after_retries,
+            consumers: self.consumers.iter().map(|(id, consumer)| (*id, consumer.statistics())).collect(),
         }
     }
 
     /// Takes an event from its consumer, if it has one. It then waits.
     fn release(&mut self, key: Key) {
         let entry = self.entries.get_mut(&key).expect("an open event has an entry");
-        let Some((id, since)) = entry.holder.take() else { return };
-        self.assigned.remove(&(since, key));
+        let Some(id) = entry.holder.take() else { return };
         self.waiting.insert(key);
         if let Some(consumer) = self.consumers.get_mut(&id) {
-            consumer.held.remove(&key);
-            consumer.unsent.retain(|unsent| *unsent != key);
+            consumer.release(key);
         }
         if let MapEntry::Occupied(mut pin) = self.pins.entry(entry.event.pin) {
             pin.get_mut().1 -= 1;
@@ -374,13 +336,22 @@ impl Window {
         }
     }
 
-    fn retry(&mut self, key: Key, now: Mono) {
+    /// Makes an event that was sent wait for another delivery.
+    fn retry(&mut self, key: Key) {
         self.release(key);
         let entry = self.entries.get_mut(&key).expect("an open event has an entry");
-        if entry.retries < self.settings.max_retries {
-            entry.retries += 1;
+        entry.retries = entry.retries.saturating_add(1);
+    }
+
+    /// Handles a nack or a timeout: retries the event, or parks it if it has no retries left.
+    fn fail(&mut self, key: Key, now: Mono) {
+        let entry = self.entries.get_mut(&key).expect("an open event has an entry");
+        if entry.failures < self.settings.max_retries {
+            entry.failures += 1;
+            self.retry(key);
         } else {
-            let reason = format!("not acknowledged after {} retries", entry.retries);
+            let reason = format!("not acknowledged after {} retries", entry.failures);
+            self.parked_after_retries += 1;
             self.park(key, &reason, now);
         }
     }

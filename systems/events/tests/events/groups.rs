@@ -183,6 +183,74 @@ fn late_event_is_retried_and_then_parked() {
 }
 
 #[test]
+fn short_lived_workers_process_every_event() {
+    let mut leader = Leader::with_jobs("abcdef", |settings| settings.max_retries = 0);
+    let mut processed = String::new();
+    for earlier_workers in 0..6 {
+        let worker = leader.connect(10);
+        let got = leader.receive(worker);
+        assert_eq!(got[0].retries, earlier_workers);
+        processed += &got[0].data;
+        leader.answer(worker, &got[..1], &Action::Finish);
+        leader.dispatcher.disconnect(worker, leader.now.mono);
+    }
+    leader.wait(2);
+    assert_eq!((&processed[..], leader.parked()), ("abcdef", 0));
+}
+
+#[test]
+fn disconnects_do_not_use_up_retries() {
+    let mut leader = Leader::with_jobs("a", |settings| settings.max_retries = 2);
+    for _ in 0..5 {
+        let worker = leader.connect(1);
+        leader.receive(worker);
+        leader.dispatcher.disconnect(worker, leader.now.mono);
+    }
+
+    // The event survives a nack and a timeout, and only its third failure parks it.
+    let worker = leader.connect(1);
+    let got = leader.receive(worker);
+    leader.answer(worker, &got, &Action::Retry);
+    assert_eq!(data(&leader.receive(worker)), "a");
+    leader.wait(30);
+    let got = leader.receive(worker);
+    assert_eq!((got[0].retries, leader.parked()), (7, 0));
+    leader.answer(worker, &got, &Action::Retry);
+    leader.settle();
+    assert_eq!(leader.parked(), 1);
+}
+
+#[test]
+fn buffered_events_do_not_time_out_while_the_worker_makes_progress() {
+    let mut leader = Leader::with_jobs("abcdef", |settings| settings.max_retries = 0);
+    let worker = leader.connect(10);
+    for event in leader.receive(worker) {
+        leader.wait(29);
+        leader.answer(worker, &[event], &Action::Finish);
+    }
+    assert_eq!((leader.parked(), leader.receive(worker).len()), (0, 0));
+}
+
+#[test]
+fn responses_to_later_events_do_not_extend_a_timeout() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    let worker = leader.connect(10);
+    let got = leader.receive(worker);
+    leader.wait(10);
+    leader.answer(worker, &got[..1], &Action::Finish);
+    leader.wait(20);
+    leader.answer(worker, &got[2..3], &Action::Finish);
+
+    // The timeout of b started with the response to a, and the timeout of d with the response to c.
+    leader.wait(9);
+    assert_eq!(data(&leader.receive(worker)), "");
+    leader.wait(1);
+    assert_eq!(data(&leader.receive(worker)), "b");
+    leader.wait(20);
+    assert_eq!(data(&leader.receive(worker)), "d");
+}
+
+#[test]
 fn late_ack_finishes_and_late_retry_is_ignored() {
     let mut leader = Leader::with_jobs("a", |_| {});
     let slow = leader.connect(1);

@@ -47,6 +47,7 @@ fn queue_detects_the_bugs_of_groups_and_appends() {
         ("checkpoint-at-last-ack", "lost"),
         ("checkpoint-before-parking", "lost"),
         ("entry-per-stream", "of the same append is missing"),
+        ("park-on-disconnect", "timed out often enough"),
     ] {
         let bugs = System::EventStore.bugs(&[name.to_owned()]).expect("the event store has this bug");
         let shows = |seed| run_queue(bugs, seed).outcome.to_string().contains(expected).then_some(());

@@ -11,14 +11,18 @@ use raft::{Mono, NodeId, Now, Role, Term};
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use replica::{Call, Replica};
+use workload::store::InvalidResponse;
 
 use super::on_disk::OnDisk;
+use super::retry_budget::RetryBudget;
 use crate::cluster::disk::SimDisk;
 
 /// The connection of a client that makes no call for this long counts as broken.
 const KEEPALIVE: Duration = Duration::from_millis(1500);
 /// How many events a consumer can have, at most.
 const MAX_BUFFER: usize = 4;
+/// The maximum number of short-lived consumers that come and go in a row. It exceeds the group's retry limit.
+const MAX_VISITORS: usize = 5;
 /// The first delivery of a link times out if its revision is a multiple of this. These links are not parked, since a replay
 /// would make the next delivery a first one: a message must not stay hidden for so long that it counts as lost.
 const TIMED_OUT: u64 = 16;
@@ -43,6 +47,7 @@ struct Running {
     /// Commands for the log.
     commands: Vec<Bytes>,
     has_work: bool,
+    budget: RetryBudget,
 }
 
 /// A consumer's connection, with the client's end of it.
@@ -57,6 +62,7 @@ struct Connection {
 
 impl Running {
     fn step(&mut self, view: &View, now: Now) -> Result<(), Damaged> {
+        self.budget.count_timeouts(now.mono);
         loop {
             let step = self.dispatcher.step(view, &self.archive, now)?;
             self.commands.extend(step.command);
@@ -65,6 +71,34 @@ impl Running {
                 return Ok(());
             }
         }
+    }
+
+    /// Sends a consumer the events that are assigned to it.
+    fn take(&mut self, id: ConsumerId, view: &View, now: Now) -> Result<Vec<Delivery>, Damaged> {
+        self.step(view, now)?;
+        let page = self.dispatcher.take(id, view, &self.archive, now)?;
+        for delivery in &page {
+            self.budget.delivered(id, delivery.item.event().sent.id, now.mono);
+        }
+        Ok(page)
+    }
+
+    fn answer(&mut self, id: ConsumerId, event: EventId, action: &Action, now: Mono) {
+        self.budget.answered(id, event);
+        self.dispatcher.answer(id, &[event], action, now);
+    }
+
+    fn disconnect(&mut self, id: ConsumerId, now: Mono) {
+        self.budget.disconnected(id);
+        self.dispatcher.disconnect(id, now);
+    }
+
+    /// Connects a consumer that fills its buffer and leaves before it processes anything.
+    fn visit(&mut self, view: &View, now: Now) -> Result<(), Damaged> {
+        let id = self.dispatcher.connect(MAX_BUFFER).expect("the group admits all");
+        let taken = self.take(id, view, now);
+        self.disconnect(id, now.mono);
+        taken.map(drop)
     }
 }
 
@@ -94,11 +128,12 @@ impl Consumers {
         (self.now, self.leader, self.leadership) = (now, status.leader, leadership);
         let Some(running) = &mut self.running else { return Vec::new() };
 
-        let silent = running
+        let silent: Vec<_> = running
             .connections
-            .extract_if(.., |_, connection| now.mono.since(connection.last_call) > KEEPALIVE);
+            .extract_if(.., |_, connection| now.mono.since(connection.last_call) > KEEPALIVE)
+            .collect();
         for (_, connection) in silent {
-            running.dispatcher.disconnect(connection.id, now.mono);
+            running.disconnect(connection.id, now.mono);
         }
         let view = self.view.insert(replica.machine().view());
         // The next dequeue meets the damage, too, and reports it.
@@ -111,7 +146,7 @@ impl Consumers {
     }
 
     /// The next event that a client takes, if one has arrived. The client connects first, if need be. It parks some events,
-    /// and lets some time out.
+    /// and lets some time out. Sometimes, short-lived consumers come and go before it.
     pub(super) fn receive(
         &mut self,
         process: Process,
@@ -125,23 +160,25 @@ impl Consumers {
             connections: BTreeMap::new(),
             commands: Vec::new(),
             has_work: false,
+            budget: RetryBudget::new(&group.definition().settings),
         });
-        running.connections.entry(process).or_insert_with(|| Connection {
+        if rng.random_ratio(1, 8) {
+            for _ in 0..rng.random_range(1..=MAX_VISITORS) {
+                running.visit(view, *now)?;
+            }
+        }
+        let connection = running.connections.entry(process).or_insert_with(|| Connection {
             id: running.dispatcher.connect(rng.random_range(1..=MAX_BUFFER)).expect("the group admits all"),
             last_call: now.mono,
             arrived: VecDeque::new(),
             taken: BTreeMap::new(),
         });
+        let consumer = connection.id;
         loop {
-            running.step(view, *now)?;
+            let page = running.take(consumer, view, *now)?;
             let connection = running.connections.get_mut(&process).expect("the client is connected");
             connection.last_call = now.mono;
-            connection.arrived.extend(running.dispatcher.take(
-                connection.id,
-                view,
-                &running.archive,
-                *now,
-            )?);
+            connection.arrived.extend(page);
             let Some(Delivery { item, retries, .. }) = connection.arrived.pop_front() else {
                 return Ok(None);
             };
@@ -151,11 +188,17 @@ impl Consumers {
                     continue;
                 }
             } else if rng.random_ratio(1, 8) {
-                running.dispatcher.answer(connection.id, &[id], &Action::Park("by chance".into()), now.mono);
+                running.answer(consumer, id, &Action::Park("by chance".into()), now.mono);
                 continue;
             }
             return Ok(Some((id, item.into_parts().0)));
         }
+    }
+
+    /// Checks that the group has parked only events that a consumer failed to process.
+    pub(super) fn check_parked(&self) -> Result<(), InvalidResponse> {
+        let Some(running) = &self.running else { return Ok(()) };
+        running.budget.check(running.dispatcher.statistics().parked_after_retries)
     }
 
     /// Notes that a client works on a message.
@@ -172,7 +215,8 @@ impl Consumers {
         let running = self.running.as_mut()?;
         let connection = running.connections.get_mut(&process)?;
         let id = connection.taken.remove(&message)?;
-        running.dispatcher.answer(connection.id, &[id], &Action::Finish, self.now.mono);
+        let consumer = connection.id;
+        running.answer(consumer, id, &Action::Finish, self.now.mono);
         running.has_work = true;
         Some(())
     }
@@ -181,7 +225,7 @@ impl Consumers {
         if let Some(running) = &mut self.running
             && let Some(connection) = running.connections.remove(&process)
         {
-            running.dispatcher.disconnect(connection.id, self.now.mono);
+            running.disconnect(connection.id, self.now.mono);
         }
     }
 }

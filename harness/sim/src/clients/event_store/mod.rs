@@ -7,6 +7,7 @@ mod on_disk;
 mod projection;
 mod queue;
 mod read_models;
+mod retry_budget;
 mod server;
 mod settings;
 

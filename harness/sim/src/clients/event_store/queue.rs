@@ -179,7 +179,9 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
     if !parked.is_empty() && consumers.rng.random_ratio(1, 16) {
         return change(Change::Replay { id: group_id(), until: parked.end });
     }
-    let (id, order) = match consumers.receive(process, (view, group), disk) {
+    let received = consumers.receive(process, (view, group), disk);
+    consumers.check_parked()?;
+    let (id, order) = match received {
         Ok(Some(received)) => received,
         Ok(None) if parked.is_empty() => return ok(op, Value::Null),
         Ok(None) => return change(Change::Replay { id: group_id(), until: parked.end }),

@@ -1,0 +1,66 @@
+//! The invariant that a group gives up on an event only after consumers have failed to process it.
+//!
+//! The simulated consumers never ask for a retry, so only timeouts can use up an event's retries. This module watches the
+//! connections and counts each delivery that stayed without a response for the whole timeout. With a limit of two
+//! retries, the group may park an event once for every three such deliveries. A disconnect counts for nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use events::EventId;
+use events::group::{ConsumerId, Settings};
+use raft::Mono;
+use workload::store::InvalidResponse;
+
+/// The timeouts that the consumers of one dispatcher have caused.
+pub(super) struct RetryBudget {
+    timeout: Duration,
+    max_retries: u64,
+    /// The deliveries without a response that have not timed out, oldest first.
+    open: Vec<(ConsumerId, EventId, Mono)>,
+    timeouts: BTreeMap<EventId, u64>,
+}
+
+impl RetryBudget {
+    pub(super) fn new(settings: &Settings) -> RetryBudget {
+        RetryBudget {
+            timeout: Duration::from_millis(settings.timeout_ms.into()),
+            max_retries: settings.max_retries.into(),
+            open: Vec::new(),
+            timeouts: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn delivered(&mut self, consumer: ConsumerId, event: EventId, now: Mono) {
+        self.open.push((consumer, event, now));
+    }
+
+    pub(super) fn answered(&mut self, consumer: ConsumerId, event: EventId) {
+        // After a replay, a consumer can hold an event twice. Keeping the older delivery never misses a timeout.
+        if let Some(index) = self.open.iter().rposition(|open| (open.0, open.1) == (consumer, event)) {
+            self.open.remove(index);
+        }
+    }
+
+    pub(super) fn disconnected(&mut self, consumer: ConsumerId) {
+        self.open.retain(|(holder, ..)| *holder != consumer);
+    }
+
+    pub(super) fn count_timeouts(&mut self, now: Mono) {
+        let timeout = self.timeout;
+        for (_, event, _) in self.open.extract_if(.., |(_, _, sent_at)| now.since(*sent_at) >= timeout) {
+            *self.timeouts.entry(event).or_default() += 1;
+        }
+    }
+
+    /// Checks the number of events that the group has parked because they had no retries left.
+    pub(super) fn check(&self, parked: u64) -> Result<(), InvalidResponse> {
+        let allowed: u64 = self.timeouts.values().map(|timeouts| timeouts / (self.max_retries + 1)).sum();
+        if parked <= allowed {
+            return Ok(());
+        }
+        Err(InvalidResponse(format!(
+            "{parked} events parked for lack of retries, although {allowed} had timed out often enough"
+        )))
+    }
+}

@@ -1,0 +1,124 @@
+//! The events that one consumer holds, and when they time out.
+//!
+//! Clients buffer events, so an event that was sent may not have reached the application yet. If its timeout ran from
+//! the moment it was sent, a slow worker would use up the retries of events that it has never seen. So the timeout
+//! restarts whenever the consumer responds to an event that was sent earlier.
+//!
+//! For example, a worker receives 100 events and takes 10 s for each. With a timeout of 30 s, none of them times out.
+//! If it skips the third event, that event times out 30 s after the response to the second.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use raft::Mono;
+
+use super::statistics::ConsumerStatistics;
+use super::window::Key;
+
+/// The maximum number of events that one consumer can hold.
+const MAX_CAPACITY: usize = 2000;
+/// The number of response times that are kept.
+const MAX_TIMES: usize = 1000;
+
+/// An event that was sent and has no response yet.
+#[derive(Debug)]
+struct Delivery {
+    key: Key,
+    sent_at: Mono,
+    /// The start of the timeout. It is exact for the oldest delivery, which passes it on to the next when it ends.
+    timer_start: Mono,
+}
+
+/// A connected consumer.
+#[derive(Debug, Default)]
+pub(super) struct Consumer {
+    capacity: usize,
+    /// The assigned events, each with the number of its delivery once it was sent.
+    held: BTreeMap<Key, Option<u64>>,
+    /// The events that were not sent yet, each with the time of its assignment, oldest first.
+    unsent: VecDeque<(Key, Mono)>,
+    /// The events that were sent, by the number of their delivery.
+    sent: BTreeMap<u64, Delivery>,
+    /// True if an event timed out before it could be sent. The consumer then gets no events until it reads again.
+    pub(super) is_stalled: bool,
+    delivered: u64,
+    times: VecDeque<Duration>,
+}
+
+impl Consumer {
+    pub(super) fn new(capacity: usize) -> Consumer {
+        Consumer { capacity: capacity.clamp(1, MAX_CAPACITY), ..Consumer::default() }
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.held.len() < self.capacity && !self.is_stalled
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = Key> {
+        self.held.keys().copied()
+    }
+
+    pub(super) fn unsent(&self) -> impl Iterator<Item = Key> {
+        self.unsent.iter().map(|(key, _)| *key)
+    }
+
+    /// True if the consumer holds this event, and the event was sent.
+    pub(super) fn was_sent(&self, key: Key) -> bool {
+        matches!(self.held.get(&key), Some(Some(_)))
+    }
+
+    pub(super) fn assign(&mut self, key: Key, now: Mono) {
+        self.held.insert(key, None);
+        self.unsent.push_back((key, now));
+    }
+
+    /// Records that the first unsent event was sent, and returns its key.
+    pub(super) fn mark_sent(&mut self, now: Mono) -> Option<Key> {
+        let (key, _) = self.unsent.pop_front()?;
+        self.delivered += 1;
+        self.held.insert(key, Some(self.delivered));
+        self.sent.insert(self.delivered, Delivery { key, sent_at: now, timer_start: now });
+        Some(key)
+    }
+
+    /// Records a response to an event, which must be [released](Consumer::release) next.
+    pub(super) fn mark_answered(&mut self, key: Key, now: Mono, measures_times: bool) {
+        let Some(Some(number)) = self.held.get(&key) else { return };
+        let delivery = self.sent.get_mut(number).expect("a sent event has a delivery");
+        delivery.timer_start = now;
+        if measures_times {
+            if self.times.len() == MAX_TIMES {
+                self.times.pop_front();
+            }
+            self.times.push_back(now.since(delivery.sent_at));
+        }
+    }
+
+    /// Takes an event away from the consumer.
+    pub(super) fn release(&mut self, key: Key) {
+        let Some(Some(number)) = self.held.remove(&key) else {
+            self.unsent.retain(|(unsent, _)| *unsent != key);
+            return;
+        };
+        let ended = self.sent.remove(&number).expect("a sent event has a delivery");
+        if let Some((_, next)) = self.sent.range_mut(number..).next() {
+            next.timer_start = next.timer_start.max(ended.timer_start);
+        }
+    }
+
+    /// The event that times out first, and the start of its timeout.
+    pub(super) fn first_timer(&self) -> Option<(Mono, Key)> {
+        let sent = self.sent.values().next().map(|delivery| (delivery.timer_start, delivery.key));
+        let unsent = self.unsent.front().map(|(key, assigned_at)| (*assigned_at, *key));
+        sent.into_iter().chain(unsent).min()
+    }
+
+    pub(super) fn statistics(&self) -> ConsumerStatistics {
+        ConsumerStatistics {
+            delivered: self.delivered,
+            in_flight: self.held.len(),
+            available_slots: self.capacity - self.held.len(),
+            times: self.times.iter().copied().collect(),
+        }
+    }
+}
