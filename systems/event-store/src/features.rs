@@ -15,7 +15,17 @@ const SERVICES: [(&str, &[&str], &[&str]); 3] = [
     ("kurrentdb.protocol.v2.streams.streamsservice", &["appendsession", "appendrecords"], &[]),
     (
         "event_store.client.persistent_subscriptions.persistentsubscriptions",
-        &["create", "update", "delete", "read", "getinfo", "replayparked", "list", "restartsubsystem"],
+        &[
+            "create",
+            "update",
+            "delete",
+            "read",
+            "getinfo",
+            "replayparked",
+            "truncateparked",
+            "list",
+            "restartsubsystem",
+        ],
         &["stream", "all"],
     ),
 ];

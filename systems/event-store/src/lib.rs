@@ -8,6 +8,7 @@
 //! restores it.
 #![forbid(unsafe_code)]
 
+mod admin;
 mod ahead;
 mod args;
 mod backup;
@@ -17,6 +18,7 @@ mod convert;
 mod deadlines;
 mod deletion_links;
 mod errors;
+mod extension;
 mod features;
 mod figures;
 mod file_size;

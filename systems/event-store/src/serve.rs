@@ -16,7 +16,7 @@ use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
 use node::tls::{Protocols, warn_of_open_port};
-use node::{Accept, End, Handle, Hooks, Http, MetricsPage, More, Share};
+use node::{Accept, End, Handle, Hooks, Http, MetricsPage, Share};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wire::backup::backup_server::BackupServer;
@@ -35,6 +35,7 @@ use crate::ahead::Ahead;
 use crate::args::Plan;
 use crate::backup;
 use crate::deadlines;
+use crate::extension::Extension;
 use crate::features::Features;
 use crate::figures::Figures;
 use crate::file_size::FileSize;
@@ -117,10 +118,12 @@ fn warn_of_addresses(plan: &Plan) {
 }
 
 /// The pages of the port for clients.
-fn with_pages(router: Router, handle: Handle<Store>, more: Arc<dyn Fn() -> More + Send + Sync>) -> Router {
-    let (node, figures) = (handle.clone(), Arc::clone(&more));
+fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
+    let router = extension.groups.add_routes(router);
+    let handle = extension.handle.clone();
+    let more = Arc::clone(&extension.more);
     let metrics =
-        move || ready(([(CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], node.metrics(&figures().figures)));
+        move || async move { ([(CONTENT_TYPE, MetricsPage::CONTENT_TYPE)], extension.metrics().await) };
     let health = move || {
         let (is_healthy, body) = handle.health(more().illness);
         let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
@@ -185,12 +188,12 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
     let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };
-    let groups = Groups::new(groups::Node {
+    let groups = Arc::new(Groups::new(groups::Node {
         handle: handle.clone(),
         streams: streams.clone(),
         news: news.clone(),
         figures: figures.clone(),
-    });
+    }));
     let files = projections::StateFiles::new(&plan.data_dir);
     let node = projections::Node {
         handle: handle.clone(),
@@ -209,6 +212,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         reader: reader.clone(),
         figures,
     };
+    let extension = Extension { handle: handle.clone(), more, groups: Arc::clone(&groups) }.install();
     let backups = backup::Service::new(handle.clone(), reader, plan.data_dir.clone());
     let (appends, clock) = (streams.clone(), handle.clock().clone());
     let batch_append = move |call| deadlines::batch_append(appends, clock, largest, call);
@@ -220,13 +224,13 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(MaintenanceServer::new(operators))
         .add_service(GossipServer::new(Members(handle.clone())))
         .add_service(ServerFeaturesServer::new(Features))
-        .add_service(PersistentSubscriptionsServer::new(groups))
+        .add_service(PersistentSubscriptionsServer::from_arc(groups))
         .add_service(SystemProjectionsServer::new(SystemProjections))
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
         .into_axum_router()
         .route(deadlines::PATH, post(batch_append));
-    let routes = with_pages(routes, handle.clone(), more).layer(map_request(move |request: Request| {
+    let routes = with_pages(routes, extension).layer(map_request(move |request: Request| {
         let share = incomplete.share();
         async move { request.map(|body| receiving::whole_messages(body, share, largest)) }
     }));

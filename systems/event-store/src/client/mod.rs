@@ -3,6 +3,7 @@
 mod ahead;
 mod connection;
 mod events;
+mod group;
 mod projection;
 mod query;
 mod time;
@@ -33,6 +34,12 @@ pub(crate) enum Command {
     Append(events::Append),
     /// Print the events of a stream, one JSON object per line
     Read(events::Read),
+    /// Inspect consumer groups (persistent subscriptions), and replay their parked events
+    #[command(after_help = group::EXAMPLES)]
+    Group {
+        #[command(subcommand)]
+        action: group::Action,
+    },
     /// Manage projections: state that the event store computes from the events
     Projection {
         #[command(subcommand)]
@@ -93,6 +100,7 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
     match command {
         Command::Append(append) => Ok(printable(&append.run().await?).into_owned()),
         Command::Read(read) => Ok(read.run().await?),
+        Command::Group { action } => action.run().await,
         Command::Projection { action } => Ok(action.run().await?),
         Command::Query(query) => Ok(query.run().await?),
         Command::Verify(verify) => verify.run(codes).await,

@@ -91,15 +91,15 @@ async fn attend(
     Some(departure)
 }
 
-/// Decodes an answer. None if the consumer wants to stop, or has sent something invalid.
+/// Decodes an answer. None if the consumer has sent something invalid.
 fn answer(consumer: ConsumerId, request: ReadReq) -> Option<Message> {
     let (ids, action) = match request.content? {
         read_req::Content::Ack(ack) => (ack.ids, Action::Finish),
         read_req::Content::Nack(nack) => match nack.action() {
             nack::Action::Unknown | nack::Action::Retry => (nack.ids, Action::Retry),
-            nack::Action::Skip => (nack.ids, Action::Finish),
+            // Despite its name, a stop in `KurrentDB` only drops the events, and the consumer stays connected.
+            nack::Action::Skip | nack::Action::Stop => (nack.ids, Action::Finish),
             nack::Action::Park => (nack.ids, Action::Park(nack.reason)),
-            nack::Action::Stop => return None,
         },
         read_req::Content::Options(_) => return None,
     };

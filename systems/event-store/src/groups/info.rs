@@ -1,19 +1,15 @@
-//! Describes a group and its consumers to clients.
+//! Describes a group and its consumers to the clients of `KurrentDB`.
 
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use events::View;
-use events::cursor::Source;
-use events::group::{ConsumerStatistics, Group, Start};
-use tokio::time::Instant;
+use events::group::Start;
 use tonic::Request;
 use wire::event_store::client::groups::SubscriptionInfo;
 use wire::event_store::client::groups::subscription_info::{ConnectionInfo, Measurement};
 
-use super::requests::STRATEGIES;
-use super::task::Report;
+use super::report::{ConsumerReport, GroupReport};
 use crate::convert::signed;
 
 /// The names that clients know for quantiles, and each quantile in thousandths.
@@ -36,10 +32,9 @@ const QUANTILES: [(&str, usize); 13] = [
 /// What a consumer has said about itself. Nothing of it is verified.
 #[derive(Clone)]
 pub(super) struct Client {
-    address: String,
-    user: String,
-    name: String,
-    connected: Instant,
+    pub(super) address: String,
+    pub(super) user: String,
+    pub(super) name: String,
 }
 
 impl Client {
@@ -52,36 +47,22 @@ impl Client {
             address: request.remote_addr().map(|address| address.to_string()).unwrap_or_default(),
             user: login.split_once(':').map_or("", |(user, _password)| user).to_owned(),
             name: header("connection-name").unwrap_or_default().to_owned(),
-            connected: Instant::now(),
         }
     }
 }
 
-/// Describes a group whose source ends at the position or revision `last`.
-pub(super) fn describe(view: &View, group: &Group, last: Option<u64>, report: &Report) -> SubscriptionInfo {
-    let (id, settings, statistics) =
-        (&group.definition().id, &group.definition().settings, &report.statistics);
-    let text = |place: i128| match id.source() {
-        Source::All => format!("C:{place}/P:{place}"),
-        Source::Stream(_) => place.to_string(),
-    };
-    let optional = |place: Option<u64>| place.map(|place| text(place.into())).unwrap_or_default();
-    let start = if let Start::At(place) = settings.start { place.into() } else { -1 };
-    let strategy = STRATEGIES.iter().find(|(strategy, _)| *strategy == settings.strategy);
-    let in_flight = signed(statistics.consumers.values().map(|consumer| consumer.in_flight).sum::<usize>());
-    let connections = statistics.consumers.values().zip(report.clients.values());
-    let parked = group.parked(view);
+/// Converts a report for the gRPC API.
+pub(super) fn describe(report: GroupReport) -> SubscriptionInfo {
+    let settings = &report.settings;
+    let optional = |place: Option<u64>| place.map(|place| report.place_text(place)).unwrap_or_default();
     SubscriptionInfo {
-        event_source: id.source.clone(),
-        group_name: id.name.clone(),
-        status: "Live".to_owned(),
-        connections: connections.map(|(consumer, client)| connection(consumer, client)).collect(),
-        average_per_second: rate(statistics.delivered, report.age),
-        total_items: statistics.delivered.cast_signed(),
-        last_checkpointed_event_position: optional(group.checkpoint()),
-        last_known_event_position: optional(last),
+        status: report.status_text().to_owned(),
+        average_per_second: signed(report.events_per_second),
+        total_items: report.delivered.cast_signed(),
+        last_checkpointed_event_position: optional(report.checkpoint),
+        last_known_event_position: optional(report.last_event),
         resolve_link_tos: settings.resolves_links,
-        start_from: text(start),
+        start_from: start_text(&report),
         message_timeout_milliseconds: signed(settings.timeout_ms),
         extra_statistics: settings.measures_times,
         max_retry_count: signed(settings.max_retries),
@@ -91,32 +72,38 @@ pub(super) fn describe(view: &View, group: &Group, last: Option<u64>, report: &R
         check_point_after_milliseconds: signed(settings.checkpoint_after_ms),
         min_check_point_count: signed(settings.min_checkpoint_count),
         max_check_point_count: signed(settings.max_checkpoint_count),
-        read_buffer_count: signed(statistics.waiting),
-        retry_buffer_count: signed(statistics.retrying),
-        total_in_flight_messages: in_flight,
-        outstanding_messages_count: in_flight,
-        named_consumer_strategy: strategy.map_or("", |(_, name)| name).to_owned(),
+        read_buffer_count: signed(report.buffered),
+        retry_buffer_count: signed(report.retrying),
+        total_in_flight_messages: signed(report.in_flight),
+        outstanding_messages_count: signed(report.in_flight),
+        named_consumer_strategy: report.strategy_name().to_owned(),
         max_subscriber_count: signed(settings.max_consumers),
-        parked_message_count: (parked.end - parked.start).cast_signed(),
+        parked_message_count: report.parked.cast_signed(),
+        connections: report.consumers.into_iter().map(connection).collect(),
+        event_source: report.stream,
+        group_name: report.group,
     }
 }
 
-fn connection(consumer: &ConsumerStatistics, client: &Client) -> ConnectionInfo {
+/// The place at which a group starts. `KurrentDB` writes the end as -1.
+pub(super) fn start_text(report: &GroupReport) -> String {
+    match report.settings.start {
+        Start::At(place) => report.place_text(place),
+        _ => report.place_text(-1),
+    }
+}
+
+fn connection(consumer: ConsumerReport) -> ConnectionInfo {
     ConnectionInfo {
-        from: client.address.clone(),
-        username: client.user.clone(),
-        average_items_per_second: rate(consumer.delivered, client.connected.elapsed()),
+        from: consumer.address,
+        username: consumer.user,
+        average_items_per_second: signed(consumer.events_per_second),
         total_items: consumer.delivered.cast_signed(),
-        observed_measurements: measurements(consumer.times.clone()),
+        observed_measurements: measurements(consumer.times),
         available_slots: signed(consumer.available_slots),
         in_flight_messages: signed(consumer.in_flight),
-        connection_name: client.name.clone(),
+        connection_name: consumer.name,
     }
-}
-
-/// Events per second.
-fn rate(events: u64, time: Duration) -> i32 {
-    signed(events / time.as_secs().max(1))
 }
 
 /// The mean and the quantiles of these times, in milliseconds.

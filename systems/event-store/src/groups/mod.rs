@@ -2,10 +2,19 @@
 //!
 //! The rules are in [`events::group`]. Only the leader serves groups, and the other nodes redirect to it. From its first
 //! consumer on, a group has a task (`task`) that runs its dispatcher, until the leader or the group changes. `service`
-//! takes the calls, `requests` decodes them, `consumer` serves one consumer, and `info` describes a group.
+//! takes the calls, `requests` decodes them, `consumer` serves one consumer, and `parked` replays or discards parked events.
+//!
+//! `report` describes the state of a group. It is rendered for clients (`info`), for `/subscriptions` (`http`), for
+//! Prometheus (`metrics`), and for `event-store group` (`admin`).
 
+mod admin;
 mod consumer;
+mod http;
 mod info;
+mod metrics;
+mod parked;
+mod rate;
+mod report;
 mod requests;
 mod service;
 mod task;
@@ -13,12 +22,15 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use events::group::{Dispatcher, Group, GroupId};
+use events::group::{BacklogMeter, Dispatcher, Group, GroupId};
 use events::{Store, View};
 use node::Handle;
 use raft::Term;
 use tonic::{Code, Status};
 
+pub(crate) use self::admin::{ChangeParked, ListGroups};
+pub(crate) use self::parked::ParkedAction;
+pub(crate) use self::report::{GroupReport, GroupStatus};
 use self::task::Running;
 use crate::errors::{exception, not_leader};
 use crate::figures::Figures;
@@ -66,11 +78,13 @@ impl Node {
 pub(crate) struct Groups {
     node: Node,
     running: Mutex<BTreeMap<GroupId, Arc<Running>>>,
+    /// The meters that are not in use.
+    meters: Mutex<BTreeMap<GroupId, BacklogMeter>>,
 }
 
 impl Groups {
     pub(crate) fn new(node: Node) -> Groups {
-        Groups { node, running: Mutex::default() }
+        Groups { node, running: Mutex::default(), meters: Mutex::default() }
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Running>>> {

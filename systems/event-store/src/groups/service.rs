@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use events::group::{Change, Definition, Group, GroupId, MAX_GROUPS, Start};
-use events::{Refusal, Reply, View};
-use raft::Term;
+use events::{Refusal, Reply};
 use tonic::{Code, Request, Response, Status, Streaming};
 use wire::event_store::client::Empty;
 use wire::event_store::client::groups::persistent_subscriptions_server::PersistentSubscriptions;
 use wire::event_store::client::groups::{
     DefineReq, DeleteReq, GetInfoReq, GetInfoResp, ListReq, ListResp, ReadReq, ReadResp, ReplayParkedReq,
-    SubscriptionInfo, read_req,
+    read_req,
 };
 
 use super::info::{Client, describe};
+use super::report::scan_deadline;
 use super::requests::{definition, group_id};
-use super::{Groups, consumer, missing, refusal};
+use super::{Groups, ParkedAction, consumer, missing, refusal};
 use crate::errors::missing_part;
 use crate::reading::check_served;
 use crate::streams::Answers;
@@ -24,8 +25,8 @@ type Answer<T> = Result<Response<T>, Status>;
 
 impl Groups {
     /// Puts a change into the log. If that is refused, returns the version of the group, if it has one.
-    async fn change(&self, change: Change) -> Result<Result<(), Option<u64>>, Status> {
-        match self.node.streams.writer.propose(change.encode()).await {
+    pub(super) async fn change(&self, command: Bytes) -> Result<Result<(), Option<u64>>, Status> {
+        match self.node.streams.writer.propose(command).await {
             Ok(Reply::Done { .. }) => Ok(Ok(())),
             Ok(Reply::Refused(Refusal::Unexpected { last, .. })) => Ok(Err(last)),
             Ok(other) => Err(Status::internal(format!("a change of a group was answered with {other:?}"))),
@@ -35,7 +36,7 @@ impl Groups {
 
     /// Updates or deletes a group, and drops its consumers.
     async fn replace(&self, id: &GroupId, change: Change) -> Answer<Empty> {
-        self.change(change).await?.map_err(|_| missing(id))?;
+        self.change(change.encode()).await?.map_err(|_| missing(id))?;
         // A task for an earlier version sees that in its next step, and ends.
         self.wake(id);
         Ok(Response::new(Empty {}))
@@ -51,15 +52,6 @@ impl Groups {
         let last = self.node.streams.reader.last_place(&view, definition.id.source()).await?;
         Ok(last.map_or(0, |last| last + 1))
     }
-
-    async fn info(&self, view: &View, group: &Group, term: Term) -> Result<SubscriptionInfo, Status> {
-        let last = self.node.streams.reader.last_place(view, group.definition().id.source()).await?;
-        let report = match self.task(group, term) {
-            Some(task) => task.report().await,
-            None => None,
-        };
-        Ok(describe(view, group, last, &report.unwrap_or_default()))
-    }
 }
 
 #[tonic::async_trait]
@@ -70,7 +62,7 @@ impl PersistentSubscriptions for Groups {
         let definition = definition(request.into_inner())?;
         let id = definition.id.clone();
         let first = self.first_place(&definition).await?;
-        match self.change(Change::Create { definition, start: first }).await? {
+        match self.change(Change::Create { definition, start: first }.encode()).await? {
             Ok(()) => Ok(Response::new(Empty {})),
             Err(Some(_)) => {
                 Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
@@ -113,24 +105,13 @@ impl PersistentSubscriptions for Groups {
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
         let (view, term) = self.node.lead().await?;
-        let info = self.info(&view, view.group(&id).ok_or_else(|| missing(&id))?, term).await?;
+        let group = view.group(&id).ok_or_else(|| missing(&id))?;
+        let info = describe(self.report(&view, group, term, scan_deadline()).await?);
         Ok(Response::new(GetInfoResp { subscription_info: Some(info) }))
     }
 
     async fn replay_parked(&self, request: Request<ReplayParkedReq>) -> Answer<Empty> {
-        let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
-        let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
-        let stop = options.stop_at.map_or(Ok(u64::MAX), u64::try_from);
-        let stop = stop.map_err(|_| Status::invalid_argument("stop_at must not be negative"))?;
-        let (view, _) = self.node.lead().await?;
-        let parked = view.group(&id).ok_or_else(|| missing(&id))?.parked(&view);
-        drop(view);
-        let until = stop.min(parked.end);
-        if until > parked.start {
-            self.change(Change::Replay { id: id.clone(), until }).await?.map_err(|_| missing(&id))?;
-            self.wake(&id);
-        }
-        Ok(Response::new(Empty {}))
+        self.serve_parked(ParkedAction::Replay, request.into_inner()).await.map(Response::new)
     }
 
     async fn list(&self, request: Request<ListReq>) -> Answer<ListResp> {
@@ -147,9 +128,10 @@ impl PersistentSubscriptions for Groups {
             return Ok(Response::new(ListResp::default()));
         }
         let (view, term) = self.node.lead().await?;
+        let deadline = scan_deadline();
         let mut subscriptions = Vec::new();
         for group in view.groups().filter(is_wanted).collect::<Vec<_>>() {
-            subscriptions.push(self.info(&view, group, term).await?);
+            subscriptions.push(describe(self.report(&view, group, term, deadline).await?));
         }
         match of_source {
             Some(id) if subscriptions.is_empty() => Err(missing(&id)),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use events::EventId;
+use events::cursor::Source;
 use events::file::Damaged;
 use events::group::{Action, ConsumerId, Delivery, Dispatcher, Group, GroupId, Statistics, Step};
 use raft::Term;
@@ -17,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::info::Client;
+use super::rate::Rate;
 use super::{Node, dropped};
 use crate::errors::Error;
 use crate::figures::{Metric, Subscription};
@@ -28,6 +30,10 @@ const INBOX: usize = 16;
 const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
 /// After this time, a task takes a step even if it was not woken.
 const MAX_SLEEP: Duration = Duration::from_secs(30);
+/// Events that a filter skips don't wake a task. It looks for them this often, to move the checkpoint past them.
+const SKIPPED_CHECK: Duration = Duration::from_secs(1);
+/// The minimum time between two log messages about parked events.
+const PARKED_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A message to the task of a group.
 pub(super) enum Message {
@@ -35,7 +41,7 @@ pub(super) enum Message {
     Connect(usize, Client, oneshot::Sender<Option<Connection>>),
     Answer(ConsumerId, Vec<EventId>, Action),
     Disconnect(ConsumerId),
-    Report(oneshot::Sender<Report>),
+    Activity(oneshot::Sender<Activity>),
 }
 
 /// What a consumer's call gets from the task.
@@ -46,13 +52,14 @@ pub(super) struct Connection {
     pub(super) error: oneshot::Receiver<Status>,
 }
 
-/// What a task knows of its group.
+/// The part of a group's state that only its task knows.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct Activity {
     pub(super) statistics: Statistics,
-    pub(super) clients: BTreeMap<ConsumerId, Client>,
-    /// For how long the task has run.
-    pub(super) age: Duration,
+    /// Each consumer's identity, and the events per second that it was sent recently.
+    pub(super) clients: BTreeMap<ConsumerId, (Client, u64)>,
+    /// The events per second that all consumers were sent recently.
+    pub(super) rate: u64,
 }
 
 /// The way to a task. The task ends when this is dropped.
@@ -77,7 +84,10 @@ impl Running {
             inbox,
             wake: Arc::clone(&wake),
             consumers: BTreeMap::new(),
-            began: Instant::now(),
+            rate: Rate::new(Instant::now()),
+            position: 0,
+            unlogged_parked: 0,
+            next_log: Instant::now(),
         };
         let task = AbortOnDropHandle::new(tokio::spawn(task.run(Box::new(dispatcher))));
         Running { version: group.version(), term, inbox: sender, wake, _task: task }
@@ -93,10 +103,10 @@ impl Running {
     }
 
     /// None if the task has ended.
-    pub(super) async fn report(&self) -> Option<Report> {
-        let (reply, report) = oneshot::channel();
-        self.inbox.send(Message::Report(reply)).await.ok()?;
-        report.await.ok()
+    pub(super) async fn activity(&self) -> Option<Activity> {
+        let (reply, activity) = oneshot::channel();
+        self.inbox.send(Message::Activity(reply)).await.ok()?;
+        activity.await.ok()
     }
 }
 
@@ -105,6 +115,7 @@ struct Consumer {
     client: Client,
     pages: mpsc::Sender<Vec<Delivery>>,
     error: oneshot::Sender<Status>,
+    rate: Rate,
     _counted: Subscription,
 }
 
@@ -116,7 +127,12 @@ struct Task {
     wake: Arc<Notify>,
     news: Listener,
     consumers: BTreeMap<ConsumerId, Consumer>,
-    began: Instant,
+    rate: Rate,
+    /// The position of the last event that the store had in the last step.
+    position: u64,
+    /// The number of events that were parked since the last log message about them.
+    unlogged_parked: usize,
+    next_log: Instant,
 }
 
 impl Task {
@@ -133,8 +149,9 @@ impl Task {
         loop {
             // This comes before the view is taken, so that all later events end the wait.
             self.news.mark_unchanged();
-            let (returned, Step { command, due, .. }) = self.step(dispatcher).await?;
+            let (returned, Step { command, due, parked, .. }) = self.step(dispatcher).await?;
             dispatcher = returned;
+            self.log_parked(parked);
             if let Some(command) = command {
                 // The dispatcher sees the outcome in the store.
                 let group = self.id.to_string();
@@ -157,40 +174,75 @@ impl Task {
         }
     }
 
+    fn log_parked(&mut self, parked: usize) {
+        self.unlogged_parked += parked;
+        if self.unlogged_parked > 0 && Instant::now() >= self.next_log {
+            tracing::warn!(
+                stream = ?self.id.source,
+                group = ?self.id.name,
+                events = self.unlogged_parked,
+                "events were parked; see `event-store group show`"
+            );
+            self.unlogged_parked = 0;
+            self.next_log = Instant::now() + PARKED_LOG_INTERVAL;
+        }
+    }
+
     /// Takes a step, and sends a page to each consumer whose channel is empty.
-    async fn step(&self, mut dispatcher: Box<Dispatcher>) -> Result<(Box<Dispatcher>, Step), Status> {
+    async fn step(&mut self, mut dispatcher: Box<Dispatcher>) -> Result<(Box<Dispatcher>, Step), Status> {
         let view = self.node.streams.reader.view(false).await?;
         if !dispatcher.is_current(&view) {
             return Err(dropped(&self.id));
         }
+        self.position = view.position();
         let with_permit = |(id, consumer): (&ConsumerId, &Consumer)| {
             Some((*id, consumer.pages.clone().try_reserve_owned().ok()?))
         };
         let ready: Vec<_> = self.consumers.iter().filter_map(with_permit).collect();
         let now = self.node.handle.clock().now();
-        let figures = self.node.figures.clone();
         let stepped = self.node.streams.reader.shelf().on_thread(dispatcher.uses_index(), move |archive| {
             let step = dispatcher.step(&view, archive, now)?;
+            let mut sent = Vec::new();
             for (consumer, permit) in ready {
                 let page = dispatcher.take(consumer, &view, archive, now)?;
                 if !page.is_empty() {
-                    figures.add(Metric::Read, page.len());
+                    sent.push((consumer, page.len()));
                     permit.send(page);
                 }
             }
-            Ok::<_, Damaged>((dispatcher, step))
+            Ok::<_, Damaged>((dispatcher, step, sent))
         });
-        Ok(stepped.await?.map_err(Error::from)?)
+        let (dispatcher, step, sent) = stepped.await?.map_err(Error::from)?;
+        for (consumer, events) in sent {
+            self.count_sent(consumer, events);
+        }
+        Ok((dispatcher, step))
+    }
+
+    fn count_sent(&mut self, consumer: ConsumerId, events: usize) {
+        let now = Instant::now();
+        self.node.figures.add(Metric::Read, events);
+        self.rate.add(events, now);
+        if let Some(consumer) = self.consumers.get_mut(&consumer) {
+            consumer.rate.add(events, now);
+        }
+    }
+
+    /// True if the group may have events to skip that did not wake the task.
+    fn may_skip_events(&self) -> bool {
+        let has_new_events = self.node.figures.position() > self.position;
+        has_new_events && !self.consumers.is_empty() && self.id.source() == Source::All
     }
 
     /// Waits until there is a reason for the next step, and passes messages on to the dispatcher.
     async fn wait(&mut self, dispatcher: &mut Dispatcher, due: Instant) -> Result<(), Status> {
+        let skipped_check = Instant::now() + SKIPPED_CHECK;
         loop {
             if self.node.leadership()? != self.term {
                 return Err(Status::unavailable("the leader has changed"));
             }
             let now = Instant::now();
-            if due <= now {
+            if due <= now || (skipped_check <= now && self.may_skip_events()) {
                 break;
             }
             tokio::select! {
@@ -223,21 +275,34 @@ impl Task {
                 dispatcher.disconnect(consumer, now);
                 self.consumers.remove(&consumer);
             }
-            Message::Report(reply) => {
-                let clients = self.consumers.iter().map(|(id, consumer)| (*id, consumer.client.clone()));
-                let statistics = dispatcher.statistics();
-                let age = self.began.elapsed();
-                // The caller may be gone.
-                let _ = reply.send(Report { statistics, clients: clients.collect(), age });
-            }
+            // The caller may be gone.
+            Message::Activity(reply) => drop(reply.send(self.activity(dispatcher))),
+        }
+    }
+
+    fn activity(&self, dispatcher: &Dispatcher) -> Activity {
+        let now = Instant::now();
+        let client = |consumer: &Consumer| (consumer.client.clone(), consumer.rate.per_second(now));
+        Activity {
+            statistics: dispatcher.statistics(),
+            clients: self.consumers.iter().map(|(id, consumer)| (*id, client(consumer))).collect(),
+            rate: self.rate.per_second(now),
         }
     }
 
     fn add_consumer(&mut self, id: ConsumerId, client: Client) -> Connection {
         let ((page_sender, pages), (error_sender, error)) = (mpsc::channel(1), oneshot::channel());
         let counted = self.node.figures.subscription();
-        self.consumers
-            .insert(id, Consumer { client, pages: page_sender, error: error_sender, _counted: counted });
+        self.consumers.insert(
+            id,
+            Consumer {
+                client,
+                pages: page_sender,
+                error: error_sender,
+                rate: Rate::new(Instant::now()),
+                _counted: counted,
+            },
+        );
         Connection { id, pages, error }
     }
 }

@@ -17,15 +17,15 @@ const EVENTS: u64 = 10_000;
 const AT_ONCE: u64 = 50;
 
 /// Three nodes.
-struct Cluster {
-    nodes: Vec<Running>,
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<Running>,
     flags: Vec<Vec<String>>,
     // Reserved until the end.
     _peers: Vec<Port>,
 }
 
 impl Cluster {
-    async fn start() -> Cluster {
+    pub(super) async fn start() -> Cluster {
         let peers: Vec<Port> = (0..3).map(|_| Port::reserve().unwrap()).collect();
         let all = peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
         let all = all.collect::<Vec<_>>().join(",");
@@ -46,10 +46,15 @@ impl Cluster {
         cluster
     }
 
+    /// Waits for a leader, and returns its index.
+    pub(super) fn leader(&self) -> usize {
+        let leader = || self.nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
+        until(leader, Option::is_some).unwrap()
+    }
+
     /// Kills the leader, and starts it again.
     async fn kill_leader(&mut self) {
-        let leader = || self.nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
-        let leader = until(leader, Option::is_some).unwrap();
+        let leader = self.leader();
         let (node, flags) = (&mut self.nodes[leader], &self.flags[leader]);
         node.process.kill().unwrap();
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -59,7 +64,7 @@ impl Cluster {
 }
 
 /// What a subcommand prints that is safe to repeat. It can fail during an election, but must not find damage.
-fn insist(node: &Running, arguments: &str, input: &str) -> String {
+pub(super) fn insist(node: &Running, arguments: &str, input: &str) -> String {
     let output = until(|| node.run(arguments, input), |output| output.status.code() != Some(1));
     assert!(output.status.success(), "{arguments}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim_end().to_owned()

@@ -16,6 +16,8 @@ use wire::event_store::client::groups::{
 
 use super::*;
 
+mod operators;
+
 type Groups = PersistentSubscriptionsClient<Channel>;
 
 fn channel(server: &Running) -> Channel {
@@ -144,8 +146,7 @@ async fn only_a_consumer_that_is_dropped_gets_an_error() {
     assert_eq!(timeout(PATIENCE, events.message()).await.unwrap().unwrap(), None);
 
     let mut consumer = Consumer::connect(&mut client, "orders").await.unwrap();
-    let stop = Nack { action: nack::Action::Stop.into(), ..Nack::default() };
-    consumer.answer(groups::read_req::Content::Nack(stop)).await;
+    consumer.answer(groups::read_req::Content::Options(groups::read_req::Options::default())).await;
     assert_eq!(consumer.next().await.unwrap_err().code(), Code::Cancelled);
 }
 

@@ -127,6 +127,22 @@ impl Command {
 }
 
 impl Group {
+    /// Encodes a command that discards the parked events before a revision of their stream. The store rejects it if the
+    /// group has been updated or deleted since.
+    pub fn truncate_parked(&self, before: u64) -> Bytes {
+        // For the store, discarded events are the same as events that were replayed and finished. The other fields
+        // leave the checkpoint as it is. At worst, a dispatcher misses the confirmation of a write and repeats it.
+        let progress = Progress {
+            id: self.definition.id.clone(),
+            version: self.version,
+            write: self.last_write,
+            next: 0,
+            replayed: before,
+            parked: Vec::new(),
+        };
+        Command::Progress(progress).encode()
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_long(&json(self), out);
     }

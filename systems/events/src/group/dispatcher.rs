@@ -10,14 +10,13 @@ use super::change::{Command, Parked, ParkingNote, Progress};
 use super::settings::{FilterText, Strategy};
 use super::statistics::Statistics;
 use super::window::{Action, ConsumerId, Key, Parking, Unfinished, Window};
-use super::{Group, STREAM_PREFIX, visible_revisions};
+use super::{Group, is_of_a_group, visible_revisions};
 use crate::bug::{AddedBug, Bugs};
 use crate::cursor::{Begin, Cursor, PAGE, Source};
 use crate::event::{Event, EventId};
 use crate::file::{Archive, Damaged, Files};
 use crate::filter::{BadFilter, Filter};
 use crate::links::{self, Item, Resolver, Target};
-use crate::metadata::described;
 use crate::recent::hash;
 use crate::view::View;
 
@@ -25,8 +24,6 @@ use crate::view::View;
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// How many events one log entry parks. Their names and reasons are limited, so this also limits its size.
 const MAX_PARKED: usize = 100;
-/// A checkpoint is also due after so many events that the group does not want, which a new leader would scan again.
-const MAX_UNSAVED_SCAN: u64 = 100_000;
 /// With [`AddedBug::CheckpointBeforeParking`], links are collected for this long before they are written.
 const PARKING_DELAY: Duration = Duration::from_secs(2);
 
@@ -69,6 +66,8 @@ pub struct Step {
     pub command: Option<Bytes>,
     /// When the next step is due, if nothing else happens.
     pub due: Option<Mono>,
+    /// The number of events that the command parks. It is 0 if the command was returned before.
+    pub parked: usize,
 }
 
 /// An event for a consumer.
@@ -146,7 +145,7 @@ impl Dispatcher {
 
     /// The counts of the group and its consumers.
     pub fn statistics(&self) -> Statistics {
-        self.window.statistics()
+        self.window.statistics(self.cursor.next(), self.next_replayed)
     }
 
     /// Takes back late events, reads a page of new ones, and assigns them.
@@ -154,7 +153,7 @@ impl Dispatcher {
     /// # Errors
     /// The group cannot go on, because events cannot be read.
     pub fn step(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Step, Damaged> {
-        let Some(group) = self.current(view) else { return Ok(Step { command: None, due: None }) };
+        let Some(group) = self.current(view) else { return Ok(Step { command: None, due: None, parked: 0 }) };
         if group.last_write == self.last_write
             && let Some(Write { parked, .. }) = self.unconfirmed.take()
         {
@@ -174,13 +173,18 @@ impl Dispatcher {
 
         let mut write_at = self.write_due(view, group, now.mono);
         let mut command = None;
+        let mut parked = 0;
         if write_at.is_some_and(|due| due <= now.mono) {
+            let is_new = self.unconfirmed.is_none();
             command = Some(self.write(view, archive, now)?);
+            if is_new {
+                parked = self.unconfirmed.as_ref().map_or(0, |write| write.parked.len());
+            }
             write_at = Some(now.mono.after(RESEND_AFTER));
         }
         let read_at = (has_more && self.window.wants_events()).then_some(now.mono);
         let due = [read_at, write_at, self.window.deadline()].into_iter().flatten().min();
-        Ok(Step { command, due })
+        Ok(Step { command, due, parked })
     }
 
     /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet.
@@ -335,12 +339,15 @@ impl Dispatcher {
         let (next, replayed) = self.checkpoint();
         let parked = visible_revisions(view, &group.definition.id.parked_stream());
         let finished = self.window.finished - self.saved_finished;
-        let distance = next.saturating_sub(group.next);
-        let has_moved = distance >= MAX_UNSAVED_SCAN || (distance > 0 && finished > 0);
+        let settings = &group.definition.settings;
+        // The checkpoint also moves past skipped events. On `$all`, a few of them are not worth a log entry: each
+        // unrelated append would cause one for every filtered group.
+        let has_only_skipped = finished == 0 && *self.cursor.source() == Source::All;
+        let min_distance = if has_only_skipped { settings.min_checkpoint_count.max(1) } else { 1 };
+        let has_moved = next.saturating_sub(group.next) >= min_distance.into();
         let is_behind = has_moved || replayed.min(parked.end) > parked.start;
         self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
 
-        let settings = &group.definition.settings;
         let is_many = finished >= settings.max_checkpoint_count.into();
         let delay = Duration::from_millis(if is_many { 0 } else { settings.checkpoint_after_ms.into() });
         let checkpoint = self.behind_since.map(|since| since.after(delay));
@@ -385,11 +392,6 @@ impl Dispatcher {
         self.unconfirmed = Some(Write { command: command.clone(), sent: now.mono, parked: keys });
         Ok(command)
     }
-}
-
-/// Whether an event is in the stream of a group, or in its metadata.
-fn is_of_a_group(event: &Event) -> bool {
-    described(&event.stream).unwrap_or(&event.stream).starts_with(STREAM_PREFIX.as_bytes())
 }
 
 /// The number by which a pinning strategy chooses the consumer of an item.

@@ -9,6 +9,7 @@
 //! each other and are no events. Parked events are links in a stream of the group, so they take no memory. An event
 //! counts as finished only once its link is committed.
 
+mod backlog;
 mod change;
 mod consumer;
 mod dispatcher;
@@ -19,13 +20,16 @@ mod window;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::backlog::{Backlog, BacklogMeter};
 pub use self::change::Change;
 pub(crate) use self::change::Command;
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
 pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};
 pub use self::statistics::{ConsumerStatistics, Statistics};
 pub use self::window::{Action, ConsumerId};
+use crate::event::Event;
 use crate::expected::State;
+use crate::metadata::described;
 use crate::view::View;
 
 /// How many groups a store can have.
@@ -82,6 +86,11 @@ fn visible_revisions(view: &View, stream: &Bytes) -> std::ops::Range<u64> {
     let State::Present(last) = view.state(stream) else { return 0..0 };
     let first = view.rules(stream).map_or(0, |rules| rules.first(last));
     first.min(last + 1)..last + 1
+}
+
+/// Whether an event is in the stream of a group, or in its metadata.
+fn is_of_a_group(event: &Event) -> bool {
+    described(&event.stream).unwrap_or(&event.stream).starts_with(STREAM_PREFIX.as_bytes())
 }
 
 impl View {

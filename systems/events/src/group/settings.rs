@@ -96,13 +96,13 @@ pub struct Settings {
     pub max_consumers: u32,
     /// Whether the statistics have the times that consumers take.
     pub measures_times: bool,
-    /// Only reported back to clients: a group that is quiet gets its checkpoint, too.
+    /// How many events of `$all` a group must skip before that alone causes a checkpoint.
     pub min_checkpoint_count: u32,
-    /// Only reported back to clients, like the next two: a group buffers no events.
+    /// A group with more waiting events than this is reported as behind. It buffers no events.
     pub live_buffer_size: u32,
-    /// See above.
+    /// Only reported back to clients.
     pub history_buffer_size: u32,
-    /// See above.
+    /// Only reported back to clients.
     pub read_batch_size: u32,
 }
 
@@ -158,6 +158,17 @@ impl FilterText {
 
     fn size(&self) -> usize {
         self.expression.len() + self.prefixes.iter().map(|prefix| 8 + prefix.len()).sum::<usize>()
+    }
+}
+
+impl fmt::Display for FilterText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let field = if self.is_of_types { "type" } else { "stream" };
+        if self.prefixes.is_empty() {
+            write!(f, "{field} matches {}", self.expression)
+        } else {
+            write!(f, "{field} starts with {}", self.prefixes.join(" or "))
+        }
     }
 }
 

@@ -21,6 +21,22 @@ pub struct Statistics {
     pub parked_after_retries: u64,
     /// The connected consumers.
     pub consumers: BTreeMap<ConsumerId, ConsumerStatistics>,
+    pub(super) frontier: Frontier,
+}
+
+/// How far a dispatcher has read, and how many of the events that it has read are not finished.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Frontier {
+    /// The position or revision of the next event to read from the source.
+    pub(super) next: u64,
+    /// The position or revision of the last event that was added to the window.
+    pub(super) last_read: Option<u64>,
+    /// The number of unfinished events of the source in the window.
+    pub(super) open: u64,
+    /// The revision of the next parked event to replay.
+    pub(super) next_replayed: u64,
+    /// The number of unfinished replayed events in the window.
+    pub(super) open_replayed: u64,
 }
 
 /// Counts of one consumer.

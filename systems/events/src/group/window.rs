@@ -13,7 +13,7 @@ use raft::Mono;
 
 use super::consumer::Consumer;
 use super::settings::{Settings, Strategy};
-use super::statistics::Statistics;
+use super::statistics::{Frontier, Statistics};
 use crate::bug::{AddedBug, Bugs};
 use crate::event::EventId;
 
@@ -107,6 +107,8 @@ pub(super) struct Window {
     pub(super) finished: u64,
     /// The greatest key among them.
     pub(super) last_finished: Option<Key>,
+    /// The position or revision of the last event that was added from the source.
+    last_read: Option<u64>,
     bugs: Bugs,
 }
 
@@ -127,6 +129,7 @@ impl Window {
             parked_after_retries: 0,
             finished: 0,
             last_finished: None,
+            last_read: None,
             bugs,
         }
     }
@@ -175,6 +178,9 @@ impl Window {
         let entry = Entry { event, retries: 0, failures: 0, holder: None, recipients: VecDeque::new() };
         self.entries.insert(key, entry);
         self.waiting.insert(key);
+        if let Key::Source(place) = key {
+            self.last_read = Some(place);
+        }
     }
 
     /// Whether no event waits, and none is assigned.
@@ -308,7 +314,10 @@ impl Window {
         entry.recipients.push_front(id);
     }
 
-    pub(super) fn statistics(&self) -> Statistics {
+    /// The statistics of a dispatcher that will read next at these places, in the source and in the parked events.
+    pub(super) fn statistics(&self, next: u64, next_replayed: u64) -> Statistics {
+        let open_replayed = self.entries.range(..Key::Source(0)).count() as u64;
+        let open = self.entries.len() as u64 - open_replayed;
         let retrying = self.waiting.iter().filter(|key| self.entries[key].retries > 0).count();
         Statistics {
             delivered: self.delivered,
@@ -317,6 +326,7 @@ impl Window {
             parked_by_nack: self.parked_by_nack,
             parked_after_retries: self.parked_after_retries,
             consumers: self.consumers.iter().map(|(id, consumer)| (*id, consumer.statistics())).collect(),
+            frontier: Frontier { next, last_read: self.last_read, open, next_replayed, open_replayed },
         }
     }
 

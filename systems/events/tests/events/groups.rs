@@ -13,6 +13,8 @@ use raft::{Now, StateMachine as _};
 
 use crate::testing::Node;
 
+mod backlog;
+
 /// A node that leads, with one group.
 struct Leader {
     node: Node,
@@ -442,6 +444,25 @@ fn deleting_the_parked_stream_discards_its_events() {
     leader.wait(2);
     leader.replay(u64::MAX);
     assert_eq!(data(&leader.receive(consumer)), "b");
+}
+
+#[test]
+fn truncation_discards_the_oldest_parked_events_and_keeps_the_checkpoint() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got[..3], &park());
+    leader.wait(2);
+    leader.wait(2);
+
+    // Nodes of the release that introduced groups must be able to apply the command.
+    let command = leader.node.store.view().group(&leader.id).unwrap().truncate_parked(2);
+    assert_eq!(leader.node.store.level_of(&command), 1);
+    leader.node.apply(&command);
+    assert_eq!(leader.parked(), 1);
+    leader.replay(u64::MAX);
+    leader.fail_over();
+    assert_eq!(leader.receive_anew(), "cd");
 }
 
 #[test]

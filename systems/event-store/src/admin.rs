@@ -1,0 +1,127 @@
+//! The transport for the calls of our own subcommands, between a subcommand and a node and between nodes.
+//!
+//! A call is a gRPC method of `events.admin.v1.Admin` whose request and response are JSON, each in a
+//! `google.protobuf.BytesValue`. Only this program uses these methods, so they have no `.proto` file and no public types.
+//! To stay compatible during an upgrade, add only optional fields to a call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::uri::PathAndQuery;
+use axum::routing::post;
+use bytes::Bytes;
+use events::Store;
+use futures_util::stream;
+use node::Handle;
+use prost::Message;
+use raft::NodeId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use tonic_prost::ProstCodec;
+
+/// The request of a call.
+pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The name of the gRPC method, and the topic between nodes.
+    const NAME: &'static str;
+    /// The time that a subcommand waits for the response.
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    type Response: Serialize + DeserializeOwned + Send;
+}
+
+fn path<C: Call>() -> String {
+    format!("/events.admin.v1.Admin/{}", C::NAME)
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).expect("calls consist of strings and numbers").into()
+}
+
+fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Status> {
+    serde_json::from_slice(json).map_err(|why| Status::invalid_argument(format!("malformed message: {why}")))
+}
+
+/// Decodes a call, passes it to its handler, and encodes the response.
+pub(crate) async fn execute<C: Call, F>(call: &[u8], handler: impl FnOnce(C) -> F) -> Result<Bytes, Status>
+where
+    F: Future<Output = Result<C::Response, Status>>,
+{
+    Ok(encode(&handler(decode(call)?).await?))
+}
+
+/// Serves a call on the client port.
+pub(crate) fn route<S, C, F>(router: Router, state: &Arc<S>, handler: fn(Arc<S>, C) -> F) -> Router
+where
+    S: Send + Sync + 'static,
+    C: Call,
+    F: Future<Output = Result<C::Response, Status>> + Send + 'static,
+{
+    grpc_route(router, &path::<C>(), state, move |state, call: Bytes| async move {
+        execute(&call, |call| handler(state, call)).await
+    })
+}
+
+/// Serves a unary gRPC method that no generated service has.
+pub(crate) fn grpc_route<S, Q, R, F>(
+    router: Router,
+    path: &str,
+    state: &Arc<S>,
+    handler: impl Fn(Arc<S>, Q) -> F + Copy + Send + Sync + 'static,
+) -> Router
+where
+    S: Send + Sync + 'static,
+    Q: Message + Default + Send + 'static,
+    R: Message + Send + 'static,
+    F: Future<Output = Result<R, Status>> + Send + 'static,
+{
+    let state = Arc::clone(state);
+    let serve = move |request: Request| async move {
+        // A stream with one message looks like a unary response, but its headers are sent immediately. The timeout of a
+        // subcommand's channel ends there, so each call can have its own.
+        let method = tower::service_fn(move |request: tonic::Request<Q>| {
+            let response = stream::once(handler(Arc::clone(&state), request.into_inner()));
+            std::future::ready(Ok::<_, Status>(tonic::Response::new(response)))
+        });
+        let mut grpc = tonic::server::Grpc::new(ProstCodec::<R, Q>::default());
+        grpc.server_streaming(method, request).await.map(Body::new)
+    };
+    router.route(path, post(serve))
+}
+
+/// Sends a call from a subcommand to a node.
+pub(crate) async fn send<C: Call>(channel: Channel, call: C) -> Result<C::Response, Status> {
+    let path = PathAndQuery::try_from(path::<C>()).expect("the name of a call is a valid path");
+    let mut grpc = tonic::client::Grpc::new(channel);
+    let exchange = async {
+        grpc.ready().await.map_err(|why| Status::from_error(why.into()))?;
+        grpc.unary(tonic::Request::new(encode(&call)), path, ProstCodec::<Bytes, Bytes>::default()).await
+    };
+    match timeout(C::TIMEOUT, exchange).await {
+        Ok(response) => decode(response.map_err(explain_unimplemented)?.get_ref()),
+        Err(_) => Err(Status::deadline_exceeded(format!("the node did not respond within {:?}", C::TIMEOUT))),
+    }
+}
+
+/// Sends a call to another node. The caller limits the wait.
+pub(crate) async fn ask_peer<C: Call>(
+    handle: &Handle<Store>,
+    peer: NodeId,
+    call: &C,
+) -> Result<C::Response, Status> {
+    let response = handle.ask_peer(peer, C::NAME, encode(call)).await;
+    decode(&response.map_err(explain_unimplemented)?)
+}
+
+fn explain_unimplemented(status: Status) -> Status {
+    if status.code() == Code::Unimplemented {
+        return Status::failed_precondition(
+            "the node runs an older version that doesn't support this command",
+        );
+    }
+    status
+}

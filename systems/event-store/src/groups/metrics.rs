@@ -1,0 +1,114 @@
+//! The Prometheus metrics of each group. Those that `KurrentDB` has keep its names and labels, so its dashboards work.
+//!
+//! Only the leader exports them. A sum over all nodes therefore counts each group once.
+
+use std::time::Duration;
+
+use events::group::Group;
+use node::MetricsPage;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::report::scan_deadline;
+use super::{GroupReport, Groups};
+
+/// The time after which a scrape goes on without the groups, so that a slow disk doesn't hide the node's other metrics.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The name of a metric, its description, and its value for a group that has one.
+type Metric = (&'static str, &'static str, fn(&GroupReport) -> Option<u64>);
+
+const METRICS: [Metric; 13] = [
+    ("event_store_group_lag", "Events that the group's consumers still have to finish", |group| group.lag),
+    ("event_store_group_replaying", "Parked events that are being replayed", |group| Some(group.replaying)),
+    ("event_store_group_parked_by_nack_total", "Events that a consumer has parked", |group| {
+        Some(group.parked_by_nack)
+    }),
+    (
+        "event_store_group_parked_after_retries_total",
+        "Events parked because they had no retries left",
+        |group| Some(group.parked_after_retries),
+    ),
+    ("kurrentdb_persistent_sub_connections", "Connected consumers", |group| {
+        Some(group.consumers.len() as u64)
+    }),
+    ("kurrentdb_persistent_sub_in_flight_messages", "Events that consumers hold", |group| {
+        Some(group.in_flight)
+    }),
+    ("kurrentdb_persistent_sub_parked_messages", "Parked events", |group| Some(group.parked)),
+    ("kurrentdb_persistent_sub_oldest_parked_message_seconds", "Age of the oldest parked event", |group| {
+        Some(group.oldest_parked_seconds.unwrap_or(0))
+    }),
+    ("kurrentdb_persistent_sub_items_processed_total", "Events sent to consumers", |group| {
+        Some(group.delivered)
+    }),
+    ("kurrentdb_persistent_sub_last_known_event_number", "Revision of the group's last event", |group| {
+        if group.is_of_all() { None } else { group.last_event }
+    }),
+    ("kurrentdb_persistent_sub_checkpointed_event_number", "Revision of the checkpoint", |group| {
+        if group.is_of_all() { None } else { group.checkpoint }
+    }),
+    (
+        "kurrentdb_persistent_sub_last_known_event_commit_position",
+        "Position of the group's last event",
+        |group| {
+            if group.is_of_all() { group.last_event } else { None }
+        },
+    ),
+    ("kurrentdb_persistent_sub_checkpointed_event_commit_position", "Position of the checkpoint", |group| {
+        if group.is_of_all() { group.checkpoint } else { None }
+    }),
+];
+
+impl Groups {
+    /// The groups' part of `/metrics`.
+    pub(crate) async fn metrics(&self) -> String {
+        match timeout(TIMEOUT, self.reports_if_leader()).await {
+            Ok(Ok(reports)) => return render(&reports),
+            Ok(Err(why)) => {
+                tracing::warn!(why = why.message(), "the metrics of groups are missing from a scrape")
+            }
+            Err(_) => tracing::warn!("the metrics of groups took too long, and are missing from a scrape"),
+        }
+        String::new()
+    }
+
+    async fn reports_if_leader(&self) -> Result<Vec<GroupReport>, Status> {
+        let Ok(term) = self.node.leadership() else { return Ok(Vec::new()) };
+        // A scrape must not wait for a quorum, so this is the node's own state.
+        let view = self.node.streams.reader.view(false).await?;
+        let groups: Vec<&Group> = view.groups().collect();
+        let deadline = scan_deadline();
+        let mut reports = Vec::new();
+        for group in groups {
+            reports.push(self.report(&view, group, term, deadline).await?);
+        }
+        Ok(reports)
+    }
+}
+
+fn render(reports: &[GroupReport]) -> String {
+    if reports.is_empty() {
+        return String::new();
+    }
+    let labels: Vec<String> = reports.iter().map(labels).collect();
+    let mut page = MetricsPage::default();
+    for (name, help, value) in METRICS {
+        page.head(name, help, if name.ends_with("_total") { "counter" } else { "gauge" });
+        for (report, labels) in reports.iter().zip(&labels) {
+            if let Some(value) = value(report) {
+                page.line(&format!("{name}{{{labels}}}"), value);
+            }
+        }
+    }
+    page.into_text()
+}
+
+fn labels(report: &GroupReport) -> String {
+    format!("event_stream_id=\"{}\",group_name=\"{}\"", escape(&report.stream), escape(&report.group))
+}
+
+/// Escapes a label value. The text format defines exactly these three escapes.
+fn escape(value: &str) -> String {
+    value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+}

@@ -1,0 +1,130 @@
+//! The lag of a group is the number of its events that are not finished.
+
+use events::group::{Backlog, BacklogMeter};
+
+use super::*;
+
+impl Leader {
+    fn meter(&self) -> BacklogMeter {
+        BacklogMeter::new(self.node.store.view().group(&self.id).unwrap()).unwrap()
+    }
+
+    fn backlog(&self, meter: &mut BacklogMeter) -> Backlog {
+        let view = self.node.store.view();
+        let statistics = self.dispatcher.statistics();
+        let group = view.group(&self.id).unwrap();
+        meter.measure((&view, &self.node.archive), group, Some(&statistics), || true).unwrap()
+    }
+
+    fn checkpoint(&self) -> Option<u64> {
+        self.node.store.view().group(&self.id).unwrap().checkpoint()
+    }
+}
+
+fn filtered(field: Field, prefix: &str) -> Definition {
+    let mut all = definition("$all", |_| {});
+    all.filter = Some(FilterText::new(field, String::new(), vec![prefix.to_owned()]));
+    all
+}
+
+#[test]
+fn lag_counts_only_the_unfinished_events_of_the_group() {
+    let sources = [
+        definition("job-1", |_| {}),
+        definition("$ce-job", |_| {}),
+        definition("$et-job", |_| {}),
+        filtered(Field::Type, "job"),
+        filtered(Field::Stream, "$idx-ce-job"),
+    ];
+    for source in sources {
+        let mut leader = Leader::new(source.clone());
+        let mut meter = leader.meter();
+        for _ in 0..5 {
+            leader.node.append(&[("job-1", "job", "a"), ("clicks", "click", ""), ("clicks", "click", "")]);
+        }
+        leader.node.store_files();
+        assert_eq!(leader.backlog(&mut meter).lag, 5, "{source:?}");
+
+        // Events in flight count, and an ack counts before it is in a checkpoint.
+        let consumer = leader.connect(10);
+        let got = leader.receive(consumer);
+        leader.answer(consumer, &got[1..3], &Action::Finish);
+        assert_eq!(leader.backlog(&mut meter).lag, 3, "{source:?}");
+
+        leader.answer(consumer, &got, &Action::Finish);
+        leader.wait(2);
+        leader.node.append(&[("clicks", "click", "")]);
+        let backlog = leader.backlog(&mut meter);
+        assert_eq!((backlog.lag, backlog.last), (0, leader.checkpoint()), "{source:?}");
+    }
+}
+
+#[test]
+fn lag_follows_a_group_through_a_long_backlog_and_a_failover() {
+    let mut leader = Leader::new(filtered(Field::Type, "job"));
+    let mut meter = leader.meter();
+    leader.node.append(&[("jobs", "job", "a"), ("clicks", "click", "")].repeat(7000));
+    let consumer = leader.connect(900);
+    for round in 0..7 {
+        assert_eq!(leader.backlog(&mut meter).lag, 7000 - 900 * round);
+        let got = leader.receive(consumer);
+        leader.is_cut_off = true;
+        leader.answer(consumer, &got, &Action::Finish);
+    }
+
+    // No checkpoint was stored, so the next leader starts over.
+    leader.fail_over();
+    assert_eq!(leader.backlog(&mut meter).lag, 7000);
+}
+
+#[test]
+fn interrupted_scan_gives_an_upper_bound_and_continues() {
+    let mut leader = Leader::new(filtered(Field::Type, "job"));
+    leader.node.append(&vec![("clicks", "click", ""); 6000]);
+    let view = leader.node.store.view();
+    let group = view.group(&leader.id).unwrap();
+    let mut meter = leader.meter();
+    let mut measure = || {
+        let backlog = meter.measure((&view, &leader.node.archive), group, None, || false).unwrap();
+        (backlog.lag, backlog.is_exact)
+    };
+    assert_eq!([measure(), measure()], [(6000 - 4096, false), (0, true)]);
+}
+
+#[test]
+fn parked_events_count_as_lag_only_while_they_are_replayed() {
+    let mut leader = Leader::new(definition("$all", |_| {}));
+    let mut meter = leader.meter();
+    leader.node.append(&[("jobs", "job", "a"), ("jobs", "job", "b")]);
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got, &park());
+    leader.dispatcher.disconnect(consumer, leader.now.mono);
+    leader.wait(2);
+    let backlog = leader.backlog(&mut meter);
+    assert_eq!((backlog.lag, &backlog.oldest_parked.unwrap().1[..]), (0, "no stock"));
+
+    leader.replay(u64::MAX);
+    let backlog = leader.backlog(&mut meter);
+    assert_eq!((backlog.lag, backlog.replaying, backlog.oldest_parked), (2, 2, None));
+    let consumer = leader.connect(10);
+    let got = leader.receive(consumer);
+    leader.answer(consumer, &got[..1], &Action::Finish);
+    assert_eq!(leader.backlog(&mut meter).lag, 1);
+}
+
+#[test]
+fn hidden_events_are_not_lag() {
+    let mut leader = Leader::with_jobs("abcd", |_| {});
+    leader.node.append(&[("$$jobs", "$metadata", r#"{"$tb":3}"#)]);
+    assert_eq!(leader.backlog(&mut leader.meter()).lag, 1);
+}
+
+#[test]
+fn checkpoint_moves_past_skipped_events() {
+    let mut leader = Leader::new(filtered(Field::Type, "job"));
+    leader.connect(10);
+    leader.node.append(&[("clicks", "click", ""); 50]);
+    leader.wait(2);
+    assert_eq!(leader.checkpoint(), Some(50));
+}
