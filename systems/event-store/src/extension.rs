@@ -10,11 +10,13 @@ use node::{Handle, MetricsPage, More};
 use tonic::Status;
 
 use crate::groups::Groups;
+use crate::projections;
 
 pub(crate) struct Extension {
     pub(crate) handle: Handle<Store>,
     pub(crate) more: Arc<dyn Fn() -> More + Send + Sync>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) projections: Arc<projections::Service>,
 }
 
 impl Extension {
@@ -35,7 +37,10 @@ impl Extension {
 impl node::Extension for Extension {
     fn answer<'a>(&'a self, topic: &'a str, question: Bytes) -> BoxFuture<'a, Result<Bytes, Status>> {
         Box::pin(async move {
-            let response = self.groups.answer_peer(topic, &question).await;
+            if let Some(response) = self.groups.answer_peer(topic, &question).await {
+                return response;
+            }
+            let response = self.projections.answer_peer(topic, &question).await;
             response.unwrap_or_else(|| Err(Status::unimplemented(format!("unknown topic {topic:?}"))))
         })
     }

@@ -16,7 +16,7 @@ use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
 use node::tls::{Protocols, warn_of_open_port};
-use node::{Accept, End, Handle, Hooks, Http, MetricsPage, Share};
+use node::{Accept, End, Hooks, Http, MetricsPage, Share};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wire::backup::backup_server::BackupServer;
@@ -120,6 +120,7 @@ fn warn_of_addresses(plan: &Plan) {
 /// The pages of the port for clients.
 fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
     let router = extension.groups.add_routes(router);
+    let router = extension.projections.add_routes(router);
     let handle = extension.handle.clone();
     let more = Arc::clone(&extension.more);
     let metrics =
@@ -144,6 +145,27 @@ fn accept(bound: std::net::TcpListener, plan: &Plan) -> std::io::Result<Accept> 
         plan.tls.as_ref(),
         Protocols::Http,
     )
+}
+
+/// Starts the thread that computes projections, and returns their service.
+fn start_projections(
+    node: projections::Node,
+    reader: Reader,
+    plan: &Plan,
+    codes: Codes,
+) -> std::io::Result<projections::Service> {
+    let files = projections::StateFiles::new(&plan.data_dir);
+    let options = Options { codes: codes.clone(), process: rand::random(), ..Options::default() };
+    Ok(projections::Service {
+        handle: node.handle.clone(),
+        writer: node.writer.clone(),
+        figures: node.figures.clone(),
+        projections: projections::start(node, files.clone(), options, plan.max_projection_state)?,
+        files,
+        listings: projections::Listings::new(plan.max_projection_state),
+        registry: Registry::new(codes).with_most_memory(plan.max_projection_state),
+        reader,
+    })
 }
 
 /// Runs a node until it is asked to stop, or cannot continue.
@@ -194,25 +216,15 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         news: news.clone(),
         figures: figures.clone(),
     }));
-    let files = projections::StateFiles::new(&plan.data_dir);
-    let node = projections::Node {
+    let node = projections::Node { handle: handle.clone(), news, shelf, writer, figures };
+    let read_models = start_projections(node, reader.clone(), plan, codes)?;
+    let extension = Extension {
         handle: handle.clone(),
-        news,
-        shelf,
-        writer: writer.clone(),
-        figures: figures.clone(),
-    };
-    let options = Options { codes: codes.clone(), process: rand::random(), ..Options::default() };
-    let read_models = projections::Service {
-        projections: projections::start(node, files.clone(), options, plan.max_projection_state)?,
-        files,
-        listings: projections::Listings::new(plan.max_projection_state),
-        registry: Registry::new(codes).with_most_memory(plan.max_projection_state),
-        writer,
-        reader: reader.clone(),
-        figures,
-    };
-    let extension = Extension { handle: handle.clone(), more, groups: Arc::clone(&groups) }.install();
+        more,
+        groups: Arc::clone(&groups),
+        projections: Arc::new(read_models.clone()),
+    }
+    .install();
     let backups = backup::Service::new(handle.clone(), reader, plan.data_dir.clone());
     let (appends, clock) = (streams.clone(), handle.clock().clone());
     let batch_append = move |call| deadlines::batch_append(appends, clock, largest, call);

@@ -13,6 +13,9 @@ use crate::version::{Id, Version};
 /// The stream with the changes of all projections.
 pub const STREAM: &str = "$projections";
 
+/// The type of the event that requests a rebuild. Older releases skip it, like every unknown type.
+const REBUILD_REQUESTED: &[u8] = b"$projection-rebuild-requested";
+
 /// A change of the projections, stored as an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
@@ -38,6 +41,16 @@ pub struct Named {
     pub name: String,
     /// The number of the version.
     pub version: u64,
+}
+
+impl Named {
+    /// Creates the event for [`STREAM`] that makes every node rebuild this version from the first event. It has no effect
+    /// unless the version is the current one.
+    pub fn rebuild_request(&self, id: EventId) -> NewEvent {
+        let kind = Bytes::from_static(REBUILD_REQUESTED);
+        let data = serde_json::json!(self).to_string().into();
+        NewEvent { id, kind, is_json: true, metadata: Bytes::new(), data }
+    }
 }
 
 impl Change {
@@ -113,6 +126,8 @@ pub struct Registry {
     entries: BTreeMap<String, Entry>,
     /// Versions that were replaced, and may have events left to emit.
     retired: BTreeMap<Id, Version>,
+    /// For each version that is to be rebuilt, the position of the latest request.
+    rebuilds: BTreeMap<Id, u64>,
     /// The revision of the next event.
     next: u64,
     codes: Codes,
@@ -130,8 +145,8 @@ impl Default for Registry {
 impl Registry {
     /// No projections. `codes` has those in Rust that definitions can refer to.
     pub fn new(codes: Codes) -> Registry {
-        let (entries, retired) = Default::default();
-        Registry { entries, retired, next: 0, codes, most_memory: u64::MAX, bugs: Bugs::none() }
+        let (entries, retired, rebuilds) = Default::default();
+        Registry { entries, retired, rebuilds, next: 0, codes, most_memory: u64::MAX, bugs: Bugs::none() }
     }
 
     /// The same, where each state can take this much memory, in bytes. Other nodes may have other limits.
@@ -196,7 +211,21 @@ impl Registry {
         self.next = event.revision + 1;
         if let Some(change) = Change::read(event) {
             self.change(change, event.revision + 1, event.position);
+        } else if event.sent.kind == REBUILD_REQUESTED
+            && let Ok(Named { name, version }) = serde_json::from_slice(&event.sent.data)
+        {
+            self.rebuilds.insert((name, version), event.position);
         }
+        // Only current versions are rebuilt.
+        let entries = &self.entries;
+        self.rebuilds.retain(|(name, version), _| {
+            entries.get(name).is_some_and(|entry| entry.current.number == *version)
+        });
+    }
+
+    /// The position of the latest request to rebuild a version.
+    pub(crate) fn rebuild_request(&self, id: &Id) -> Option<u64> {
+        self.rebuilds.get(id).copied()
     }
 
     fn change(&mut self, change: Change, number: u64, position: u64) {

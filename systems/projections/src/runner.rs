@@ -11,9 +11,10 @@ use crate::code::Codes;
 use crate::fold::Fold;
 use crate::mutants;
 use crate::outbox::{Outbox, Turns};
+use crate::rebuild::{Rebuild, RebuildState};
 use crate::registry::{Change, Named, Registry};
 use crate::scope::Scope;
-use crate::storage::{self, Storage};
+use crate::storage::{self, SnapshotError, Storage};
 use crate::version::{Id, Version};
 
 /// What a node has besides the events.
@@ -25,6 +26,16 @@ pub struct Options {
     pub files_every: Option<u64>,
     /// Differs between processes. Only a [bug](Bug::StateDependsOnMapOrder) depends on it.
     pub process: u64,
+}
+
+impl Options {
+    /// Applies `files_every` to a state.
+    fn schedule_files(&self, fold: Fold) -> Fold {
+        match self.files_every {
+            Some(events) => fold.with_files_every(events),
+            None => fold,
+        }
+    }
 }
 
 /// All projections of a node.
@@ -49,6 +60,7 @@ struct Running {
     outbox: Outbox,
     /// See [`mutants::before`].
     before: Option<Fold>,
+    rebuild: Option<Rebuild>,
 }
 
 impl<S: Storage> Runner<S> {
@@ -99,6 +111,29 @@ impl<S: Storage> Runner<S> {
         self.running.get(id).map_or(0, |running| running.outbox.len())
     }
 
+    /// The latest rebuild of this version: the position of the event that requested it, and its progress on this node.
+    pub fn rebuild(&self, id: &Id) -> Option<(u64, RebuildState)> {
+        let rebuild = self.running.get(id)?.rebuild.as_ref()?;
+        Some((rebuild.request, rebuild.state()))
+    }
+
+    /// Writes a state file of this version now, and returns its position. This does not change when the next one is due.
+    ///
+    /// # Errors
+    /// The version is gone or has stopped, or the file cannot be written.
+    pub fn snapshot(&self, id: &Id) -> Result<u64, SnapshotError> {
+        let Running { fold, outbox, .. } = self.running.get(id).ok_or(SnapshotError::Gone)?;
+        if let Some(failure) = fold.failure() {
+            return Err(SnapshotError::Stopped(failure.clone()));
+        }
+        if outbox.is_blocked() {
+            return Err(SnapshotError::OutputBlocked);
+        }
+        // Emitted events may still be on their way. Until they are stored, `storage::latest` skips this file.
+        storage::write(&self.files, fold)?;
+        Ok(fold.position())
+    }
+
     /// The state files.
     pub fn files(&self) -> &S {
         &self.files
@@ -121,11 +156,19 @@ impl<S: Storage> Runner<S> {
         self.position == position
             && self.registry.retired().next().is_none()
             && self.running.keys().all(is_done)
+            && self.replay_positions().next().is_none()
     }
 
     /// The position after which the first version that can continue needs events.
     pub fn behind(&self) -> Option<u64> {
-        self.running.iter().filter(|(id, _)| self.can_continue(id)).map(|(_, one)| one.fold.position()).min()
+        let live =
+            self.running.iter().filter(|(id, _)| self.can_continue(id)).map(|(_, one)| one.fold.position());
+        live.chain(self.replay_positions()).min()
+    }
+
+    /// The positions of the rebuilds that are in progress.
+    fn replay_positions(&self) -> impl Iterator<Item = u64> {
+        self.running.values().filter_map(|running| running.rebuild.as_ref()?.position())
     }
 
     /// Applies the events of a view, as long as `goes_on` says so. If some cannot be read, all projections that need others
@@ -154,9 +197,22 @@ impl<S: Storage> Runner<S> {
         // The positions at which the next events cannot be read.
         let mut stuck = BTreeSet::new();
         while goes_on() {
+            // Rebuilds also read one page in each round, so they don't hold up new events.
+            for Running { fold, rebuild, .. } in self.running.values_mut() {
+                if let Some(rebuild) = rebuild
+                    && let Some(position) = rebuild.position()
+                    && !stuck.contains(&position)
+                    && let Err(why) = rebuild.advance(fold, &self.files, (view, archive))
+                {
+                    stuck.insert(position);
+                    trouble = Err(why);
+                }
+            }
+            let is_replaying = self.replay_positions().any(|position| !stuck.contains(&position));
+
             let mut behind = self.next_positions(view.position());
             behind.retain(|position, _| !stuck.contains(position));
-            if behind.is_empty() {
+            if behind.is_empty() && !is_replaying {
                 break;
             }
             // Each reads a page in turn, so a new projection does not hold up the others while it reads old events.
@@ -194,15 +250,25 @@ impl<S: Storage> Runner<S> {
             }
         }
         self.files.retain(&|name, version| self.registry.is_gone(name, version));
+        self.start_rebuilds();
+    }
+
+    /// Starts the rebuilds that were requested. A new request replaces a rebuild that is in progress.
+    fn start_rebuilds(&mut self) {
+        for (id, running) in &mut self.running {
+            let Some(request) = self.registry.rebuild_request(id) else { continue };
+            if running.rebuild.as_ref().is_none_or(|rebuild| rebuild.request != request) {
+                let empty = self.options.schedule_files(Fold::new(running.fold.version().clone()));
+                running.rebuild = Some(Rebuild::start(request, empty, &self.files));
+            }
+        }
     }
 
     fn begin(&self, version: &Version, view: &View, archive: &Archive<impl Files>) -> Running {
-        let mut fold = storage::latest(&self.files, version, (view, archive), u64::MAX, &Scope::All);
-        if let Some(events) = self.options.files_every {
-            fold = fold.with_files_every(events);
-        }
+        let fold = storage::latest(&self.files, version, (view, archive), u64::MAX, &Scope::All);
+        let fold = self.options.schedule_files(fold);
         let outbox = Outbox::after(fold.emitted());
-        Running { fold: mutants::resumed(fold, self.bugs), outbox, before: None }
+        Running { fold: mutants::resumed(fold, self.bugs), outbox, before: None, rebuild: None }
     }
 
     /// The position up to which a version includes the events, if it is paused. It is the same on every node, and after a

@@ -226,6 +226,16 @@ impl<F: ReadAt> StateFile<F> {
         self.position
     }
 
+    /// The time of the last event that the state includes.
+    pub fn time(&self) -> Wall {
+        self.last.1
+    }
+
+    /// The number of records.
+    pub fn records(&self) -> u64 {
+        self.records
+    }
+
     /// The digest of the state.
     pub fn digest(&self) -> Digest {
         self.digest

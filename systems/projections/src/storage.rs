@@ -2,11 +2,12 @@
 //!
 //! A state file can always be computed again. So one that is missing or damaged costs time, and never a wrong answer.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use events::{Archive, Bug, Files, View};
 
-use crate::fold::Fold;
+use crate::fold::{Failure, Fold};
 use crate::scope::Scope;
 use crate::state_file::{self, ReadAt, StateFile};
 use crate::version::{Id, Version};
@@ -36,6 +37,40 @@ pub trait Storage {
 
     /// Removes the files of all versions that are gone.
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool);
+
+    /// The request that was last passed to [`finish_rebuild`](Storage::finish_rebuild) for a version. By default it is not
+    /// remembered, so a rebuild is repeated after every restart.
+    fn last_rebuild(&self, _id: &Id) -> Option<u64> {
+        None
+    }
+
+    /// Removes the files of a version, except those at the positions in `keep`, and then records that the rebuild with
+    /// this request is done. By default, it removes all files of the version.
+    ///
+    /// # Errors
+    /// A file cannot be removed, or the request cannot be recorded.
+    fn finish_rebuild(&self, id: &Id, _request: u64, _keep: &BTreeSet<u64>) -> io::Result<()> {
+        self.retain(&|name, version| name == id.0 && version == id.1);
+        Ok(())
+    }
+}
+
+/// The reason why a state file was not written on request.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SnapshotError {
+    /// The version does not exist.
+    #[error("it was replaced or deleted")]
+    Gone,
+    /// The projection has failed.
+    #[error("it has {0}")]
+    Stopped(Failure),
+    /// The output stream contains an event that the projection did not emit, so the state could not be continued.
+    #[error("its output stream contains an event that it did not emit")]
+    OutputBlocked,
+    /// The file cannot be written.
+    #[error("cannot write the file: {0}")]
+    Io(#[from] io::Error),
 }
 
 /// The positions of all state files of a version, the latest first.
@@ -91,17 +126,22 @@ pub(crate) fn latest(
     Fold::new(version.clone()).within(scope.clone())
 }
 
+/// Writes the state file of a fold, and returns its size.
+pub(crate) fn write(files: &impl Storage, fold: &Fold) -> io::Result<u64> {
+    let size = std::cell::Cell::new(0);
+    let content = |mut out: &mut dyn io::Write| {
+        size.set(state_file::write(fold, &mut out)?);
+        Ok(size.get())
+    };
+    files.write(&fold.version().id(), fold.position(), &content)?;
+    Ok(size.get())
+}
+
 /// Stores a state, and returns the size of its file. That is known even if the file cannot be written.
 pub(crate) fn store(files: &impl Storage, fold: &Fold) -> u64 {
-    let size = std::cell::Cell::new(None);
-    let write = |mut out: &mut dyn io::Write| {
-        let written = state_file::write(fold, &mut out)?;
-        size.set(Some(written));
-        Ok(written)
-    };
-    if let Err(why) = files.write(&fold.version().id(), fold.position(), &write) {
+    write(files, fold).unwrap_or_else(|why| {
         let (projection, version) = fold.version().id();
         tracing::warn!(projection, version, position = fold.position(), %why, "a state file cannot be written; the projection continues without it");
-    }
-    size.get().unwrap_or_else(|| state_file::write(fold, &mut io::sink()).unwrap_or(0))
+        state_file::write(fold, &mut io::sink()).unwrap_or(0)
+    })
 }

@@ -1,6 +1,9 @@
 //! Definitions, and the state that follows from events.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "projections/rebuild.rs"]
+mod rebuild;
+
 use std::io;
 
 use events::{Event, EventId, NewEvent};

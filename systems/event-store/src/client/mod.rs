@@ -6,6 +6,8 @@ mod events;
 mod group;
 mod projection;
 mod query;
+mod rebuild;
+mod snapshots;
 mod time;
 mod url;
 mod verify;

@@ -12,7 +12,8 @@ use wire::read_models::{
     self, ChangeRequest, CreateRequest, ListRequest, ListResponse, Progress, ReplaceRequest, ReplaceResponse,
 };
 
-use super::{Node, connect, print_exactly, told};
+use super::snapshots::Snapshots;
+use super::{Node, connect, print_exactly, rebuild, told};
 
 /// The largest definition, in bytes.
 const LARGEST: u64 = 1 << 20;
@@ -25,6 +26,13 @@ pub(crate) enum Action {
     /// Build a new version from a changed definition alongside the old one, then switch to it. If the command
     /// is interrupted, run it again
     Replace(Document),
+    /// Replay all events from the start to compute a projection's state again, on every node. Queries keep
+    /// working, and no event is emitted twice
+    Rebuild(One),
+    /// Save a snapshot of a projection's current state on this node
+    Snapshot(Snapshots),
+    /// List the snapshots of a projection on this node
+    Snapshots(Snapshots),
     /// Pause a projection
     Pause(One),
     /// Resume a paused projection
@@ -64,6 +72,9 @@ impl Action {
         match self {
             Action::Create(document) => document.create().await,
             Action::Replace(document) => document.replace().await,
+            Action::Rebuild(one) => rebuild::run(&one.projection, &one.node).await,
+            Action::Snapshot(snapshots) => snapshots.take().await,
+            Action::Snapshots(snapshots) => snapshots.list().await,
             Action::Pause(one) => one.change(read_models::Action::Pause, "paused").await,
             Action::Resume(one) => one.change(read_models::Action::Resume, "continues").await,
             Action::Delete(one) => one.change(read_models::Action::Delete, "deleted").await,

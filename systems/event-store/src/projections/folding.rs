@@ -11,6 +11,7 @@ use replica::Outcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::snapshots::SnapshotRequest;
 use super::{Projections, StateFiles};
 use crate::figures::{Figures, Metric};
 use crate::files::Shelf;
@@ -30,6 +31,8 @@ const ELECTION: Duration = Duration::from_millis(20);
 const REST: Duration = Duration::from_millis(2);
 /// How many appends of emitted events can wait.
 const APPENDS: usize = 16;
+/// The number of snapshot requests that can wait.
+const SNAPSHOTS: usize = 16;
 
 /// What the thread needs of its node.
 pub(crate) struct Node {
@@ -61,7 +64,8 @@ pub(crate) fn start(
     options: Options,
     most_memory: u64,
 ) -> std::io::Result<Projections> {
-    let projections = Projections::default();
+    let (snapshots, snapshot_requests) = mpsc::channel(SNAPSHOTS);
+    let projections = Projections::new(snapshots);
     let (wants, wanted) = mpsc::channel(1);
     let (appends, appended) = mpsc::channel(APPENDS);
     let Node { handle, news, shelf, writer, figures } = node;
@@ -71,7 +75,7 @@ pub(crate) fn start(
     let shared = projections.clone();
     let runner = Runner::new(files, options).with_most_memory(most_memory);
     thread::Builder::new().name("projections".to_owned()).spawn(move || {
-        run(runner, &shared, (&handle, &shelf), (&wants, &appends), |runner| {
+        run(runner, &shared, (&handle, &shelf), (&wants, &appends), snapshot_requests, |runner| {
             outputs.update(runner.registry());
             let stopped = runner.folds().filter(|fold| fold.failure().is_some()).count();
             figures.set(Metric::StoppedProjections, stopped);
@@ -146,6 +150,7 @@ fn run(
     projections: &Projections,
     (handle, shelf): (&Handle<Store>, &Shelf),
     (wants, appends): (&mpsc::Sender<Wanted>, &mpsc::Sender<Append>),
+    mut snapshots: mpsc::Receiver<SnapshotRequest>,
     report: impl Fn(&Runner<StateFiles>),
 ) {
     let (mut seen, mut trouble, mut too_large) = (0, None, 0);
@@ -172,6 +177,10 @@ fn run(
             projections.ask(u64::MAX);
         }
         projections.publish(&runner);
+        while let Ok(SnapshotRequest { id, reply }) = snapshots.try_recv() {
+            // The client may be gone.
+            let _ = reply.send(runner.snapshot(&id));
+        }
         let status = handle.status().replica;
         let now = handle.clock().now().mono;
         for append in runner.appends(now, status.leader == Some(status.id), appends.capacity()) {

@@ -2,12 +2,14 @@
 //!
 //! Which projections exist is a matter of events in the stream `$projections`, so all nodes have the same. Each node
 //! computes the state for itself, on a thread of its own (`folding`), stores it from time to time (`state_files`), and
-//! serves queries from it (`service`).
+//! serves queries from it (`service`). `rebuilds` and `snapshots` serve the subcommands of those names.
 
 mod definitions;
 mod folding;
 mod listings;
+mod rebuilds;
 mod service;
+mod snapshots;
 mod state_files;
 
 use std::collections::BTreeMap;
@@ -15,22 +17,31 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use axum::Router;
+use bytes::Bytes;
 use projections::registry::Entry;
-use projections::{Fold, Id, Registry, Runner, Storage};
-use tokio::sync::{Notify, watch};
+use projections::{Fold, Id, RebuildState, Registry, Runner, Storage};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
+use tonic::Status;
+
+use self::rebuilds::WatchNode;
+use self::snapshots::SnapshotRequest;
+use crate::admin::{self, Call as _};
 
 pub(crate) use definitions::Outputs;
 pub(crate) use folding::{Node, start};
 pub(crate) use listings::Listings;
+pub(crate) use rebuilds::{NodeProgress, StartRebuild};
 pub(crate) use service::Service;
+pub(crate) use snapshots::{ListSnapshots, Snapshot, TakeSnapshot};
 pub(crate) use state_files::StateFiles;
 
 /// How long to wait for the latest states, if the thread is busy.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What requests see of this node's projections. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Projections {
     known: Arc<Mutex<Known>>,
     /// Whether a request waits for news of the projections.
@@ -42,6 +53,7 @@ pub(crate) struct Projections {
     progress: watch::Sender<()>,
     /// Wakes the thread.
     wake: Arc<Notify>,
+    snapshots: mpsc::Sender<SnapshotRequest>,
 }
 
 /// All projections at one moment.
@@ -65,6 +77,8 @@ struct Shown {
     records: usize,
     /// How many emitted events are not known to be stored.
     waiting: usize,
+    /// The latest rebuild: the position of its request, and its progress.
+    rebuild: Option<(u64, RebuildState)>,
 }
 
 impl Known {
@@ -75,7 +89,39 @@ impl Known {
     }
 }
 
+impl Service {
+    /// Adds the routes for rebuilds and snapshots.
+    pub(crate) fn add_routes(self: &Arc<Self>, router: Router) -> Router {
+        let router =
+            admin::route(router, self, |service, call| async move { service.start_rebuild(call).await });
+        let router =
+            admin::route(router, self, |service, call| async move { service.watch_rebuild(call).await });
+        let router =
+            admin::route(router, self, |service, call| async move { service.take_snapshot(call).await });
+        admin::route(router, self, |service, call| async move { service.list_snapshots(call).await })
+    }
+
+    /// Executes a call from another node. None if the topic is unknown.
+    pub(crate) async fn answer_peer(&self, topic: &str, call: &Bytes) -> Option<Result<Bytes, Status>> {
+        if topic != WatchNode::NAME {
+            return None;
+        }
+        Some(admin::execute(call, |call| self.own_progress(call)).await)
+    }
+}
+
 impl Projections {
+    fn new(snapshots: mpsc::Sender<SnapshotRequest>) -> Projections {
+        Projections {
+            known: Arc::default(),
+            is_asked: Arc::default(),
+            needed: Arc::default(),
+            progress: watch::Sender::default(),
+            wake: Arc::default(),
+            snapshots,
+        }
+    }
+
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -125,15 +171,20 @@ impl Projections {
             let id = fold.version().id();
             let (records, waiting) = (fold.records().len(), runner.waiting(&id));
             let whole = (fold.position() >= needed).then(|| fold.clone());
-            (id, Shown { fold: fold.without_records(), whole, records, waiting })
+            let rebuild = runner.rebuild(&id);
+            (id, Shown { fold: fold.without_records(), whole, records, waiting, rebuild })
         };
         let folds = runner.folds().map(shown).collect();
         let mut latest = Known { registry: runner.registry().clone(), folds, position: runner.position() };
         let mut known = self.known();
         for (id, shown) in &mut latest.folds {
-            // Another request may still need it. Queries of a projection that has stopped need no records.
-            if shown.whole.is_none() && shown.fold.failure().is_none() {
-                shown.whole = known.folds.get_mut(id).and_then(|before| before.whole.take());
+            // Another request may still need it. Queries of a projection that has stopped need no records, and a rebuild
+            // makes the earlier records obsolete.
+            let Some(before) = known.folds.get_mut(id) else { continue };
+            let was_rebuilt =
+                matches!(shown.rebuild, Some((_, RebuildState::Done))) && shown.rebuild != before.rebuild;
+            if shown.whole.is_none() && shown.fold.failure().is_none() && !was_rebuilt {
+                shown.whole = before.whole.take();
             }
         }
         let before = std::mem::replace(&mut *known, latest);

@@ -3,7 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use events::{Archive, EventId, Expected, Files, Refusal, State, View};
+use events::{Archive, EventId, Expected, Files, Refusal, State, Store, View};
+use node::Handle;
 use projections::past::{Moment, state_at};
 use projections::registry::{Change, Entry, Named, STREAM};
 use projections::{Definition, Fold, Id, Record, Registry, Scope, Version, state_file, verify};
@@ -48,6 +49,7 @@ const LARGEST: usize = 32 << 20;
 /// The services on one node.
 #[derive(Clone)]
 pub(crate) struct Service {
+    pub(crate) handle: Handle<Store>,
     pub(crate) projections: Projections,
     pub(crate) files: StateFiles,
     pub(crate) listings: Listings,
@@ -282,14 +284,19 @@ impl Service {
 
     /// The output stream of a projection, if it emits events.
     async fn output(&self, name: &str) -> Result<Option<String>, Status> {
-        let view = self.view(true).await?;
-        let registry = self.reader.shelf().read(&mut ReadRegistry(view)).await?;
+        let registry = self.latest_registry().await?;
         let current = registry.entries().get(name).map(|entry| &entry.current);
         Ok(current.filter(|current| current.definition.emits()).map(Version::output))
     }
 
+    /// The projections that exist, including every change that was acknowledged before the call.
+    pub(super) async fn latest_registry(&self) -> Result<Registry, Status> {
+        let view = self.view(true).await?;
+        Ok(self.reader.shelf().read(&mut ReadRegistry(view)).await?)
+    }
+
     /// The state of this node. While there is no leader, this waits for a while.
-    async fn view(&self, is_fresh: bool) -> Result<View, Status> {
+    pub(super) async fn view(&self, is_fresh: bool) -> Result<View, Status> {
         let (deadline, mut allowed) = (Instant::now() + PATIENCE, ATTEMPT);
         loop {
             // A request to the leader may be lost with its connection.
@@ -474,7 +481,12 @@ impl Service {
 
     /// Waits until a projection has a state that includes the position `needed`, if given, or is paused or has failed. Which
     /// projections exist is only certain once the registry includes position `wanted`.
-    async fn known(&self, name: &str, needed: Option<u64>, wanted: u64) -> Result<(Entry, Fold), Status> {
+    pub(super) async fn known(
+        &self,
+        name: &str,
+        needed: Option<u64>,
+        wanted: u64,
+    ) -> Result<(Entry, Fold), Status> {
         let deadline = Instant::now() + PATIENCE;
         let mut progress = self.projections.progress.subscribe();
         loop {
@@ -505,7 +517,7 @@ impl Service {
     }
 }
 
-fn unknown(name: &str, registry: &Registry) -> Status {
+pub(super) fn unknown(name: &str, registry: &Registry) -> Status {
     let all: Vec<&str> = registry.entries().keys().map(String::as_str).collect();
     let all = if all.is_empty() { "there are none".to_owned() } else { format!("known: {}", all.join(", ")) };
     Status::not_found(format!("unknown projection `{name}`; {all}"))

@@ -1,5 +1,6 @@
 //! The folder with the state files of all projections.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -10,6 +11,8 @@ use projections::storage::Content;
 use projections::{Id, Storage};
 
 const SUFFIX: &str = ".state";
+/// The file, next to a version's state files, with the position of the last rebuild request that this node has finished.
+const REBUILT: &str = "rebuilt";
 
 /// The state files in a data folder.
 #[derive(Clone, Debug)]
@@ -60,7 +63,7 @@ impl StateFiles {
         self.0.join(name).join(version.to_string())
     }
 
-    fn path(&self, id: &Id, position: u64) -> PathBuf {
+    pub(super) fn path(&self, id: &Id, position: u64) -> PathBuf {
         self.folder(id).join(format!("{position:020}{SUFFIX}"))
     }
 }
@@ -96,6 +99,24 @@ impl Storage for StateFiles {
             // A draft that is left behind is overwritten later.
             let _ = fs::remove_file(&draft);
         })
+    }
+
+    fn last_rebuild(&self, id: &Id) -> Option<u64> {
+        // A missing or incomplete file only means that the rebuild is repeated.
+        fs::read_to_string(self.folder(id).join(REBUILT)).ok()?.strip_suffix('\n')?.parse().ok()
+    }
+
+    fn finish_rebuild(&self, id: &Id, request: u64, keep: &BTreeSet<u64>) -> io::Result<()> {
+        let directory = self.folder(id);
+        fs::create_dir_all(&directory)?;
+        for position in self.positions(id) {
+            if !keep.contains(&position) {
+                fs::remove_file(self.path(id, position))?;
+            }
+        }
+        // The old files must not come back after a power failure once the rebuild counts as done.
+        File::open(&directory)?.sync_all()?;
+        fs::write(directory.join(REBUILT), format!("{request}\n"))
     }
 
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool) {

@@ -55,8 +55,13 @@ impl Cluster {
     /// Kills the leader, and starts it again.
     async fn kill_leader(&mut self) {
         let leader = self.leader();
-        let (node, flags) = (&mut self.nodes[leader], &self.flags[leader]);
-        node.process.kill().unwrap();
+        self.nodes[leader].process.kill().unwrap();
+        self.restart(leader).await;
+    }
+
+    /// Starts a node that was killed.
+    pub(super) async fn restart(&mut self, index: usize) {
+        let (node, flags) = (&mut self.nodes[index], &self.flags[index]);
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
         node.process = spawn_with(&node.port, &node.admin, &node.folder, &flags);
         node.client().await;

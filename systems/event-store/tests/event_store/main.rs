@@ -14,6 +14,7 @@ mod orders;
 #[path = "../../../../nemesis/net/tests/net/own_process.rs"]
 mod own_process;
 mod projections;
+mod rebuilds;
 mod subscriptions;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,81 @@
+//! The subcommands that rebuild a projection, and take and list its snapshots.
+
+use serde_json::Value;
+
+use super::*;
+use crate::emitted::{Cluster, insist};
+
+const MAILS: &str = "name = 'mails'\n[[rule]]\ntype = 'placed'\ncount = 'orders'\nemit.type = 'mail-due'\n";
+
+/// The snapshots of `mails` on a node.
+fn snapshots(node: &Running) -> Vec<Value> {
+    let listed: Value = serde_json::from_str(&insist(node, "projection snapshots mails --json", "")).unwrap();
+    listed["snapshots"].as_array().unwrap().clone()
+}
+
+#[tokio::test]
+async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
+    let server = Running::start();
+    server.client().await;
+    server.create(MAILS);
+    server.answer("append orders placed 1");
+    until(|| server.metric("event_store_position"), |position| *position == 3);
+    assert!(server.answer("projection snapshots mails").starts_with("mails has no snapshots on this node"));
+
+    let taken = server.answer("projection snapshot mails");
+    let file = taken.strip_prefix("mails: saved the state at position 3 to ").unwrap();
+    let listed = &snapshots(&server)[0];
+    assert_eq!(
+        (&listed["position"], &listed["records"], &listed["file"]),
+        (&3.into(), &1.into(), &file.into())
+    );
+    let past = server.run("query mails --as-of 3", "");
+    assert_eq!(past.stderr, b"as of position 3; 0 events applied for this answer\n");
+
+    std::fs::write(file, "damaged").unwrap();
+    assert!(server.answer("projection snapshots mails").ends_with("(unusable: it is cut off)"));
+    let rebuilt = server.run("projection rebuild mails", "");
+    assert!(rebuilt.stderr.starts_with(b"mails: replaying all events from the start\n"), "{rebuilt:?}");
+    assert_eq!(rebuilt.stdout, b"mails: rebuilt up to position 4, with 1 record\n");
+    assert!(snapshots(&server).is_empty());
+    assert_eq!(server.answer("read emitted-mails-1").lines().count(), 1);
+    server.answer("verify");
+}
+
+#[tokio::test]
+async fn stopped_or_unknown_projection_is_an_error() {
+    let server = Running::start();
+    server.client().await;
+    server.create("name = 'totals'\n[[rule]]\nsum.total = 'data.amount'");
+    server.answer("append orders placed {}");
+    for (arguments, expected) in [
+        ("projection rebuild totals", "the rebuild of `totals` failed: the projection stopped at position 2"),
+        ("projection snapshot totals", "no snapshot of `totals` was taken: it has stopped at position 2"),
+        ("projection rebuild total", "unknown projection `total`; known: totals"),
+        ("projection snapshots ../totals", "unknown projection `../totals`"),
+    ] {
+        let error = server.refusal(arguments, "");
+        assert!(error.contains(expected), "{arguments}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn every_node_rebuilds_even_one_that_was_down() {
+    let mut cluster = Cluster::start().await;
+    insist(&cluster.nodes[0], "projection create -", MAILS);
+    for node in &cluster.nodes {
+        insist(node, "projection snapshot mails", "");
+    }
+    cluster.nodes[2].process.kill().unwrap();
+    let result = insist(&cluster.nodes[0], "projection rebuild mails", "");
+    assert!(
+        result.starts_with("mails: rebuilt on n1 ") && result.contains("not confirmed on n3"),
+        "{result}"
+    );
+
+    // A finished rebuild has removed the snapshot.
+    cluster.restart(2).await;
+    for node in &cluster.nodes {
+        until(|| snapshots(node), Vec::is_empty);
+    }
+}

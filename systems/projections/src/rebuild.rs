@@ -1,0 +1,178 @@
+//! Rebuilds a projection by replaying all events from the start, without using its state files.
+//!
+//! A rebuild is requested by an event in `$projections`, so every node does it, even one that was down at the time. The
+//! node replays the events into a second state while the first keeps answering queries and emitting events. When both
+//! have the same position, the second replaces the first. The events that the replay emits are only counted: the first
+//! state has emitted them already, so none is emitted twice.
+//!
+//! The replay overwrites the state files as it passes them. At the end, the node removes all other state files and records
+//! the request as done. A node that crashes before that finds the request again, and starts over.
+
+use std::collections::BTreeSet;
+
+use events::{Archive, Damaged, Files, View};
+
+use crate::fold::{Failure, Fold};
+use crate::storage::{self, Storage};
+
+/// The progress of a rebuild on one node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum RebuildState {
+    /// The replay includes the events up to this position.
+    Replaying(u64),
+    /// The rebuilt state answers queries.
+    Done,
+    /// The previous state stays in use. The node tries again after a restart.
+    Failed(RebuildError),
+}
+
+/// The reason why a rebuild failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RebuildError {
+    /// An event file is damaged.
+    #[error(transparent)]
+    Damaged(Damaged),
+    /// The replay could not apply an event that the previous state includes.
+    #[error("the replay {0}")]
+    Stopped(Failure),
+    /// The replay emitted a different number of events from the previous state, so it cannot continue the output stream.
+    #[error(
+        "the replay emits {replayed} events, but the projection has emitted {emitted}; use `projection replace` after changing its code"
+    )]
+    OutputDiffers {
+        /// The number of events that the replay emitted.
+        replayed: u64,
+        /// The number of events that the previous state emitted.
+        emitted: u64,
+    },
+    /// A state file could not be written or removed, with the message of the I/O error.
+    #[error("cannot replace the projection's snapshots: {0}")]
+    Storage(String),
+}
+
+/// The latest rebuild of a version on this node.
+#[derive(Debug)]
+pub(crate) struct Rebuild {
+    /// The position of the event that requested it.
+    pub(crate) request: u64,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Replaying(Box<Replay>),
+    Ended(Result<(), RebuildError>),
+}
+
+#[derive(Debug)]
+struct Replay {
+    fold: Fold,
+    /// The positions of the state files that the replay has written.
+    written: BTreeSet<u64>,
+}
+
+impl Rebuild {
+    /// Starts a rebuild from an empty state, unless this node finished it before a restart.
+    pub(crate) fn start(request: u64, empty: Fold, files: &impl Storage) -> Rebuild {
+        let id = empty.version().id();
+        if files.last_rebuild(&id) == Some(request) {
+            return Rebuild { request, stage: Stage::Ended(Ok(())) };
+        }
+        tracing::info!(projection = id.0, version = id.1, "rebuilding a projection from the first event");
+        let replay = Replay { fold: empty, written: BTreeSet::new() };
+        Rebuild { request, stage: Stage::Replaying(Box::new(replay)) }
+    }
+
+    /// The position of the replay, if it is in progress.
+    pub(crate) fn position(&self) -> Option<u64> {
+        match &self.stage {
+            Stage::Replaying(replay) => Some(replay.fold.position()),
+            Stage::Ended(_) => None,
+        }
+    }
+
+    pub(crate) fn state(&self) -> RebuildState {
+        match &self.stage {
+            Stage::Replaying(replay) => RebuildState::Replaying(replay.fold.position()),
+            Stage::Ended(Ok(())) => RebuildState::Done,
+            Stage::Ended(Err(why)) => RebuildState::Failed(why.clone()),
+        }
+    }
+
+    /// Replays a page of events, and replaces `live` if the replay has caught up with it.
+    ///
+    /// # Errors
+    /// The events cannot be read at the moment. The next call tries again.
+    pub(crate) fn advance(
+        &mut self,
+        live: &mut Fold,
+        files: &impl Storage,
+        (view, archive): (&View, &Archive<impl Files>),
+    ) -> Result<(), Damaged> {
+        let Stage::Replaying(replay) = &mut self.stage else { return Ok(()) };
+        let result = match replay.apply_page(live.position(), files, (view, archive)) {
+            Err(RebuildError::Damaged(why)) if why.is_passing => return Err(why),
+            Err(why) => Err(why),
+            Ok(()) if replay.fold.position() < live.position() => return Ok(()),
+            Ok(()) => replay.finish(self.request, live, files),
+        };
+        let (projection, version) = live.version().id();
+        match &result {
+            Ok(()) => {
+                tracing::info!(projection, version, position = live.position(), "a projection was rebuilt");
+            }
+            Err(why) => {
+                tracing::warn!(projection, version, %why, "a rebuild failed; the previous state stays in use");
+            }
+        }
+        self.stage = Stage::Ended(result);
+        Ok(())
+    }
+}
+
+impl Replay {
+    /// Applies a page of the events up to a position.
+    fn apply_page(
+        &mut self,
+        last: u64,
+        files: &impl Storage,
+        (view, archive): (&View, &Archive<impl Files>),
+    ) -> Result<(), RebuildError> {
+        if self.fold.position() >= last {
+            return Ok(());
+        }
+        let events = view.events_after(archive, self.fold.position()).map_err(RebuildError::Damaged)?;
+        for event in events.iter().take_while(|event| event.position <= last) {
+            self.fold.apply(event);
+            if let Some(failure) = self.fold.failure() {
+                return Err(RebuildError::Stopped(failure.clone()));
+            }
+            if self.fold.is_file_due() {
+                let size = storage::write(files, &self.fold)
+                    .map_err(|why| RebuildError::Storage(why.to_string()))?;
+                self.fold.count_file(size);
+                self.written.insert(event.position);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces `live`, which has the same position.
+    fn finish(&mut self, request: u64, live: &mut Fold, files: &impl Storage) -> Result<(), RebuildError> {
+        if self.fold.emitted() != live.emitted() {
+            return Err(RebuildError::OutputDiffers {
+                replayed: self.fold.emitted(),
+                emitted: live.emitted(),
+            });
+        }
+        let finished = files.finish_rebuild(&live.version().id(), request, &self.written);
+        finished.map_err(|why| RebuildError::Storage(why.to_string()))?;
+
+        // If the version was replaced during the replay, its output now has an end.
+        self.fold.emit_for(live.version().emits);
+        std::mem::swap(live, &mut self.fold);
+        Ok(())
+    }
+}
