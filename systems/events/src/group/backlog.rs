@@ -156,13 +156,19 @@ impl Counter {
                 Ok(Unread::from_revisions(next..archive.count(view, selection, view.position())?))
             }
             Counter::Index(selection) => {
-                let passed = archive.count(view, selection, next.saturating_sub(1).min(view.position()))?;
+                let last_passed = next.saturating_sub(1).min(view.position());
+                let passed = archive.count(view, selection, last_passed)?;
                 let total = archive.count(view, selection, view.position())?;
                 let mut unread = Unread::from_revisions(passed..total);
                 if unread.count > 0 {
                     // The index numbers its events, but the group's places are positions.
                     let positions = archive.selected(view, selection, (unread.last, unread.last), 1)?;
                     unread.last = positions.first().copied().unwrap_or(view.position());
+                }
+                // The index is shared with `$ce-` streams, so it also has deletions, which this group skips.
+                if let Some(deletions) = selection.category_deletions() {
+                    let passed = archive.count(view, &deletions, last_passed)?;
+                    unread.count -= archive.count(view, &deletions, view.position())? - passed;
                 }
                 Ok(unread)
             }
@@ -204,7 +210,7 @@ impl Scan {
         while first < start && matches > 0 {
             let passed = view.events_within(archive, first..=start - 1)?;
             matches -= passed.iter().filter(|event| self.matches(event)).count() as u64;
-            first += passed.len() as u64;
+            first = passed.last().map_or(start, |last| last.position + 1);
         }
         self.spans[0] = (start, matches);
         Ok(())
@@ -230,7 +236,8 @@ impl Scan {
                 Some((first, count)) if self.end - *first < SPAN => *count += matches,
                 _ => self.spans.push_back((self.end, matches)),
             }
-            self.end += events.len() as u64;
+            // Positions can have gaps, so continue after the last event.
+            self.end = events.last().map_or(view.position(), |last| last.position) + 1;
             if !keep_going() {
                 break;
             }

@@ -17,6 +17,7 @@ use crate::event::{Event, EventId};
 use crate::file::{Archive, Damaged, Files};
 use crate::filter::{BadFilter, Filter};
 use crate::links::{self, Item, Resolver, Target};
+use crate::metadata::described;
 use crate::recent::hash;
 use crate::view::View;
 
@@ -408,5 +409,7 @@ fn pin(item: &Item, strategy: Strategy) -> u64 {
         return hash(correlation.to_string().as_bytes());
     }
     // A link that was not resolved belongs to the stream of its target.
-    links::parse(event).map_or_else(|| hash(&event.stream), |(_, stream)| hash(stream.as_bytes()))
+    let stream = links::parse(event).map_or(&event.stream[..], |(_, stream)| stream.as_bytes());
+    // A soft delete is a metadata event, and must reach the consumer that has the stream's other events.
+    hash(described(stream).unwrap_or(stream))
 }

@@ -19,6 +19,8 @@ pub(super) enum Kind {
     Type = 1,
     /// Each is the first event of its stream.
     First = 2,
+    /// Each is the deletion of a stream in the category.
+    Deletion = 3,
 }
 
 /// A set of events with an index.
@@ -60,6 +62,15 @@ impl Selection {
         selections_of(event, self.has_deletions).any(|(kind, name)| kind == self.kind && name == self.name)
     }
 
+    /// The deletions among the events of a category. `None` for other selections.
+    pub(crate) fn category_deletions(&self) -> Option<Selection> {
+        self.is_category().then(|| Selection {
+            kind: Kind::Deletion,
+            name: self.name.clone(),
+            has_deletions: true,
+        })
+    }
+
     pub(super) fn is_category(&self) -> bool {
         self.kind == Kind::Category
     }
@@ -73,7 +84,8 @@ impl Selection {
 /// metadata event that records a soft delete.
 pub(super) fn selections_of(event: &Event, links_deletion: bool) -> impl Iterator<Item = (Kind, &[u8])> {
     let selections = if links_deletion && let Some(stream) = deleted_stream(&event.stream, &event.sent) {
-        [category(stream), Some((Kind::Type, DELETED_TYPE)), None]
+        let deletion = category(stream).map(|(_, name)| (Kind::Deletion, name));
+        [category(stream), Some((Kind::Type, DELETED_TYPE)), deletion]
     } else if event.stream.starts_with(b"$") || event.sent.kind == TOMBSTONE {
         [None; 3]
     } else {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
-use events::group::{Change, Definition, Dispatcher, FilterText, GroupId, Settings};
+use events::group::{Change, Definition, Dispatcher, FilterText, GroupId, Settings, Strategy};
 use events::links::{Item, deletions};
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::{Now, StateMachine as _};
@@ -147,4 +147,34 @@ fn category_links_directly_to_the_original_event() {
         "2@urgent-today {} $>",
     ];
     assert_eq!(links(&node, "$ce-urgent"), expected);
+}
+
+#[test]
+fn pinned_group_sends_a_deletion_to_the_consumer_of_its_stream() {
+    let mut node = Node::new(100);
+    node.apply(&deletions::enable_command());
+    for number in 0..20 {
+        let stream = format!("person-{number}-profile");
+        node.append(&[(&stream, "born", "")]);
+        delete(&mut node, &stream, false);
+    }
+    let id = GroupId::new("$ce-person", "workers");
+    let mut settings = Settings::default();
+    settings.strategy = Strategy::Pinned;
+    node.apply(&Change::Create { definition: Definition::new(id.clone(), settings), start: 0 }.encode());
+
+    let view = node.store.view();
+    let mut dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1).unwrap();
+    let consumers = [(); 5].map(|()| dispatcher.connect(100).unwrap());
+    dispatcher.step(&view, &node.archive, Now::default()).unwrap();
+    let mut pairs = 0;
+    for consumer in consumers {
+        let deliveries = dispatcher.take(consumer, &view, &node.archive, Now::default()).unwrap();
+        for pair in deliveries.chunks(2) {
+            let revisions: Vec<u64> = pair.iter().map(|delivery| delivery.item.event().revision).collect();
+            assert_eq!(revisions, [revisions[0] / 2 * 2, revisions[0] / 2 * 2 + 1]);
+            pairs += 1;
+        }
+    }
+    assert_eq!(pairs, 20);
 }

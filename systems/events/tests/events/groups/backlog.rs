@@ -128,3 +128,22 @@ fn checkpoint_moves_past_skipped_events() {
     leader.wait(2);
     assert_eq!(leader.checkpoint(), Some(50));
 }
+
+#[test]
+fn gaps_in_positions_and_skipped_deletions_are_not_lag() {
+    for source in [filtered(Field::Type, "job"), filtered(Field::Stream, "$idx-ce-job")] {
+        let mut leader = Leader::new(source.clone());
+        let mut meter = leader.meter();
+        leader.node.apply(&events::links::deletions::enable_command());
+        leader.node.append(&[("job-1", "job", "a")]);
+        leader.node.store.skip_positions(100, raft::Wall(1)).unwrap();
+        leader.node.append(&[("job-2", "job", "b"), ("job-2", "job", "c")]);
+        leader.node.append(&[("$$job-1", "$metadata", r#"{"$tb":9223372036854775807}"#)]);
+        assert_eq!(leader.backlog(&mut meter).lag, 3, "{source:?}");
+
+        let consumer = leader.connect(10);
+        let got = leader.receive(consumer);
+        leader.answer(consumer, &got[..2], &Action::Finish);
+        assert_eq!(leader.backlog(&mut meter).lag, 1, "{source:?}");
+    }
+}
