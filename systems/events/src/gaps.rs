@@ -78,6 +78,12 @@ impl View {
         !self.gaps.is_empty()
     }
 
+    /// The number of events. This equals the last position unless there are gaps.
+    pub fn event_count(&self) -> u64 {
+        let skipped: u64 = self.gaps.iter().map(|gap| gap.after - gap.before - 1).sum();
+        self.position() - skipped
+    }
+
     fn gap_containing(&self, position: u64) -> Option<&Gap> {
         self.gaps.iter().find(|gap| gap.before < position && position < gap.after)
     }

@@ -198,7 +198,8 @@ pub fn check_with(
     }
     let streams = audit.finish()?;
     let last = audit.view().position();
-    report.push(format!("events        {last}, in {streams} streams: in order, and as the state says"));
+    let count = audit.view().event_count();
+    report.push(format!("events        {count}, in {streams} streams: in order, and as the state says"));
     report.extend(projections.iter().map(Replay::report));
     report.push(format!("no fault up to position {last}"));
     Ok(report.join("\n"))

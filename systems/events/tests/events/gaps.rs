@@ -13,6 +13,7 @@ fn positions(node: &Node, request: Request) -> Vec<u64> {
 /// Compares every way of finding events with the positions that the store should have.
 fn check(node: &Node, all: &[u64], orders: &[u64]) {
     let view = node.store.view();
+    assert_eq!(view.event_count(), all.len() as u64);
     for at in all.iter().flat_map(|position| [position - 1, *position, position + 1]) {
         let later: Vec<u64> = all.iter().copied().filter(|position| *position > at).collect();
         assert_eq!(positions(node, Request::new(Source::All, Begin::At(at))), later);
