@@ -249,7 +249,7 @@ impl Configuration {
             _ if Settings::has(name) => self.settings.set(name, &value).map_err(Problem::InvalidValue)?,
             _ if self.has_flag(command, name) => {}
             _ if flag_named(command, name).is_some() => {
-                self.arguments.push(format!("--{name}={value}").into())
+                self.arguments.push(format!("--{name}={value}").into());
             }
             _ => return Ok(false),
         }
