@@ -41,6 +41,8 @@ pub(super) struct Consumer {
     sent: BTreeMap<u64, Delivery>,
     /// True if an event timed out before it could be sent. The consumer then gets no events until it reads again.
     pub(super) is_stalled: bool,
+    /// The first event that timed out since the consumer's last response. The application is presumably stuck on it.
+    stuck_on: Option<Key>,
     delivered: u64,
     times: VecDeque<Duration>,
 }
@@ -83,6 +85,7 @@ impl Consumer {
 
     /// Records a response to an event, which must be [released](Consumer::release) next.
     pub(super) fn mark_answered(&mut self, key: Key, now: Mono, measures_times: bool) {
+        self.stuck_on = None;
         let Some(Some(number)) = self.held.get(&key) else { return };
         let delivery = self.sent.get_mut(number).expect("a sent event has a delivery");
         delivery.timer_start = now;
@@ -92,6 +95,11 @@ impl Consumer {
             }
             self.times.push_back(now.since(delivery.sent_at));
         }
+    }
+
+    /// Records that a sent event timed out. Returns true if it was waiting in the buffer behind another such event.
+    pub(super) fn mark_timed_out(&mut self, key: Key) -> bool {
+        *self.stuck_on.get_or_insert(key) != key
     }
 
     /// Takes an event away from the consumer.

@@ -70,6 +70,8 @@ struct Entry {
     retries: u32,
     /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry limit.
     failures: u32,
+    /// For each connected consumer, the failures that were timeouts while it was stuck on another event.
+    buffered_timeouts: BTreeMap<ConsumerId, u32>,
     /// The consumer to which it is assigned.
     holder: Option<ConsumerId>,
     /// The last consumers to which it was sent. Only they can answer it.
@@ -149,9 +151,12 @@ impl Window {
     /// Removes a consumer, whose events then wait again.
     ///
     /// This is not a failure of those events: most of them were only in the client's buffer, and the application never
-    /// saw them.
+    /// saw them. For the same reason, events that timed out in that buffer get their retries back.
     pub(super) fn disconnect(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.remove(&id) else { return };
+        for entry in self.entries.values_mut() {
+            entry.failures -= entry.buffered_timeouts.remove(&id).unwrap_or(0);
+        }
         for key in consumer.held() {
             if !consumer.was_sent(key) {
                 self.release(key);
@@ -175,7 +180,14 @@ impl Window {
     }
 
     pub(super) fn add(&mut self, key: Key, event: Unfinished) {
-        let entry = Entry { event, retries: 0, failures: 0, holder: None, recipients: VecDeque::new() };
+        let entry = Entry {
+            event,
+            retries: 0,
+            failures: 0,
+            buffered_timeouts: BTreeMap::new(),
+            holder: None,
+            recipients: VecDeque::new(),
+        };
         self.entries.insert(key, entry);
         self.waiting.insert(key);
         if let Key::Source(place) = key {
@@ -239,7 +251,11 @@ impl Window {
             {
                 let consumer = self.consumers.get_mut(&id).expect("a timeout disconnects no consumer");
                 if consumer.was_sent(key) {
+                    let was_buffered = consumer.mark_timed_out(key);
                     self.fail(key, now);
+                    if was_buffered && let Some(entry) = self.entries.get_mut(&key) {
+                        *entry.buffered_timeouts.entry(id).or_default() += 1;
+                    }
                 } else {
                     // The consumer has stopped reading. The event is not to blame, so this is not a retry.
                     consumer.is_stalled = true;

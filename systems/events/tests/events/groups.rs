@@ -234,6 +234,18 @@ fn buffered_events_do_not_time_out_while_the_worker_makes_progress() {
 }
 
 #[test]
+fn workers_that_hang_and_are_killed_park_only_the_event_they_hang_on() {
+    let mut leader = Leader::with_jobs("abc", |settings| settings.max_retries = 2);
+    for _ in 0..3 {
+        let worker = leader.connect(10);
+        assert_eq!(data(&leader.receive(worker)), "abc");
+        leader.wait(30);
+        leader.dispatcher.disconnect(worker, leader.now.mono);
+    }
+    assert_eq!((leader.parked(), leader.receive_anew()), (1, "bc".to_owned()));
+}
+
+#[test]
 fn responses_to_later_events_do_not_extend_a_timeout() {
     let mut leader = Leader::with_jobs("abcd", |_| {});
     let worker = leader.connect(10);
