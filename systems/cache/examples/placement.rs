@@ -1,5 +1,5 @@
-//! Compares the placement of the cache with hash rings and with jump hashing: how many copies move when a node joins or
-//! leaves, and how even the result is.
+//! Compares the two placements of the cache with each other and with jump hashing: how many copies move when a node
+//! joins or leaves, and how even the result is.
 //!
 //! ```sh
 //! cargo run --release -p cache --features measure --example placement
@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cache::placement::{Assignment, Move, NodeSpec, loads, moves, place, slot_ranges};
+use cache::placement::{Assignment, NodeSpec, Rebalance, loads, place, ring, slot_ranges};
 use raft::NodeId;
 
 const SHARDS: usize = 256;
@@ -20,8 +20,8 @@ const CLUSTERS: u16 = 100;
 #[derive(Clone, Copy)]
 enum Method {
     Placement,
-    /// A hash ring with this many points per node.
-    Ring(u64),
+    /// The hash ring of `--placement ring`, with this many virtual nodes per node.
+    Ring(u32),
     Jump,
 }
 
@@ -41,9 +41,9 @@ fn main() {
         Change { name: "10 to 9 nodes, the fifth leaves", before: nodes(10), after: without_fifth },
     ];
     let methods = [
-        ("this placement", Method::Placement),
-        ("ring, 1 point per node", Method::Ring(1)),
-        ("ring, 100 points per node", Method::Ring(100)),
+        ("`balanced`", Method::Placement),
+        ("ring without virtual nodes", Method::Ring(1)),
+        ("`ring`", Method::Ring(ring::VIRTUAL_NODES)),
         ("jump hashing", Method::Jump),
     ];
     println!("| Change | Method | Copies moved | Most copies | Most primaries | Slot ranges |");
@@ -65,7 +65,7 @@ fn means(method: Method, before: &[u16], after: &[u16]) -> [usize; 4] {
         let ids = |nodes: &[u16]| nodes.iter().map(|node| NodeId(cluster * 16 + node)).collect::<Vec<_>>();
         let old = assign(method, &ids(before), None);
         let new = assign(method, &ids(after), Some(&old));
-        let moved = moves(&old, &new).iter().filter(|step| matches!(step, Move::Copy { .. })).count();
+        let moved = Rebalance::between(&old, &new).copies;
         let loads = loads(&old, &new);
         let copies = loads.values().map(|[_, load]| load.copies).max().unwrap_or(0);
         let primaries = loads.values().map(|[_, load]| load.primaries).max().unwrap_or(0);
@@ -80,31 +80,23 @@ fn means(method: Method, before: &[u16], after: &[u16]) -> [usize; 4] {
 fn assign(method: Method, nodes: &[NodeId], current: Option<&Assignment>) -> Assignment {
     match method {
         Method::Placement => current.map_or_else(|| grown(nodes), |current| placed(nodes, current)),
-        Method::Ring(points) => ring(nodes, points),
+        Method::Ring(virtual_nodes) => ring::place(&specs(nodes), SHARDS, COPIES, virtual_nodes),
         Method::Jump => (0..SHARDS).map(|shard| distinct(|attempt| jump(shard, attempt, nodes))).collect(),
     }
 }
 
 fn placed(nodes: &[NodeId], current: &[Vec<NodeId>]) -> Assignment {
-    let nodes: BTreeMap<NodeId, NodeSpec> = nodes.iter().map(|id| (*id, NodeSpec::default())).collect();
-    place(&nodes, current, COPIES)
+    place(&specs(nodes), current, COPIES)
+}
+
+fn specs(nodes: &[NodeId]) -> BTreeMap<NodeId, NodeSpec> {
+    nodes.iter().map(|id| (*id, NodeSpec::default())).collect()
 }
 
 /// The placement after these nodes have joined one at a time.
 fn grown(nodes: &[NodeId]) -> Assignment {
     let empty = vec![Vec::new(); SHARDS];
     (1..=nodes.len()).fold(empty, |current, count| placed(&nodes[..count], &current))
-}
-
-/// Each node has points on a ring. A shard belongs to the nodes of the next points after its own.
-fn ring(nodes: &[NodeId], points: u64) -> Assignment {
-    let points = nodes.iter().flat_map(|id| (0..points).map(|point| (hash(&[1, id.0.into(), point]), *id)));
-    let ring: BTreeMap<u64, NodeId> = points.collect();
-    let members = |shard: usize| {
-        let mut next = ring.range(hash(&[2, shard as u64])..).chain(&ring).map(|(_, id)| *id).cycle();
-        distinct(|_| next.next().unwrap_or_default())
-    };
-    (0..SHARDS).map(members).collect()
 }
 
 /// Jump hashing: when the cluster grows to `n` nodes, each key jumps to the new node with probability `1/n`. So a key

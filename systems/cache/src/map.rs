@@ -28,6 +28,7 @@
 
 mod async_mode;
 mod machine;
+mod ring;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,7 +38,7 @@ use raft::{Index, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::bug::{Bug, Bugs};
-use crate::placement::{self, NodeSpec};
+use crate::placement::{self, NodeSpec, Rebalance, Strategy};
 
 pub use async_mode::{AsyncMode, Replaced, TermCount};
 pub use machine::{Machine, Reply};
@@ -84,6 +85,12 @@ pub struct Map {
     pub placement: Placement,
     /// What is kept for async mode.
     pub async_mode: AsyncMode,
+    /// The placement algorithm. A snapshot stores it in its version, so that earlier releases reject a ring.
+    #[serde(skip)]
+    strategy: Strategy,
+    /// The size of the last change of the homes. It is only reported, and no decision depends on it.
+    #[serde(skip)]
+    last_rebalance: Option<Rebalance>,
 }
 
 /// What matters of a node for the placement of shards.
@@ -271,7 +278,19 @@ impl Map {
             forgotten: BTreeSet::new(),
             placement: Placement::default(),
             async_mode: AsyncMode::default(),
+            strategy: Strategy::default(),
+            last_rebalance: None,
         }
+    }
+
+    /// Returns the placement algorithm. It can't change once the cluster [is founded](Map::is_founded).
+    pub fn strategy(&self) -> Strategy {
+        self.strategy
+    }
+
+    /// Returns how much the last change of members, weights or zones moved.
+    pub fn last_rebalance(&self) -> Option<Rebalance> {
+        self.last_rebalance
     }
 
     /// The process that is registered for a node.
@@ -284,9 +303,13 @@ impl Map {
         self.placement.homes.get(shard).into_iter().flatten().copied()
     }
 
-    /// Where shards belong with the present nodes, if as few copies as possible move.
+    /// Computes the homes of all shards for the current nodes, with the cluster's [strategy](Map::strategy).
     pub fn next_homes(&self) -> Vec<Vec<NodeId>> {
         let nodes = self.staying().map(|node| (node, self.traits_of(node).into())).collect();
+        if self.strategy == Strategy::Ring {
+            let virtual_nodes = placement::ring::VIRTUAL_NODES;
+            return placement::ring::place(&nodes, self.shards.len(), self.copies, virtual_nodes);
+        }
         if self.placement.is_first && !self.traits.is_empty() {
             // There is hardly any data yet, and zones matter more than moves.
             return placement::place(&nodes, &vec![Vec::new(); self.shards.len()], self.copies);
@@ -393,6 +416,7 @@ impl Map {
                     && homes.len() == self.shards.len()
                     && homes.iter().all(|nodes| !nodes.is_empty() && nodes.iter().all(is_known));
                 if is_valid {
+                    self.last_rebalance = Some(Rebalance::between(&self.placement.homes, homes));
                     (self.placement.of, self.placement.homes) = (*of, homes.clone());
                     self.placement.is_first = false;
                 }
@@ -502,14 +526,16 @@ impl Map {
         }
     }
 
-    /// Assigns the first members of every shard: the nodes take turns as primary, and the nodes that follow are the
-    /// replicas.
+    /// Assigns the first members of every shard.
     fn found(&mut self, index: Index) {
         let nodes: Vec<NodeId> = self.staying().collect();
         self.copies = nodes.len().min(COPIES);
         self.min_in_sync = self.copies.min(2);
         (self.placement.of, self.placement.is_first) = (self.placement.changed, true);
-        self.placement.homes = in_turns(&nodes, self.shards.len(), self.copies);
+        self.placement.homes = match self.strategy {
+            Strategy::Balanced => in_turns(&nodes, self.shards.len(), self.copies),
+            Strategy::Ring => self.next_homes(),
+        };
         for (shard, homes) in self.shards.iter_mut().zip(&self.placement.homes) {
             let (primary, members) = (homes.first().copied(), homes.iter().copied().collect());
             *shard = Shard { epoch: index, since: index, generation: index, primary, members };

@@ -15,21 +15,52 @@
 //! Between equals a hash decides, as in rendezvous hashing: it gives each node a position among the shards, and nodes
 //! prefer the shards near their own. So the shards of a node are neighbours, and no node is preferred for its number.
 //!
-//! Not here: when and in which order the copies are made ([`policy`](crate::policy)).
+//! A cluster can use consistent hashing instead: see [`Strategy`] and [`ring`]. The [`policy`](crate::policy) decides
+//! when and in which order the copies are made.
 
 mod flow;
 mod moves;
 mod primaries;
+pub mod ring;
 
 use std::collections::BTreeMap;
 
 use raft::NodeId;
 
 use flow::{Cost, DETAIL, Limits, MOVED};
-pub use moves::{Load, Move, loads, moves, slot_ranges};
+pub use moves::{Load, Move, Rebalance, loads, moves, slot_ranges};
 
 /// The nodes of each shard, its primary first.
 pub type Assignment = Vec<Vec<NodeId>>;
+
+/// The algorithm that assigns shards to nodes. It is chosen when a cluster is created.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+#[non_exhaustive]
+pub enum Strategy {
+    /// An exact balance with the fewest moves: [`place`].
+    #[default]
+    Balanced,
+    /// Consistent hashing: [`ring::place`].
+    Ring,
+}
+
+impl Strategy {
+    /// All strategies.
+    pub const ALL: &[Strategy] = &[Strategy::Balanced, Strategy::Ring];
+
+    /// Returns the name that flags and status output use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Strategy::Balanced => "balanced",
+            Strategy::Ring => "ring",
+        }
+    }
+
+    /// Finds a strategy by its name.
+    pub fn from_name(name: &str) -> Option<Strategy> {
+        Strategy::ALL.iter().copied().find(|strategy| strategy.name() == name)
+    }
+}
 
 /// What the placement considers of a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -125,9 +156,21 @@ fn distance(id: NodeId, shard: usize, shards: usize) -> Cost {
     Cost::from(apart * apart)
 }
 
-/// The finalizer of `SplitMix64`. It maps different numbers to different ones.
 fn hash(id: NodeId) -> u64 {
-    let mixed = (u64::from(id.0) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    split_mix(u64::from(id.0).wrapping_mul(GAMMA))
+}
+
+/// Hashes a node together with a number below 2^32.
+pub(crate) fn hash_pair(node: NodeId, number: u64) -> u64 {
+    split_mix((u64::from(node.0) << 32) | number)
+}
+
+/// The increment of `SplitMix64`.
+const GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Returns the first output of `SplitMix64` for a seed. Different seeds have different outputs.
+fn split_mix(seed: u64) -> u64 {
+    let mixed = seed.wrapping_add(GAMMA);
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

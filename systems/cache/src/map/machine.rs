@@ -1,8 +1,15 @@
 //! The map as a state machine of Raft, and its formats in the log and in snapshots.
 //!
-//! Both formats begin with a version byte. The fields follow in their order, as `postcard` encodes them. Snapshots have
-//! version 3. Those of version 2 lack the last field, with what is kept for async mode, and those of version 1 also all that
-//! concerns nodes which come and go.
+//! Both formats begin with a version byte. The fields follow in their order, as `postcard` encodes them.
+//!
+//! | Format | Version | Content |
+//! |---|---|---|
+//! | log entry | 1 | a [`Proposal`] |
+//! | log entry | 2 | a [`RingEntry`] |
+//! | snapshot | 1 | a map without membership changes and async mode; only read |
+//! | snapshot | 2 | a map without async mode; only read |
+//! | snapshot | 3 | a map, then the last [`Rebalance`] if there was one. Earlier releases ignore that part |
+//! | snapshot | 4 | the same fields, for a cluster that uses the ring |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +17,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft::machine::Unreadable;
 use raft::{Entry, Index, Membership, NodeId, StateMachine};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
+use super::ring::RingEntry;
 use super::{AsyncMode, Map, Placement, Proposal, Registered, Shard, in_turns};
 use crate::bug::Bugs;
+use crate::placement::{Rebalance, Strategy};
 
-/// The version of log entries.
+/// The version of log entries that hold a [`Proposal`].
 const VERSION: u8 = 1;
-/// The version of snapshots that this build writes. It also reads those before.
+/// The version of log entries that hold a [`RingEntry`].
+const RING_VERSION: u8 = 2;
+/// The snapshot version of a cluster with the default placement.
 const SNAPSHOT: u8 = 3;
+/// The snapshot version of a cluster that uses the ring.
+const RING_SNAPSHOT: u8 = 4;
+/// The feature level that introduced the ring.
+const RING_LEVEL: u32 = 1;
 
 /// A snapshot of version 1.
 #[derive(Deserialize)]
@@ -50,6 +66,37 @@ fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
     postcard::from_bytes(&postcard::to_extend(&AsyncMode::default(), fields.to_vec())?)
 }
 
+/// Reads the fields of a snapshot of version 3 or 4.
+fn current(fields: &[u8], strategy: Strategy) -> Result<Map, postcard::Error> {
+    let (map, rest) = postcard::take_from_bytes::<Map>(fields)?;
+    let last_rebalance = if rest.is_empty() { None } else { Some(postcard::from_bytes::<Rebalance>(rest)?) };
+    Ok(Map { strategy, last_rebalance, ..map })
+}
+
+/// Appends a value to `bytes`.
+fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, bytes).expect("all types of the map can be serialized")
+}
+
+/// Decodes a log entry if it has this version.
+fn decode<T: DeserializeOwned>(command: &[u8], version: u8) -> Option<T> {
+    postcard::from_bytes(command.strip_prefix(&[version])?).ok()
+}
+
+/// Checks that the fields of a log entry don't come from a later release.
+fn check_fields<T: DeserializeOwned>(fields: &[u8]) -> Result<(), Unreadable> {
+    match postcard::take_from_bytes::<T>(fields) {
+        // No release can execute a truncated entry, so all nodes ignore it alike.
+        Ok((_, [])) | Err(postcard::Error::DeserializeUnexpectedEnd) => Ok(()),
+        Ok((_, rest)) => Err(unreadable_entry(&format!("has {} bytes too many", rest.len()))),
+        Err(_) => Err(unreadable_entry("is of an unknown kind")),
+    }
+}
+
+fn unreadable_entry(problem: &str) -> Unreadable {
+    Unreadable(format!("a change of the cache's map {problem}"))
+}
+
 /// The replicated map. Readers share it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Machine {
@@ -76,19 +123,36 @@ impl Machine {
     pub fn map(&self) -> &Arc<Map> {
         &self.map
     }
+
+    /// Returns the log entry that makes a new cluster use the ring. It has no effect once the shards are assigned.
+    pub fn select_ring() -> Bytes {
+        append(vec![RING_VERSION], &RingEntry::Select).into()
+    }
+}
+
+impl Map {
+    /// Encodes a proposal for the log of this cluster. Unlike [`Proposal::encode`], this also works with the ring.
+    pub fn encode(&self, proposal: &Proposal) -> Bytes {
+        if self.needs_ring_entry(proposal) {
+            append(vec![RING_VERSION], &RingEntry::Register(proposal.clone())).into()
+        } else {
+            proposal.encode()
+        }
+    }
 }
 
 impl Proposal {
-    /// Encodes it for the log.
+    /// Encodes the proposal for the log of a cluster with the default placement. See also [`Map::encode`].
     pub fn encode(&self) -> Bytes {
-        let fields = postcard::to_extend(self, vec![VERSION]);
-        fields.expect("a proposal has nothing that cannot be written").into()
+        append(vec![VERSION], self).into()
     }
 
-    /// Decodes an entry of the log. `None` if it is no valid proposal.
+    /// Decodes an entry of the log. `None` if it is not a valid proposal.
     pub fn decode(bytes: &[u8]) -> Option<Proposal> {
-        let (version, fields) = bytes.split_first()?;
-        (*version == VERSION).then(|| postcard::from_bytes(fields).ok())?
+        match decode(bytes, RING_VERSION) {
+            Some(RingEntry::Register(proposal)) => Some(proposal),
+            Some(RingEntry::Select) | None => decode(bytes, VERSION),
+        }
     }
 }
 
@@ -98,29 +162,44 @@ impl StateMachine for Machine {
     type Frozen = std::option::IntoIter<Bytes>;
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
-        // No version can execute a truncated proposal, so all nodes ignore it alike.
-        let why = match command.split_first() {
-            None => return Ok(()),
-            Some((&VERSION, fields)) => match postcard::take_from_bytes::<Proposal>(fields) {
-                Ok((_, [])) | Err(postcard::Error::DeserializeUnexpectedEnd) => return Ok(()),
-                Ok((_, rest)) => format!("has {} bytes too many", rest.len()),
-                Err(_) => "is of an unknown kind".to_owned(),
-            },
-            Some((version, _)) => format!("has version {version}, this build reads {VERSION}"),
-        };
-        Err(Unreadable(format!("a change of the cache's map {why}")))
+        match command.split_first() {
+            None => Ok(()),
+            Some((&VERSION, fields)) => check_fields::<Proposal>(fields),
+            Some((&RING_VERSION, fields)) => check_fields::<RingEntry>(fields),
+            Some((version, _)) => {
+                Err(unreadable_entry(&format!("has version {version}, this build reads 1 to {RING_VERSION}")))
+            }
+        }
+    }
+
+    fn level(&self) -> u32 {
+        RING_LEVEL
+    }
+
+    fn level_of(&self, command: &Bytes) -> u32 {
+        if self.check(command).is_err() {
+            return u32::MAX;
+        }
+        // An older member halts at the entry that selected the ring, so it never sees a later one. Waiting for its
+        // upgrade would only keep restarted nodes from registering.
+        let is_ring = self.map.strategy == Strategy::Ring;
+        if command.starts_with(&[RING_VERSION]) && !is_ring { RING_LEVEL } else { 0 }
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
-        // An invalid proposal changes nothing, on any node.
-        let changed = Proposal::decode(command).is_some_and(|proposal| {
-            let mut map = Map::clone(&self.map);
-            let changed = map.apply_with(entry.id.index, &proposal, self.bugs);
-            if changed {
-                self.map = Arc::new(map);
-            }
-            changed
-        });
+        let index = entry.id.index;
+        let mut map = Map::clone(&self.map);
+        let changed = if let Some(proposal) = decode(command, VERSION) {
+            !map.needs_ring_entry(&proposal) && map.apply_with(index, &proposal, self.bugs)
+        } else if let Some(ring_entry) = decode(command, RING_VERSION) {
+            map.apply_ring_entry(index, &ring_entry, self.bugs)
+        } else {
+            // An invalid entry changes nothing, on any node.
+            false
+        };
+        if changed {
+            self.map = Arc::new(map);
+        }
         Reply::Changed(changed)
     }
 
@@ -133,18 +212,26 @@ impl StateMachine for Machine {
     }
 
     fn freeze(&self) -> Self::Frozen {
-        let fields = postcard::to_extend(&*self.map, vec![SNAPSHOT]);
-        Some(Bytes::from(fields.expect("a map has nothing that cannot be written"))).into_iter()
+        let version = match self.map.strategy {
+            Strategy::Balanced => SNAPSHOT,
+            Strategy::Ring => RING_SNAPSHOT,
+        };
+        let mut bytes = append(vec![version], &*self.map);
+        if let Some(rebalance) = &self.map.last_rebalance {
+            bytes = append(bytes, rebalance);
+        }
+        Some(Bytes::from(bytes)).into_iter()
     }
 
     fn restore(&mut self, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<(), Unreadable> {
         let bytes: Vec<u8> = pieces.flatten().collect();
         let why = match bytes.split_first() {
-            Some((version @ 1..=SNAPSHOT, fields)) => {
+            Some((version @ 1..=RING_SNAPSHOT, fields)) => {
                 let read = match version {
                     1 => postcard::from_bytes::<First>(fields).map(Map::from),
                     2 => second(fields),
-                    _ => postcard::from_bytes(fields),
+                    &SNAPSHOT => current(fields, Strategy::Balanced),
+                    _ => current(fields, Strategy::Ring),
                 };
                 match read {
                     Ok(map) => {
@@ -154,7 +241,7 @@ impl StateMachine for Machine {
                     Err(why) => why.to_string(),
                 }
             }
-            Some((version, _)) => format!("version {version}, and this build reads 1 to {SNAPSHOT}"),
+            Some((version, _)) => format!("version {version}, and this build reads 1 to {RING_SNAPSHOT}"),
             None => "it is empty".to_owned(),
         };
         Err(Unreadable(format!("the map of the cache: {why}")))

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use proptest::strategy::Strategy;
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
 
 use super::machine::Machine;
@@ -139,8 +140,8 @@ fn log_and_snapshot_formats_are_stable() {
         other.restore(&mut [bytes].into_iter()).unwrap();
         assert_eq!(other, machine);
     }
-    let refused = machine.restore(&mut [Bytes::from_static(&[4])].into_iter());
-    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 4, and this build reads 1 to 3");
+    let refused = machine.restore(&mut [Bytes::from_static(&[5])].into_iter());
+    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 5, and this build reads 1 to 4");
 }
 
 /// The snapshot of a cluster of three nodes with two shards, as version 1 wrote it.

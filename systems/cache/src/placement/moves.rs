@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use raft::NodeId;
+use serde::{Deserialize, Serialize};
 
 /// A change of one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -64,6 +65,35 @@ pub fn moves(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> Vec<Move> {
         }
     }
     moves
+}
+
+/// The amount of data that moves between two assignments.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Rebalance {
+    /// The number of shards that are copied to at least one new node.
+    pub shards: usize,
+    /// The number of copies that go to a new node.
+    pub copies: usize,
+    /// The number of copies in the new assignment.
+    pub total_copies: usize,
+    /// The number of shards that get a different primary.
+    pub primaries: usize,
+}
+
+impl Rebalance {
+    /// Counts the moves from one assignment to another.
+    pub fn between(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> Rebalance {
+        let mut rebalance = Rebalance::default();
+        for (old, new) in current.iter().zip(next) {
+            let copies = new.iter().filter(|node| !old.contains(node)).count();
+            rebalance.shards += usize::from(copies > 0);
+            rebalance.copies += copies;
+            rebalance.total_copies += new.len();
+            rebalance.primaries += usize::from(old.first() != new.first());
+        }
+        rebalance
+    }
 }
 
 /// How much a node holds.

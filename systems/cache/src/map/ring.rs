@@ -1,0 +1,47 @@
+//! The log entries of a cluster that uses the hash ring.
+//!
+//! A release without the ring would compute different homes, so it must never take part in a ring cluster. Two rules
+//! ensure that:
+//!
+//! * [`RingEntry::Select`] has [feature level](raft::StateMachine::level) 1. It enters the log only if every member
+//!   supports it, and an older node that joins later halts when it reaches the entry.
+//! * An older node may propose its registration before it halts. So a ring cluster ignores a plain
+//!   [`Proposal::Register`], and accepts only [`RingEntry::Register`], which an older node can't write.
+//!
+//! A cluster with the default placement has neither entry in its log.
+
+use raft::Index;
+use serde::{Deserialize, Serialize};
+
+use super::{Map, Proposal};
+use crate::bug::Bugs;
+use crate::placement::Strategy;
+
+/// A log entry of version 2.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum RingEntry {
+    /// Selects the ring, unless the shards have already been assigned.
+    Select,
+    /// A [`Proposal::Register`] from a process that supports the ring.
+    Register(Proposal),
+}
+
+impl Map {
+    /// Applies the log entry at `index`. Returns true if the map changed.
+    pub(super) fn apply_ring_entry(&mut self, index: Index, entry: &RingEntry, bugs: Bugs) -> bool {
+        match entry {
+            RingEntry::Select if self.is_founded() || self.strategy == Strategy::Ring => false,
+            RingEntry::Select => {
+                self.strategy = Strategy::Ring;
+                self.version = index;
+                true
+            }
+            RingEntry::Register(proposal) => self.apply_with(index, proposal, bugs),
+        }
+    }
+
+    /// Returns true if this proposal counts only as a [`RingEntry::Register`].
+    pub(super) fn needs_ring_entry(&self, proposal: &Proposal) -> bool {
+        self.strategy == Strategy::Ring && matches!(proposal, Proposal::Register { .. })
+    }
+}
