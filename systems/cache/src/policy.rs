@@ -5,8 +5,8 @@
 //! * **A1** A node *hears* a peer while none of the node's own batches has waited too long for the peer's
 //!   acknowledgement. Otherwise the peer is *silent*. So a peer is also silent if it receives nothing, if its messages
 //!   do not arrive, if it lags behind, or if its map is no longer updated.
-//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes the next member
-//!   that it hears, itself included, as the new primary.
+//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a successor
+//!   that it hears, or itself. The successors are chosen so that the load stays even (`primaries.rs`).
 //! * **A3** No node proposes a set of which it hears fewer than `min_in_sync` nodes, itself included. Otherwise a node
 //!   that can send but not receive would make itself the primary, and never learn it. To such a node, its peers become
 //!   silent one after the other. So a node counts only peers that have acknowledged a batch which it sent well after
@@ -16,7 +16,8 @@
 //! * **A5** Shards are copied to their home nodes ([`Map::homes`](crate::map::Map::homes)), or to others while too few
 //!   of those are available. A node that has just registered gets its copies at once. A node that was removed while it
 //!   ran has to wait, longer each time.
-//! * **A6** The first home node of a shard becomes its primary again, so that all nodes lead equally many shards.
+//! * **A6** The first home node of a shard becomes its primary again, so that each node leads its share of the
+//!   shards. While that node is down, its shards are handed over until the survivors are evenly loaded.
 //! * **A7** A node that is asked to stop waits until others have enough copies, and hands over the shards that it
 //!   leads.
 //! * **A8** A member that has heard no other member of a shard for half a minute takes it over by force (C5). The others
@@ -26,12 +27,15 @@
 //!   ([`placement`](crate::placement)). A shard moves by a copy, a removal and a planned handover. A node moves one shard at
 //!   a time, and rests as long as that took, at most a second.
 
+mod primaries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Index, NodeId};
 
-use crate::map::{Change, Incarnation, Proposal, Shard, TermCount, Traits};
+use crate::map::{Change, Incarnation, Map, Proposal, Shard, TermCount, Traits};
+use crate::placement::{self, Strategy};
 use crate::replication::Node;
 
 /// A peer is silent when a batch has waited longer than this for its acknowledgement (A1).
@@ -54,7 +58,7 @@ const REPEAT: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5
 const RETURN: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// A node that is not removed again for this long after its wait starts with the shortest wait the next time.
 const TRUSTED: Duration = Duration::from_mins(1);
-/// How long the first home node of a shard is a member before it becomes the primary again (A6).
+/// How long a member must be the preferred primary of a shard before the shard is handed over to it (A6).
 const SETTLED: Duration = Duration::from_secs(5);
 /// How many shards one node copies to others at the same time, at most.
 const COPIES: usize = 32;
@@ -83,8 +87,10 @@ pub struct Policy {
     peers: BTreeMap<NodeId, Sight>,
     /// The epoch and the members of each shard at the last tick.
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
-    /// Since when the first home node of a shard could be its primary.
-    homes: BTreeMap<usize, Duration>,
+    /// The preferred primary of each shard at this tick.
+    preferred: Vec<Option<NodeId>>,
+    /// For each shard that this node should hand over: the preferred primary, and since when it is preferred.
+    handovers: BTreeMap<usize, (NodeId, Duration)>,
     /// The proposals for the current epoch of each shard, by force or not, and when each was last made. There can be several
     /// at a time, such as a handover that is not decided yet and the proof that Raft decides (A8).
     proposed: BTreeMap<(usize, bool), Vec<(Change, Duration)>>,
@@ -97,6 +103,8 @@ pub struct Policy {
     traits: Traits,
     /// The window that this node wants for a new cluster, if it wants async mode.
     window: Option<Duration>,
+    /// The placement that this node requires, if any.
+    strategy: Option<Strategy>,
     /// What was last reported in async mode, and when.
     reported: Option<([Vec<TermCount>; 2], Duration)>,
     /// When nodes and their placement were last the subject of a proposal.
@@ -138,7 +146,8 @@ impl Policy {
             last: None,
             peers: BTreeMap::new(),
             members: BTreeMap::new(),
-            homes: BTreeMap::new(),
+            preferred: Vec::new(),
+            handovers: BTreeMap::new(),
             proposed: BTreeMap::new(),
             registered: None,
             repeat: REPEAT[0],
@@ -147,6 +156,7 @@ impl Policy {
             leaving: None,
             traits: Traits::default(),
             window: None,
+            strategy: None,
             reported: None,
             placed: None,
             changed: (Index::default(), Duration::ZERO),
@@ -167,6 +177,15 @@ impl Policy {
     #[must_use]
     pub fn with_window(self, window: Option<Duration>) -> Policy {
         Policy { window, ..self }
+    }
+
+    /// Makes the node register only once the map has this placement.
+    ///
+    /// A new cluster waits for all of its founders, so one founder that requires the ring keeps it from starting with
+    /// the default placement. The caller proposes [`Machine::select_ring`](crate::map::Machine::select_ring).
+    #[must_use]
+    pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
+        Policy { strategy, ..self }
     }
 
     /// An operator asks to take over the shards whose other members are silent, without waiting (A8).
@@ -205,6 +224,7 @@ impl Policy {
         let stalled = self.stalled(now);
         node.stall(|peer| stalled.contains(&peer));
         self.end_move(node, now);
+        self.preferred = primaries::preferred(node.map(), &self.available(node, now));
         let (mut changes, mut forced) = (Vec::new(), Vec::new());
         let mut copies = (0..node.map().shards.len()).filter(|shard| node.joining(*shard).is_some()).count();
         for shard in 0..node.map().shards.len() {
@@ -243,6 +263,16 @@ impl Policy {
             proposals.push(Proposal::Force { by, shards: forced });
         }
         proposals
+    }
+
+    /// Returns the nodes that can lead shards: the peers that this node hears, and itself unless it is stopping.
+    fn available(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
+        let mut available: BTreeSet<NodeId> =
+            self.peers.keys().copied().filter(|peer| self.hears(*peer, now)).collect();
+        if self.leaving.is_none() {
+            available.insert(node.id());
+        }
+        available
     }
 
     /// Whether this node is a member, and has heard no other member for so long that it takes over by force (A8).
@@ -344,6 +374,9 @@ impl Policy {
 
     fn register(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         let map = node.map();
+        if self.strategy.is_some_and(|required| required != map.strategy()) {
+            return None;
+        }
         // The map has to know what this node wants before the node counts as present.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
@@ -395,7 +428,7 @@ impl Policy {
                 sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
             }
             // A busy machine must not put off for ever that shards move home.
-            for since in self.homes.values_mut() {
+            for (_, since) in self.handovers.values_mut() {
                 *since += now.saturating_sub(last);
             }
         }
@@ -525,7 +558,7 @@ impl Policy {
             return self.proposal(node, shard, known, node.id(), members, now);
         }
         if self.leaving.is_some() && known.members.len() > node.map().min_in_sync {
-            if let Some(next) = self.next(node, known, node.id(), now) {
+            if let Some(next) = self.preferred[shard] {
                 node.hand_over(shard, next);
             }
             return None;
@@ -537,7 +570,7 @@ impl Policy {
         let is_paused = node.map().placement.is_paused && known.members.is_disjoint(&node.map().leaving);
         let may_move = !is_paused && self.moving.is_none() && now >= self.next_move;
         if if is_small { *copies < COPIES } else { may_move } {
-            let others = node.map().staying().filter(|_| is_small);
+            let others = if is_small { spare_nodes(node.map(), shard) } else { Vec::new() };
             let could = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
             let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|sight| sight.returns <= now);
             let next = could.filter(|peer| self.hears(*peer, now)).find(returns);
@@ -552,7 +585,7 @@ impl Policy {
         }
         if is_small {
             if self.leaving.is_none() && !is_paused {
-                self.send_home(node, shard, known, now);
+                self.hand_to_preferred(node, shard, now);
             }
             return None;
         }
@@ -565,7 +598,7 @@ impl Policy {
             return self.proposal(node, shard, known, node.id(), members, now);
         }
         if self.leaving.is_none() && !is_paused {
-            self.send_home(node, shard, known, now);
+            self.hand_to_preferred(node, shard, now);
         }
         None
     }
@@ -574,17 +607,20 @@ impl Policy {
         peer == node.id() || self.hears(peer, now)
     }
 
-    /// Hands a shard over to its first home node, once that has been a member for a while (A6).
-    fn send_home(&mut self, node: &mut Node, shard: usize, known: &Shard, now: Duration) {
-        let home = node.map().homes(shard).next();
-        let Some(home) = home.filter(|home| *home != node.id() && known.members.contains(home)) else {
-            self.homes.remove(&shard);
+    /// Hands a shard over to its preferred primary, once the preference has been stable for a while (A6).
+    fn hand_to_preferred(&mut self, node: &mut Node, shard: usize, now: Duration) {
+        let Some(preferred) = self.preferred[shard].filter(|preferred| *preferred != node.id()) else {
+            self.handovers.remove(&shard);
             return;
         };
-        let since = *self.homes.entry(shard).or_insert(now);
-        if now.saturating_sub(since) >= SETTLED {
-            self.homes.remove(&shard);
-            node.hand_over(shard, home);
+        let (target, since) = self.handovers.entry(shard).or_insert((preferred, now));
+        if *target != preferred {
+            *target = preferred;
+            *since = now;
+        }
+        if now.saturating_sub(*since) >= SETTLED {
+            self.handovers.remove(&shard);
+            node.hand_over(shard, preferred);
         }
     }
 
@@ -592,7 +628,7 @@ impl Policy {
     fn follow(&self, node: &Node, shard: usize, known: &Shard, now: Duration) -> Option<Change> {
         let primary = known.primary?;
         if !self.hears(primary, now) {
-            let next = self.next(node, known, primary, now)?;
+            let next = self.preferred[shard]?;
             let mut members = known.members.clone();
             members.remove(&primary);
             return self.proposal(node, shard, known, next, members, now);
@@ -603,13 +639,6 @@ impl Policy {
             return self.proposal(node, shard, known, primary, members, now);
         }
         None
-    }
-
-    /// The next member after `after`, in cyclic order, that this node hears or that is this node.
-    fn next(&self, node: &Node, known: &Shard, after: NodeId, now: Duration) -> Option<NodeId> {
-        let behind = known.members.iter().filter(|member| **member > after);
-        let mut round = behind.chain(&known.members).copied().filter(|member| *member != after);
-        round.find(|member| self.hears_or_is(node, *member, now))
     }
 
     /// This change, if this node hears enough of the new set (A3).
@@ -636,6 +665,14 @@ impl Policy {
         let is_enough = heard >= node.map().min_in_sync && members.len() >= node.map().min_in_sync;
         is_enough.then_some(Change { shard, epoch: known.epoch, primary, members, added: None })
     }
+}
+
+/// Returns the nodes that can hold a shard while a home node is down. Each shard has its own order, so that the extra
+/// copies are spread over the cluster.
+fn spare_nodes(map: &Map, shard: usize) -> Vec<NodeId> {
+    let mut nodes: Vec<NodeId> = map.staying().collect();
+    nodes.sort_by_key(|node| placement::hash_pair(*node, shard as u64));
+    nodes
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! restarts.
 
 mod async_mode;
+mod failover;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +11,6 @@ use bytes::Bytes;
 
 use super::*;
 use crate::bug::Bugs;
-use crate::map::Map;
 use crate::replication::{Message, Outcome, Progress, Refused, Wait};
 use crate::slots::{SLOTS, slot};
 use crate::{Command, Millis};

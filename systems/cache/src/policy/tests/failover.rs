@@ -1,0 +1,76 @@
+//! Tests of how evenly the shards of a failed or stopped node are spread.
+
+use super::*;
+
+impl TestCluster {
+    /// Returns how many shards each running node leads.
+    fn primaries(&self) -> Vec<usize> {
+        let count = |node| self.map.shards.iter().filter(|shard| shard.primary == Some(node)).count();
+        self.processes.keys().copied().map(count).collect()
+    }
+}
+
+#[test]
+fn failover_splits_the_shards_between_the_survivors() {
+    for failed in 1..=3 {
+        let mut cluster = TestCluster::new(0);
+        cluster.processes.remove(&NodeId(failed));
+        cluster.run(1_000);
+        assert_eq!(cluster.primaries(), [3, 3], "after the failure of n{failed}");
+    }
+}
+
+#[test]
+fn stopping_node_splits_its_shards_between_the_others() {
+    let mut cluster = TestCluster::new(0);
+    cluster.processes.get_mut(&NodeId(1)).unwrap().policy.leave(Duration::from_millis(cluster.now));
+    cluster.run(500);
+    assert_eq!(cluster.primaries(), [0, 3, 3]);
+}
+
+/// A restart gives all shards of the old process to the next node, and so does a failover by an earlier release.
+#[test]
+fn uneven_failover_is_rebalanced_once() {
+    let mut cluster = TestCluster::new(0);
+    cluster.restart(NodeId(1));
+    cluster.step();
+    while cluster.leader(0) == 1 {
+        cluster.step();
+    }
+    cluster.processes.remove(&NodeId(1));
+    cluster.run(1_000);
+    assert_eq!(cluster.primaries(), [4, 2]);
+
+    cluster.run(6_000);
+    assert_eq!(cluster.primaries(), [3, 3]);
+    let version = cluster.map.version;
+    cluster.run(12_000);
+    assert_eq!(cluster.map.version, version, "the shards keep moving");
+}
+
+/// Only two of the four survivors have copies of the failed node's shards at first.
+#[test]
+fn larger_cluster_is_even_once_the_copies_are_replaced() {
+    let mut map = Map::new(256);
+    for number in 1..=5 {
+        let (node, incarnation) = (NodeId(number), Incarnation(number.into()));
+        let register =
+            Proposal::Register { node, incarnation, replaces: None, address: String::new(), founders: 5 };
+        map.apply(Index(number.into()), &register);
+    }
+    for number in 0..256 {
+        if map.shards[number].members.remove(&NodeId(1)) {
+            let members = &map.shards[number].members;
+            let spare =
+                spare_nodes(&map, number).into_iter().find(|node| node.0 > 1 && !members.contains(node));
+            map.shards[number].members.extend(spare);
+        }
+    }
+
+    let survivors: BTreeSet<NodeId> = (2..=5).map(NodeId).collect();
+    let preferred = primaries::preferred(&map, &survivors);
+    for node in survivors {
+        let count = preferred.iter().filter(|primary| **primary == Some(node)).count();
+        assert!((62..=66).contains(&count), "{node} leads {count} shards");
+    }
+}
