@@ -2,9 +2,13 @@
 //!
 //! An invalidation is sent at once, before the replies that still wait for acknowledgements. These can have outdated values:
 //! so it is [repeated](cache::tracking::Repeats) behind each of them.
+//!
+//! As in Redis, a message has a single key, except in broadcast mode: there, the keys that changed together are sorted into
+//! one message per prefix.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use cache::reply;
 use cache::tracking::{ClientId, Notice, Tracking};
 
@@ -53,7 +57,7 @@ pub(crate) fn tell(
     if known.redirect.is_none() && !connection.speaks_resp3 {
         return None;
     }
-    add(connection, notices, usize::MAX);
+    add(connection, notices, &known.prefixes, usize::MAX);
     Some(place)
 }
 
@@ -62,43 +66,62 @@ pub(crate) fn tell(
 pub(crate) fn tell_in_turn(
     connection: &mut Connection,
     notices: &[Notice],
+    prefixes: &[Bytes],
     from: &mut usize,
     may_wait: bool,
 ) {
     connection.repeat_later(notices);
     let before = connection.replies.len();
     let has_replied = may_wait && before > *from;
-    add(connection, notices, if has_replied { *from } else { usize::MAX });
+    add(connection, notices, prefixes, if has_replied { *from } else { usize::MAX });
     *from += connection.replies.len() - before;
     if has_replied {
-        let again = messages(connection, notices);
+        let again = messages(connection, notices, prefixes);
         connection.replies.extend_from_slice(&again);
     }
 }
 
 /// Adds notices before the replies that wait, and before position `upto`. If the client is behind, it is told to discard all
 /// values, and nothing more until it has taken that: so its buffer stays small.
-fn add(connection: &mut Connection, notices: &[Notice], upto: usize) {
+fn add(connection: &mut Connection, notices: &[Notice], prefixes: &[Bytes], upto: usize) {
     if notices.is_empty() || connection.discards_all() {
         return;
     }
     let notices = if connection.is_behind() { &[Notice::Everything] } else { notices };
-    let message = messages(connection, notices);
+    let message = messages(connection, notices, prefixes);
     connection.insert(&message, notices.contains(&Notice::Everything), upto);
 }
 
-/// Notices in the protocol of this connection. In RESP2, only a client that has subscribed to the channel can get them.
-fn messages(connection: &Connection, notices: &[Notice]) -> Vec<u8> {
+/// Encodes notices for a connection. `prefixes` are those of a client in broadcast mode, and empty in any other mode.
+fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> Vec<u8> {
     let mut out = Vec::new();
-    if connection.speaks_resp3 || connection.is_subscribed {
-        for notice in notices {
-            write(connection, notice, &mut out);
+    // In RESP2, only a client that has subscribed to the channel can receive invalidations.
+    if !connection.speaks_resp3 && !connection.is_subscribed {
+        return out;
+    }
+
+    let mut batched = BTreeSet::new();
+    for notice in notices {
+        match notice {
+            Notice::Key(key) if prefixes.iter().any(|prefix| key.starts_with(prefix)) => {
+                batched.insert(key);
+            }
+            Notice::Key(key) => write(connection, Some(&[key]), &mut out),
+            Notice::Everything => write(connection, None, &mut out),
+        }
+    }
+    for prefix in prefixes {
+        let keys: Vec<&Bytes> =
+            batched.range::<&Bytes, _>(prefix..).copied().take_while(|key| key.starts_with(prefix)).collect();
+        if !keys.is_empty() {
+            write(connection, Some(&keys), &mut out);
         }
     }
     out
 }
 
-fn write(connection: &Connection, notice: &Notice, out: &mut Vec<u8>) {
+/// Writes one invalidation message. `None` invalidates all keys.
+fn write(connection: &Connection, keys: Option<&[&Bytes]>, out: &mut Vec<u8>) {
     if connection.speaks_resp3 {
         out.extend_from_slice(b">2\r\n");
         reply::text(out, b"invalidate");
@@ -107,13 +130,10 @@ fn write(connection: &Connection, notice: &Notice, out: &mut Vec<u8>) {
         reply::text(out, b"message");
         reply::text(out, CHANNEL.as_bytes());
     }
-    match notice {
-        Notice::Key(key) => {
-            reply::list(out, 1);
-            reply::text(out, key);
-        }
-        Notice::Everything if connection.speaks_resp3 => out.extend_from_slice(b"_\r\n"),
-        Notice::Everything => reply::nil(out),
+    match keys {
+        Some(keys) => reply::texts(out, keys),
+        None if connection.speaks_resp3 => out.extend_from_slice(b"_\r\n"),
+        None => reply::nil(out),
     }
 }
 

@@ -4,6 +4,7 @@ use std::mem;
 use std::ops::Range;
 use std::time::Duration;
 
+use cache::command::Mode;
 use cache::reply;
 use cache::request::{self, Found, Malformed};
 use cache::tracking::Tracking;
@@ -98,10 +99,13 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
                 turn.connection.quit();
             }
         }
-        if turn.server.tracking.is_on() {
+        // In broadcast mode, the invalidations of a whole pipeline are batched, as in Redis.
+        let client = turn.server.tracking.client(turn.connection.number);
+        if client.is_some_and(|client| !client.modes.contains(&Mode::Broadcast)) {
             invalidate(turn.connection, &mut turn.server.tracking, &mut from, may_wait);
         }
     }
+    invalidate(turn.connection, &mut turn.server.tracking, &mut from, may_wait);
     if let (Some(wait), Engine::Cluster(cluster)) = (turn.wait.take(), &turn.server.engine) {
         turn.connection.hold(from, wait, cluster.now());
     }
@@ -173,11 +177,14 @@ fn find(
 /// Tells the client of this connection which of the values that it keeps are outdated, if it gets that itself. Its replies of
 /// this turn begin at `from`, and may have to wait in a cluster.
 fn invalidate(connection: &mut Connection, tracking: &mut Tracking, from: &mut usize, may_wait: bool) {
-    if tracking.client(connection.number).is_some_and(|client| client.redirect.is_none()) {
-        let notices = tracking.take(connection.number);
-        // In RESP2, only another connection can get them.
-        if connection.speaks_resp3 {
-            invalidation::tell_in_turn(connection, &notices, from, may_wait);
-        }
+    if tracking.client(connection.number).is_none_or(|client| client.redirect.is_some()) {
+        return;
+    }
+    let notices = tracking.take(connection.number);
+    // In RESP2, only another connection can get them.
+    if connection.speaks_resp3
+        && let Some(client) = tracking.client(connection.number)
+    {
+        invalidation::tell_in_turn(connection, &notices, &client.prefixes, from, may_wait);
     }
 }

@@ -106,6 +106,8 @@ impl Turn<'_> {
             let selected = (turn.connection.database, turn.connection.refused_select);
             let mut host = Running {
                 turn,
+                declared_keys: keys,
+                has_tracked: false,
                 may_write,
                 busy: Busy::Reading,
                 began: Instant::now(),
@@ -165,11 +167,27 @@ impl Turn<'_> {
 /// The server, for a script that runs.
 struct Running<'a, 'b> {
     turn: &'a mut Turn<'b>,
+    declared_keys: &'a [&'a [u8]],
+    /// True if the declared keys were tracked after the script's last write.
+    has_tracked: bool,
     may_write: bool,
     busy: Busy,
     began: Instant,
     /// How long it had run when the other clients were last answered.
     answered: Duration,
+}
+
+impl Running<'_, '_> {
+    /// Tracks all declared keys when the script executes a read command, as Redis 7.0 does.
+    fn track_declared_keys(&mut self, spec: &Spec) {
+        if spec.writes() {
+            // A write invalidates its keys, which ends their tracking.
+            self.has_tracked = false;
+        } else if spec.has(table::READS) && !self.has_tracked {
+            self.has_tracked = true;
+            self.turn.server.tracking.reads(self.turn.connection.number, self.declared_keys.iter().copied());
+        }
+    }
 }
 
 impl Host for Running<'_, '_> {
@@ -204,6 +222,7 @@ impl Host for Running<'_, '_> {
             self.busy = Busy::HasWritten;
             turn.unit = turn.unit.map(|unit| Unit { has_room: Some(true), ..unit });
         }
+        self.track_declared_keys(spec);
     }
 
     fn may_go_on(&mut self) -> Result<(), &'static str> {
