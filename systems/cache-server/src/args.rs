@@ -1,21 +1,22 @@
 //! The command line. All flags are checked before the program does anything else.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use cache::Bugs;
-use cache::command::Preview;
 use cache::map::Traits;
+use cache::placement::Strategy;
 use cache::store::{Limit, Policy};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, Subcommand, ValueEnum};
 use node::cluster::{Cluster, ClusterFlags};
-use node::tls::{BadTls, ClientFlags, Tls};
+use node::tls::{BadTls, Tls};
 use node::{Password, Security};
 
-use crate::outgoing::Address;
+use crate::admin;
 use crate::tls::TlsFlags;
 
 /// The port of Redis.
@@ -91,6 +92,12 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "STATE", default_value = "new", requires = "initial_cluster")]
     initial_cluster_state: ClusterState,
 
+    /// How a new cluster assigns shards to nodes: balanced evens out the load exactly, and ring uses consistent
+    /// hashing with virtual nodes. It can't be changed later [default: the cluster's placement; balanced for a new
+    /// cluster]
+    #[arg(long, value_name = "STRATEGY", value_parser = strategy(), requires = "initial_cluster")]
+    placement: Option<Strategy>,
+
     /// This node's share of the data, relative to the other nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000), requires = "initial_cluster")]
     weight: u32,
@@ -127,28 +134,8 @@ pub(crate) struct Flags {
 /// What else the program does.
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Action {
-    /// Preview which data would move if nodes were added or removed, without changing anything
-    Plan {
-        /// Client address of any running node
-        #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379", value_parser = address)]
-        node: Address,
-
-        /// Node to add, given as its weight and optional zone; repeatable
-        #[arg(long, value_name = "WEIGHT[:ZONE]", value_parser = new_node)]
-        add: Vec<String>,
-
-        /// Node to remove, given as its number in `CACHE STATUS`, such as n4, or its id in `CLUSTER NODES`;
-        /// repeatable
-        #[arg(long, value_name = "ID")]
-        remove: Vec<String>,
-
-        /// Password for --node; empty means no password
-        #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
-        requirepass: Option<Secret>,
-
-        #[command(flatten)]
-        tls: ClientFlags,
-    },
+    #[command(flatten)]
+    Admin(admin::Command),
 }
 
 /// The environment variable for `--requirepass`. Unlike a flag, it does not show in the list of processes.
@@ -208,6 +195,7 @@ Examples:
   cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt
   cache-server --port 7001 --name n1 \\
     --initial-cluster n1=http://127.0.0.1:8001,n2=http://127.0.0.1:8002,n3=http://127.0.0.1:8003
+  cache-server status --node 127.0.0.1:7001
   cache-server plan --node 127.0.0.1:7001 --add 1";
 
 /// The checked flags.
@@ -259,6 +247,8 @@ pub(crate) struct ClusterPlan {
     /// The host and the port to which clients are sent, if they differ from those of the listener.
     pub(crate) announced: (Option<String>, Option<u16>),
     pub(crate) traits: Traits,
+    /// The placement that this node requires. Without one, it accepts the cluster's.
+    pub(crate) strategy: Option<Strategy>,
     /// The window of async mode, if this node wants it.
     pub(crate) window: Option<Duration>,
     pub(crate) bugs: Bugs,
@@ -322,16 +312,10 @@ impl Flags {
         let announced = (self.cluster_announce_ip.clone(), self.cluster_announce_port);
         let mut security = ports.node;
         security.password = plan.password.as_deref().map_or(Password::NONE, Password::new);
-        let cluster = ClusterPlan { place, data_dir, announced, traits, window, bugs, security };
+        let strategy = self.placement;
+        let cluster = ClusterPlan { place, data_dir, announced, traits, strategy, window, bugs, security };
         Ok(Plan { cluster: Some(cluster), ..plan })
     }
-}
-
-/// Looks an address up. The server listens on IPv4 unless `--bind` says otherwise.
-fn address(text: &str) -> Result<Address, String> {
-    let found: Vec<SocketAddr> = text.to_socket_addrs().map_err(|why| why.to_string())?.collect();
-    let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
-    first.map(|socket| Address::new(*socket, text)).ok_or_else(|| "no such address".to_owned())
 }
 
 /// Checks a host name or an IP address. Clients get it without the brackets of IPv6.
@@ -347,9 +331,10 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Checks a weight, which may be followed by a zone.
-fn new_node(text: &str) -> Result<String, &'static str> {
-    Preview::new_node(text).map(|_| text.to_owned()).ok_or("the weight must be between 1 and 1000")
+/// Parses the name of a placement strategy.
+fn strategy() -> impl TypedValueParser<Value = Strategy> {
+    let names = PossibleValuesParser::new(Strategy::ALL.iter().map(|strategy| strategy.name()));
+    names.map(|name| Strategy::from_name(&name).expect("the parser accepts only these names"))
 }
 
 /// Parses a number of bytes.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal, Shard};
+use cache::placement::Strategy;
 use cache::policy::Policy;
 use cache::replication::{Fault, Hello, Message, Node, Refused};
 use cache::reply::Counts;
@@ -19,9 +20,13 @@ use node::{Clock, Security};
 use raft::{Mono, NodeId};
 
 use crate::args::ClusterPlan;
-use crate::control::{self, Asker, Control, Event, Request};
+use crate::control::{Asker, Control, Event, Request};
 use crate::incoming::{self, Incoming, Said};
+use crate::map_log::MapLog;
+use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
+use crate::status::{self, Observer};
+use crate::strategy::{self, PlacementError};
 use crate::topology::first_slot;
 
 /// The first `mio` token of outgoing streams. Those of incoming streams follow behind them.
@@ -64,7 +69,10 @@ pub(crate) struct Cluster {
     timers: Timers,
     /// The window of async mode that the flags ask for.
     window: Option<Duration>,
-
+    /// The placement that the flags require.
+    strategy: Option<Strategy>,
+    pub(crate) members: Members,
+    map_log: MapLog,
     /// The nodes that have handed over everything, each with the last shard that it served, and when that was.
     drained: BTreeMap<NodeId, (usize, Duration)>,
 }
@@ -78,6 +86,9 @@ pub(crate) enum Stop {
     /// Its copies cannot be used any more.
     #[error("{0}")]
     Fault(#[from] Fault),
+    /// `--placement` contradicts the cluster.
+    #[error("{0}")]
+    Placement(#[from] PlacementError),
     /// The Raft node has ended: the reason and the exit code.
     #[error("{0}")]
     Raft(String, u8),
@@ -102,20 +113,24 @@ impl Cluster {
         control: Control,
     ) -> Result<Cluster, Stop> {
         let mut early = Vec::new();
-        let (id, clock) = loop {
+        let (id, members) = loop {
             match control.events.recv() {
-                Ok(Event::Started(id, clock)) => break (id, clock),
+                Ok(Event::Started(id, members)) => break (id, members),
                 Ok(Event::Ended(why, code)) => return Err(Stop::Raft(why, code)),
                 Ok(Event::Leave) => return Err(Stop::Left),
                 Ok(event) => early.push(event),
                 Err(_) => return Err(Stop::Raft("the Raft thread has ended".to_owned(), crate::ELSE)),
             }
         };
+        let clock = members.0.clock().clone();
         let address = announced(plan, clients);
         let founders = plan.place.members.iter().count();
         Ok(Cluster {
             node: new_node(id, plan.bugs),
-            policy: Policy::new(address, founders).with_traits(plan.traits.clone()).with_window(plan.window),
+            policy: Policy::new(address, founders)
+                .with_traits(plan.traits.clone())
+                .with_window(plan.window)
+                .with_strategy(plan.strategy),
             name: plan.place.members.token().to_owned(),
             security: plan.security.clone(),
             announces_tls,
@@ -130,7 +145,9 @@ impl Cluster {
             early,
             timers: Timers::default(),
             window: plan.window,
-
+            strategy: plan.strategy,
+            members,
+            map_log: MapLog::default(),
             drained: BTreeMap::new(),
         })
     }
@@ -152,7 +169,17 @@ impl Cluster {
 
     /// Requests the state on which all nodes have agreed. Returns whether the request was accepted.
     pub(crate) fn ask_status(&self, asker: Asker) -> bool {
-        self.control.requests.try_send(Request::Status(asker, self.node.incarnation())).is_ok()
+        self.control.requests.try_send(Request::Status(asker, self.observer())).is_ok()
+    }
+
+    /// Renders `CACHE STATUS LOCAL` from the newest map that this process has, which may be outdated.
+    pub(crate) fn local_status(&self) -> String {
+        status::lines(self.node.map(), &self.members, &self.observer())
+    }
+
+    fn observer(&self) -> Observer {
+        let down = self.node.peers().map(|(peer, ..)| peer).filter(|peer| !self.hears(*peer)).collect();
+        Observer { node: self.node.id(), incarnation: self.node.incarnation(), down }
     }
 
     /// Requests the removal of the node with this id or name. Returns whether the request was accepted.
@@ -322,7 +349,13 @@ impl Cluster {
         }
     }
 
-    fn learn(&mut self, map: &Arc<Map>) -> Result<(), Fault> {
+    fn learn(&mut self, map: &Arc<Map>) -> Result<(), Stop> {
+        strategy::check(self.strategy, map)?;
+        // Before it has registered, a process replays old changes from its log.
+        if self.node.is_registered() {
+            let down = self.observer().down;
+            self.map_log.record(self.node.map(), map, &self.members, &down);
+        }
         let forced = map.forced.saturating_sub(self.node.map().forced);
         if forced > 0 && self.node.is_registered() {
             tracing::warn!(
@@ -360,7 +393,7 @@ impl Cluster {
         let (was, now) = (&self.node.map().async_mode, &map.async_mode);
         if !self.node.map().is_founded() {
             if map.is_founded() && now.window != self.window {
-                let (mode, window) = (control::replication(now), now.window);
+                let (mode, window) = (status::replication(now), now.window);
                 tracing::warn!(
                     mode,
                     ?window,

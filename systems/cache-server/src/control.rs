@@ -10,12 +10,13 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cache::map::{AsyncMode, Incarnation, Machine, Map, Proposal, Reply, Shard};
+use cache::map::{Machine, Map, Proposal, Reply};
+use cache::placement::Strategy;
 use mio::Waker;
 use node::cluster::{JoinError, join_secured};
 use node::place::Misplaced;
-use node::{Clock, End, Hooks};
-use raft::NodeId;
+use node::{End, Hooks};
+use raft::{Change, Membership, NodeId};
 use replica::{Halt, Outcome};
 use tokio::sync::{mpsc as queue, watch};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -23,8 +24,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::{ClusterPlan, Plan};
 use crate::figures::Figures;
+use crate::members::Members;
 use crate::outgoing::Address;
-use crate::{housekeeping, topology};
+use crate::status::{self, Observer};
+use crate::{housekeeping, strategy, topology};
 
 /// The capacity of the request queue. Proposals that do not fit are repeated anyway.
 const QUEUE: usize = 1024;
@@ -46,8 +49,8 @@ const LATE: &str = "CLUSTERDOWN no leader answers";
 /// Events for the event loop.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// The Raft node has started, with this number and these clocks.
-    Started(NodeId, Clock),
+    /// The Raft node has started, with this number.
+    Started(NodeId, Members),
     /// The map has changed.
     Map(Arc<Map>),
     /// Another process has connected.
@@ -70,7 +73,7 @@ pub(crate) type Asker = (usize, u64);
 pub(crate) enum Request {
     Propose(Proposal),
     /// Return the state on which all nodes have agreed, to this process.
-    Status(Asker, Incarnation),
+    Status(Asker, Observer),
     /// Propose this for an operator, and report the outcome.
     Decide(Asker, Proposal),
     /// Remove the node with this id or name, and report the outcome. The nodes are down, as far as this process can tell.
@@ -143,8 +146,12 @@ async fn run(
     let joined =
         join_secured(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
     let (own, handle) = joined.map_err(|why| (said(&why, &plan.place.name), why.exit_code()))?;
-    notify.send(Event::Started(own, handle.clock().clone()));
-    let _housekeeping = AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map)));
+    notify.send(Event::Started(own, Members(handle.clone())));
+    let _housekeeping =
+        AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map.clone())));
+    if plan.strategy == Some(Strategy::Ring) {
+        tokio::spawn(strategy::select_ring(handle.clone()));
+    }
     loop {
         let request = tokio::select! {
             request = asked.recv() => request,
@@ -155,11 +162,13 @@ async fn run(
             None | Some(Request::Stop) => return Ok(handle.stop().await),
             Some(Request::Propose(proposal)) => {
                 // The result is ignored: an accepted proposal shows in the map, and any other is proposed again.
-                tokio::spawn(async move { drop(handle.write(proposal.encode(), None).await) });
+                let command = map.borrow().encode(&proposal);
+                tokio::spawn(async move { drop(handle.write(command, None).await) });
             }
-            Some(Request::Status(asker, process)) => {
+            Some(Request::Status(asker, observer)) => {
                 tokio::spawn(async move {
-                    let status = tokio::time::timeout(PATIENCE, status(&handle, own, process)).await;
+                    let status =
+                        tokio::time::timeout(PATIENCE, read_status(&Members(handle), &observer)).await;
                     let late = || Err(LATE.to_owned());
                     notify.send(Event::Status(asker, status.unwrap_or_else(|_elapsed| late())));
                 });
@@ -208,7 +217,7 @@ async fn forget(
     let asked = String::from_utf8_lossy(id);
     let named = map.nodes.keys().copied().find(|node| handle.name(*node).is_some_and(|name| name == asked));
     let Some(node) = named.or_else(|| topology::node_of(id, map)) else {
-        return Err(format!("ERR Unknown node {asked}"));
+        return forget_unregistered(&Members(handle.clone()), &asked, map).await;
     };
     if let (None, Some(name), true) = (named, handle.name(node), asked == node.to_string()) {
         // Numbers look like names, and a replaced node has another number.
@@ -223,6 +232,23 @@ async fn forget(
     // A node that is down holds nothing that could be lost by its removal.
     let is_gone = gone.contains(&node);
     decide(handle, &if is_gone { Proposal::Leave { node } } else { Proposal::Remove { node } }).await
+}
+
+/// Removes a Raft member that has never registered in the map, such as a node that was rejected while it joined.
+async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result<String, String> {
+    let Some(node) = members.unregistered(map).into_iter().find(|node| members.name(*node) == name) else {
+        return Err(format!("ERR Unknown node {name}"));
+    };
+    if !map.is_founded() {
+        return Err("ERR the cluster is still waiting for its initial nodes".to_owned());
+    }
+    // If the node registers meanwhile, housekeeping notices that Raft has removed it, and removes it from the map.
+    let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
+    match tokio::time::timeout(DECISION, members.0.change(removal)).await {
+        Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),
+        Ok(Ok(Outcome::Unknown(_))) | Err(_) => Err(UNSURE.to_owned()),
+        Ok(Ok(_) | Err(())) => Ok(DONE.to_owned()),
+    }
 }
 
 /// Proposes a change for an operator. Without an answer, as when the Raft leader has just ended, it is proposed again: the
@@ -307,70 +333,11 @@ fn hooks(notify: &Notify, figures: Arc<Figures>, newest: watch::Sender<Arc<Map>>
     }
 }
 
-/// The state on which all nodes have agreed, as lines of names and values.
-///
-/// The process that is asked knows whether the map already names it. If not, the copies of its node are gone, although the map
-/// still lists them.
-async fn status(handle: &node::Handle<Machine>, own: NodeId, process: Incarnation) -> Result<String, String> {
-    use std::fmt::Write as _;
-    let map = match handle.read(()).await {
-        Outcome::Done(Reply::Map(map)) => map,
-        Outcome::Failed(why) => return Err(format!("CLUSTERDOWN {why}")),
-        _ => return Err("CLUSTERDOWN no answer".to_owned()),
-    };
-    let status = handle.status().replica;
-    let is_known = map.incarnation(own) == Some(process);
-    let copies = |shard: &Shard| shard.members.len() - usize::from(!is_known && shard.members.contains(&own));
-    let smallest = map.shards.iter().map(copies).min().unwrap_or(0);
-    let mut out = format!(
-        "leader:{}\r\nterm:{}\r\nversion:{}\r\nlosses:{}\r\nsmallest_set:{smallest}\r\n\
-         forced:{}\r\nunplaced:{}\r\nmoves:{}\r\nreplication:{}\r\nlost_writes:{}\r\n\
-         unknown_losses:{}\r\n",
-        status.leader.map_or(0, |leader| leader.0),
-        status.term.0,
-        map.version.0,
-        map.losses,
-        map.forced,
-        unplaced(&map),
-        if map.placement.is_paused { "paused" } else { "on" },
-        replication(&map.async_mode),
-        map.async_mode.lost_writes,
-        map.async_mode.unknown_losses(),
-    );
-    if let Some(window) = map.async_mode.window {
-        let _ = write!(out, "async_window:{}\r\n", window.as_millis());
+/// Renders `CACHE STATUS` from a linearizable read of the map.
+async fn read_status(members: &Members, observer: &Observer) -> Result<String, String> {
+    match members.0.read(()).await {
+        Outcome::Done(Reply::Map(map)) => Ok(status::lines(&map, members, observer)),
+        Outcome::Failed(why) => Err(format!("CLUSTERDOWN {why}")),
+        _ => Err("CLUSTERDOWN no answer".to_owned()),
     }
-    let voters: Vec<String> = handle.known_members().voters().iter().map(|node| node.0.to_string()).collect();
-    let _ = write!(out, "voters:{}\r\n", voters.join(","));
-    for node in &map.leaving {
-        let _ = write!(out, "leaving:{}\r\n", node.0);
-    }
-    for node in map.nodes.keys() {
-        if let Some(name) = handle.name(*node) {
-            let _ = write!(out, "name:{},{name}\r\n", node.0);
-        }
-    }
-    for (node, known) in &map.nodes {
-        let leads = map.shards.iter().filter(|shard| shard.primary == Some(*node)).count();
-        let _ = write!(out, "node:{},{},{},{leads}\r\n", node.0, known.incarnation, known.address);
-    }
-    Ok(out)
-}
-
-/// How a cluster replicates, in one word.
-pub(crate) fn replication(mode: &AsyncMode) -> &'static str {
-    if mode.window.is_some() { "async" } else { "sync" }
-}
-
-/// How many shards have a member or a primary that is not the one where they belong.
-fn unplaced(map: &Map) -> usize {
-    // After nodes came or left, it takes a second until the map says where shards belong now.
-    let is_new = map.is_founded() && map.placement.changed != map.placement.of;
-    let all = if is_new { map.next_homes() } else { map.placement.homes.clone() };
-    let is_home = |(number, shard): &(usize, &Shard)| {
-        let homes = all.get(*number).map_or(&[][..], Vec::as_slice);
-        homes.iter().copied().collect::<BTreeSet<NodeId>>() == shard.members
-            && homes.first().copied() == shard.primary
-    };
-    map.shards.iter().enumerate().filter(|shard| !is_home(shard)).count()
 }

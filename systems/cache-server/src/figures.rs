@@ -102,7 +102,7 @@ impl Figures {
 }
 
 /// How many shards a node should hold, and does not hold in sync.
-fn missing(map: &Map, own: NodeId) -> usize {
+pub(crate) fn missing(map: &Map, own: NodeId) -> usize {
     let should = |shard: usize| map.homes(shard).any(|home| home == own);
     let lacks = |shard: usize| !map.shards[shard].members.contains(&own);
     // Before the first shards are assigned, no node holds any.

@@ -33,7 +33,9 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
                 drop(handle.change(removes).await);
             }
         }
-        if may_vote(&members, own) {
+        // A node that exits while it joins, for example because of a wrong `--placement`, must not count for the quorum.
+        let is_registered = map.borrow().nodes.contains_key(&own);
+        if is_registered && may_vote(&members, own) {
             let votes =
                 |members: &Membership| may_vote(members, own).then_some(Change::Promote(own)).ok_or(());
             drop(handle.change(votes).await);

@@ -9,6 +9,7 @@
 //! a greeting of their own. With `tls`, handshakes of clients have a thread, too.
 #![forbid(unsafe_code)]
 
+mod admin;
 mod args;
 mod backlog;
 mod cluster;
@@ -21,11 +22,15 @@ mod figures;
 mod housekeeping;
 mod incoming;
 mod invalidation;
+mod map_log;
+mod members;
 mod monitor;
 mod outgoing;
 mod preview;
 mod replicas;
 pub mod server;
+mod status;
+mod strategy;
 mod tls;
 mod topology;
 mod tracking;
@@ -75,15 +80,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
         }
     };
-    if let Some(Action::Plan { node, add, remove, requirepass, tls }) = &flags.action {
-        return match preview::ask(node, add, remove, requirepass.as_ref(), tls.tls()) {
-            // If standard output is closed, there is no reader.
-            Ok(text) => {
-                let _ = writeln!(std::io::stdout(), "{text}");
-                ExitCode::SUCCESS
-            }
-            Err(why) => complain(&format!("plan: {}: {why}", node.socket), ELSE),
-        };
+    if let Some(Action::Admin(command)) = &flags.action {
+        return admin::run(command);
     }
     let plan = match flags.plan() {
         Ok(plan) => plan,
@@ -117,6 +115,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     match run(&plan, &mut server, signals) {
         End::Cluster(Stop::Left) => ExitCode::SUCCESS,
         End::Cluster(Stop::Raft(why, code)) => complain(&why, code),
+        End::Cluster(Stop::Placement(error)) => complain(&error.to_string(), WRONG),
         End::Cluster(Stop::Fault(fault)) => {
             complain(&format!("{fault}; restart this node to fetch new copies"), FENCED)
         }

@@ -55,14 +55,47 @@ fn ranges(map: &Map, drained: &BTreeMap<usize, NodeId>) -> Vec<(NodeId, u16, u16
     ranges
 }
 
-/// Writes the reply to a subcommand. Only primaries are listed, since replicas serve no clients.
+/// Returns the address at which a node serves clients.
+pub(crate) fn host_and_port(map: &Map, node: NodeId) -> (String, i64) {
+    let address = map.nodes.get(&node).map_or("", |known| &known.address);
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
+    (host.trim_matches(['[', ']']).to_owned(), port.parse().unwrap_or(0))
+}
+
+/// Writes the reply to `CACHE LOCATE`: the key's slot and shard, and the name, address and role of each of its nodes.
+pub(crate) fn locate(key: &[u8], cluster: &Cluster, out: &mut dyn Sink) {
+    let map = cluster.node.map();
+    let slot = slots::slot(key);
+    let number = slots::shard(slot);
+    let shard = &map.shards[usize::from(number)];
+
+    let mut nodes: Vec<(NodeId, &str)> = shard.primary.iter().map(|node| (*node, "primary")).collect();
+    let replicas = shard.members.iter().copied().filter(|node| Some(*node) != shard.primary);
+    nodes.extend(replicas.map(|node| (node, "replica")));
+    let pending = map.homes(number.into()).filter(|node| !shard.members.contains(node));
+    nodes.extend(pending.filter(|node| map.nodes.contains_key(node)).map(|node| (node, "pending")));
+
+    out.map(3);
+    let out = out.bytes();
+    for (name, value) in [("slot", slot), ("shard", number)] {
+        reply::text(out, name.as_bytes());
+        reply::integer(out, value.into());
+    }
+    reply::text(out, b"nodes");
+    reply::list(out, nodes.len());
+    for (node, role) in nodes {
+        let address = map.nodes.get(&node).map_or("", |known| &known.address);
+        reply::texts(out, &[&cluster.members.name(node), address, role]);
+    }
+}
+
+/// Writes the reply to a subcommand of `CLUSTER`.
+///
+/// Replicas are not listed. Clients keep one role per address, so a client that first saw a node as the replica of one
+/// shard would leave it out of `SCAN` and `FLUSHALL`, although it is the primary of other shards.
 pub(crate) fn topology(asked: &command::Cluster, cluster: &Cluster, out: &mut dyn Sink) {
     let (node, map) = (&cluster.node, cluster.node.map());
-    let place = |node: NodeId| {
-        let address = map.nodes.get(&node).map_or("", |known| &known.address);
-        let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
-        (host.trim_matches(['[', ']']).to_owned(), port.parse::<i64>().unwrap_or(0))
-    };
+    let place = |node: NodeId| host_and_port(map, node);
     let is_down = |other: NodeId| other != node.id() && !cluster.hears(other);
     match asked {
         command::Cluster::KeySlot(key) => reply::integer(out.bytes(), slots::slot(key).into()),

@@ -4,6 +4,7 @@ use cache::command::table::Spec;
 use cache::reply::{self, Counts, Sink};
 use cache::store::Limit;
 
+use super::role::Role;
 use crate::engine::Engine;
 use crate::server::Server;
 
@@ -90,7 +91,7 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
                  tracking_total_items:{pairs}\r\ntracking_total_prefixes:{prefixes}\r\n"
             ),
         ),
-        ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
+        ("Replication", Role::from_engine(&server.engine).info()),
         ("Cluster", format!("cluster_enabled:{enabled}\r\n")),
         ("Keyspace", keyspace.concat()),
     ];

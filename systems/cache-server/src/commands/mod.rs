@@ -11,6 +11,7 @@ mod clients;
 mod info;
 mod operator;
 mod password;
+mod role;
 mod script;
 mod session;
 mod settings;

@@ -8,16 +8,13 @@ use cache::{Command, reply};
 use super::{Done, Turn, error};
 use crate::cluster::Cluster;
 use crate::connection::Blocked;
+use crate::engine::Engine;
 use crate::preview;
-use crate::topology::topology;
+use crate::topology::{locate, topology};
 
 impl Turn<'_> {
     pub(super) fn cluster_command(&mut self, command: Command) -> Done {
-        let cluster = self
-            .server
-            .engine
-            .cluster()
-            .ok_or_else(|| error("ERR This instance has cluster support disabled"))?;
+        let cluster = require_cluster(&mut self.server.engine)?;
         let (asker, connection) = ((self.place, self.connection.number), &mut *self.connection);
         // The Raft thread answers these.
         let wait = |is_asked: bool| {
@@ -46,6 +43,27 @@ impl Turn<'_> {
         }
         Ok(())
     }
+
+    /// Executes `CACHE LOCATE`.
+    pub(super) fn locate(&mut self, key: &[u8]) -> Done {
+        let cluster = require_cluster(&mut self.server.engine)?;
+        if cluster.is_starting() {
+            return Err(Refusal::Later);
+        }
+        self.connection.sink(|out| locate(key, cluster, out));
+        Ok(())
+    }
+
+    /// Executes `CACHE STATUS LOCAL`.
+    pub(super) fn local_status(&mut self) -> Done {
+        let cluster = require_cluster(&mut self.server.engine)?;
+        reply::text(&mut self.connection.replies, cluster.local_status().as_bytes());
+        Ok(())
+    }
+}
+
+fn require_cluster(engine: &mut Engine) -> Result<&mut Cluster, Refusal> {
+    engine.cluster().ok_or_else(|| error("ERR This instance has cluster support disabled"))
 }
 
 /// Writes, for each shard of which this process has an in-sync copy, the number of its last record and the digest of its

@@ -9,6 +9,7 @@ use cache::command::{Client, Hello, number};
 use cache::reply::{self, Counts};
 
 use super::info::{REDIS, commands, info, mode};
+use super::role::Role;
 use super::{Done, Turn, error, is};
 use crate::connection::Connection;
 use crate::engine::Engine;
@@ -22,6 +23,12 @@ impl Turn<'_> {
         match spec.name {
             "auth" => return self.log_in(&words[1..]).and_then(|()| self.status("OK")),
             "select" => return self.select(words[1]),
+            "role" => {
+                Role::from_engine(&self.server.engine).write(&mut self.connection.replies);
+                return Ok(());
+            }
+            "cache" if has(1, "locate") && words.len() == 3 => return self.locate(words[2]),
+            "cache" if has(1, "status") && has(2, "local") && words.len() == 3 => return self.local_status(),
             "slowlog" if !has(1, "help") => return self.slowlog(words),
             "command" if has(1, "getkeys") && words.len() > 2 => return self.keys_of(&words[2..]),
             "config" if has(1, "set") => return self.config_set(&words[2..]),

@@ -13,7 +13,9 @@ use crate::running::{PATIENCE, until};
 
 /// Commands that both servers have. Left out are `IFEQ`, which Redis 7.0 does not have, `DBSIZE`, which counts expired
 /// keys in Redis, and `GETEX` with an invalid time, which Redis refuses only if the key exists.
-const COMMANDS: [&str; 143] = [
+const COMMANDS: [&str; 145] = [
+    "ROLE",
+    "ROLE x",
     "GET a",
     "GET b",
     "GET",
@@ -161,7 +163,7 @@ const COMMANDS: [&str; 143] = [
 
 /// Commands about client-side caching, and some that change or read keys. `ID` stands for the number of the last connection.
 /// Left out is `NOLOOP` without `BCAST`: Redis forgets that such a client keeps a value when it changes the key itself.
-const TRACKING: [&str; 44] = [
+const TRACKING: [&str; 50] = [
     "CLIENT TRACKING ON",
     "CLIENT TRACKING ON",
     "CLIENT TRACKING ON OPTIN",
@@ -205,6 +207,12 @@ const TRACKING: [&str; 44] = [
     "DEL a",
     "EXPIRE b 1000",
     "GETDEL ab",
+    "MSET b 1 ab 2 a 3 b 4",
+    "DEL b a ab",
+    "EVAL \"return 1\" 1 a",
+    "EVAL_RO \"return redis.call('get', KEYS[1])\" 2 a b",
+    "EVAL \"redis.call('set', KEYS[1], 1) return redis.call('get', KEYS[2])\" 3 b a ab",
+    "EVAL \"return redis.call('set', KEYS[1], 1)\" 2 a b",
     "FLUSHALL",
 ];
 
@@ -369,10 +377,34 @@ fn invalidations_match_redis() {
     let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 20_000 } else { 2_500 };
     for _ in 0..count {
         let (client, command) = (random.below(3), TRACKING[random.below(TRACKING.len())]);
+        // In broadcast mode, Redis ignores `NOLOOP` for the writes of a script.
+        if command.contains("'set'") {
+            let modes = [&mut ours, &mut redis].map(|clients| clients.ask(client, "CLIENT TRACKINGINFO"));
+            if modes[0][client].contains("noloop") {
+                continue;
+            }
+        }
         steps.push(format!("{client}: {command}"));
         let recent = &steps[steps.len().saturating_sub(60)..];
         assert_eq!(ours.ask(client, command), redis.ask(client, command), "{recent:#?}");
     }
+}
+
+/// The test above ignores the order of lines. Here, the messages must be identical.
+#[test]
+fn broadcast_invalidations_are_batched_as_in_redis() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(redis) = start("redis-server", folder.path(), &["--save", ""]) else {
+        return println!("skipped: redis-server is not installed");
+    };
+    let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
+    let [ours, redis] = [ours, redis].map(|mut server| {
+        server.ask("HELLO 3\r\nCLIENT TRACKING ON BCAST PREFIX b PREFIX a");
+        let replies = server.ask("MSET b2 1 a2 1 c 1 a1 1\r\nSET b1 1\r\nSET a2 2") + &server.ask("");
+        replies.replace("$5\r\n<end>\r\n", "").replace("\r\n", " ")
+    });
+    assert_eq!(ours, redis);
+    assert!(ours.ends_with("invalidate *2 $2 a1 $2 a2 >2 $10 invalidate *2 $2 b1 $2 b2 "), "{ours}");
 }
 
 pub(crate) struct Random(u64);

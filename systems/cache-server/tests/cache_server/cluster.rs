@@ -29,7 +29,12 @@ impl Cluster {
 
     /// Starts three nodes with these flags, and waits until each holds every shard.
     pub(crate) fn start_with(more: &[&str]) -> Cluster {
-        let ports = || (0..3).map(|_| Port::reserve().unwrap()).collect::<Vec<_>>();
+        Cluster::start_nodes(3, more)
+    }
+
+    /// Starts `count` nodes with these flags, and waits until every shard has three copies.
+    pub(crate) fn start_nodes(count: usize, more: &[&str]) -> Cluster {
+        let ports = || (0..count).map(|_| Port::reserve().unwrap()).collect::<Vec<_>>();
         let (clients, peers, admin) = (ports(), ports(), ports());
         let all = peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
         let all = all.collect::<Vec<_>>().join(",");
@@ -51,6 +56,24 @@ impl Cluster {
         let cluster = Cluster { nodes, flags, peers, admin };
         cluster.until_whole();
         cluster
+    }
+
+    /// Starts a new node that joins the cluster, with these flags only.
+    pub(crate) fn join(&mut self, more: &[&str]) {
+        self.peers.push(Port::reserve().unwrap());
+        let all = self.peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
+        let folder = tempfile::tempdir().unwrap();
+        let own = [
+            ("--name", format!("n{}", self.peers.len())),
+            ("--initial-cluster", all.collect::<Vec<_>>().join(",")),
+            ("--initial-cluster-state", "existing".to_owned()),
+            ("--data-dir", folder.path().join("data").display().to_string()),
+        ];
+        let mut flags: Vec<String> =
+            own.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+        flags.extend(more.iter().map(ToString::to_string));
+        self.nodes.push(Running::start_with(Port::reserve().unwrap(), folder, &flags));
+        self.flags.push(flags);
     }
 
     /// Waits until the map names all current processes, and each holds every shard.

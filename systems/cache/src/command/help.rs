@@ -27,7 +27,8 @@ const HELP: [Help; 9] = [
     Help {
         name: "CACHE",
         subcommands: &[
-            ["STATUS", "What the nodes have agreed on: leader, processes, smallest set, losses."],
+            ["STATUS [LOCAL]", "The cluster map. LOCAL returns this node's view, and needs no Raft leader."],
+            ["LOCATE <key>", "The slot and the shard of a key, and the nodes that hold it."],
             ["DIGEST", "The last record and a digest of each shard that this node holds."],
             ["TAKEOVER", "Serve what only this node still holds, though its other copies may return."],
             [

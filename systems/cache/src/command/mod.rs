@@ -396,6 +396,7 @@ impl Command {
                 }
                 _ => Command::FlushAll,
             },
+            (b"role", []) => Command::Other { words: words.to_vec(), keys: Vec::new() },
             _ if matches!(spec.runner, Runner::Server) || matches!(spec.name, "ping" | "echo" | "mset") => {
                 Command::about_server(lower, name, arguments)?
             }

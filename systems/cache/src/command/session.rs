@@ -256,6 +256,18 @@ pub(super) fn cluster(words: &[Bytes]) -> Result<Cluster, Refused> {
         (b"slots" | b"shards" | b"nodes" | b"info" | b"myid" | b"keyslot" | b"forget", _) => {
             return Err(count("cluster", &name));
         }
+        (b"failover", _) => {
+            return Err(Refused::Other(
+                "ERR CLUSTER FAILOVER is not supported: failover is automatic, and a node hands over its \
+                 shards when it receives SIGTERM",
+            ));
+        }
+        (b"replicas" | b"slaves" | b"replicate", _) => {
+            return Err(Refused::Other(
+                "ERR replicas are assigned per shard, not per node: see CACHE LOCATE <key> and \
+                 `cache-server status`",
+            ));
+        }
         _ => return Err(Refused::Subcommand(shown(&words[0]), "CLUSTER")),
     })
 }

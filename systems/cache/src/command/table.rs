@@ -143,6 +143,8 @@ pub const TABLE: &[Spec] = &[
     spec("subscribe", -2, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
     spec("unsubscribe", -1, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
     spec("wait", 3, NO_KEY, NO_SCRIPT, Runner::Server),
+    // New commands go here, because `COMMANDS` is a fixed-size prefix of this table.
+    spec("role", 1, NO_KEY, FAST | NO_SCRIPT, Runner::Server),
 ];
 
 /// `EXISTS` for one key, which does not count as a use of it. `WATCH` needs that; clients cannot send it.
@@ -322,10 +324,11 @@ pub struct Known {
     pub keys: [i64; 3],
 }
 
-/// The table, as far as clients need it.
-pub const COMMANDS: [Known; TABLE.len()] = {
-    let (mut all, mut line) = ([Known { name: "", arity: 0, flag: "", keys: NO_KEY }; TABLE.len()], 0);
-    while line < TABLE.len() {
+/// The first 100 commands of [`TABLE`]. The length is part of this constant's type, so later commands are missing.
+pub const COMMANDS: [Known; 100] = {
+    let mut all = [Known { name: "", arity: 0, flag: "", keys: NO_KEY }; 100];
+    let mut line = 0;
+    while line < all.len() {
         let spec = &TABLE[line];
         let flag = if spec.writes() {
             "write"
@@ -340,7 +343,7 @@ pub const COMMANDS: [Known; TABLE.len()] = {
     all
 };
 
-/// The command with this name, which is in lower case.
+/// Finds a lowercase name in [`COMMANDS`]. Use [`named`] to search all commands.
 pub fn known(name: &[u8]) -> Option<&'static Known> {
     COMMANDS.iter().find(|known| known.name.as_bytes() == name)
 }
@@ -351,7 +354,7 @@ mod tests {
 
     #[test]
     fn commands_have_different_names() {
-        let names: std::collections::BTreeSet<&str> = COMMANDS.iter().map(|known| known.name).collect();
-        assert_eq!(names.len(), COMMANDS.len());
+        let names: std::collections::BTreeSet<&str> = TABLE.iter().map(|spec| spec.name).collect();
+        assert_eq!(names.len(), TABLE.len());
     }
 }

@@ -1,0 +1,99 @@
+//! Renders the output of `cache-server status`: a table of the nodes, and a summary below it.
+
+use cache::slots::SHARDS;
+
+use super::snapshot::{Cluster, Node, Rebalance, Snapshot, State};
+
+const HEADINGS: [&str; 7] = ["NODE", "ADDRESS", "STATE", "SHARDS SERVED", "COPIES HELD", "KEYS", "MEMORY"];
+
+/// Returns the table and the summary, without a final newline.
+pub(super) fn render(snapshot: &Snapshot) -> String {
+    let rows: Vec<Vec<String>> = snapshot.nodes.iter().map(row).collect();
+    let mut lines = vec![node::table(&HEADINGS, &rows), String::new()];
+
+    for node in snapshot.nodes.iter().filter(|node| node.state == State::Unreachable) {
+        if let (Some(name), Some(error)) = (&node.name, &node.error) {
+            lines.push(format!("cannot query {}: {error}", name.escape_debug()));
+        }
+    }
+    match &snapshot.cluster {
+        Some(cluster) => lines.extend(summary(cluster)),
+        None => lines.push("This is a standalone server, so its keys are not replicated.".to_owned()),
+    }
+    lines.join("\n")
+}
+
+fn row(node: &Node) -> Vec<String> {
+    let state = match node.state {
+        State::Up => "up",
+        State::Syncing => "syncing",
+        State::Starting => "starting",
+        State::Joining => "joining",
+        State::Leaving => "leaving",
+        State::Down => "down",
+        State::Unreachable => "unreachable",
+    };
+    let count = |count: Option<u64>| count.map(|count| count.to_string());
+    let cells = [
+        node.name.clone(),
+        node.address.clone(),
+        Some(state.to_owned()),
+        count(node.shards_served),
+        count(node.copies_held),
+        count(node.keys),
+        node.used_memory.map(size),
+    ];
+    cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".to_owned())).collect()
+}
+
+/// Formats a number of bytes with one decimal.
+fn size(bytes: u64) -> String {
+    for (unit, name) in [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")] {
+        if bytes >= unit {
+            return format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit);
+        }
+    }
+    format!("{bytes} B")
+}
+
+fn summary(cluster: &Cluster) -> Vec<String> {
+    let mut lines = Vec::new();
+    lines.push(match &cluster.leader {
+        Some(leader) => format!("Raft leader: {} (term {})", leader.escape_debug(), cluster.term),
+        None => {
+            "Raft leader: none, so this view may be outdated. Is a majority of the nodes running?".to_owned()
+        }
+    });
+    if !cluster.is_founded {
+        lines.push("No shards are assigned yet: the cluster is waiting for its initial nodes.".to_owned());
+        return lines;
+    }
+
+    let paused = if cluster.moves_paused { " (moves are paused)" } else { "" };
+    lines.push(format!("placement:   {}{paused}", cluster.placement.escape_debug()));
+    if let Some(Rebalance { shards, copies, total_copies, primaries }) = cluster.last_rebalance {
+        let verb = if cluster.unplaced_shards == 0 { "moved" } else { "reassigned" };
+        lines.push(format!(
+            "last change: {verb} {shards} of {SHARDS} shards ({copies} of {total_copies} copies) and \
+             {primaries} primaries"
+        ));
+    }
+    let copies = if cluster.min_copies == 1 { "copy" } else { "copies" };
+    lines.push(format!(
+        "replication: {}, at least {} {copies} of every shard",
+        cluster.replication.escape_debug(),
+        cluster.min_copies
+    ));
+    lines.push(match cluster.unplaced_shards {
+        0 => format!("shards:      all {SHARDS} are on their assigned nodes"),
+        unplaced => format!("shards:      {unplaced} of {SHARDS} are not on their assigned nodes"),
+    });
+    if cluster.lost_shards > 0 {
+        lines.push(format!("lost shards: {} lost their last copy and restarted empty", cluster.lost_shards));
+    }
+    if cluster.lost_writes > 0 {
+        lines
+            .push(format!("lost writes: {} acknowledged writes were lost in failovers", cluster.lost_writes));
+    }
+    lines
+}
