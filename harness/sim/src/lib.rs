@@ -44,6 +44,7 @@ pub use run::any_plan::AnyPlan;
 pub use run::options::RunOptions;
 pub use run::plan::Plan;
 pub use run::settings::{Limits, OperatorRequest, Settings};
+pub use run::variant::OptionError;
 pub use run::{CheckedRun, MOST_OPS, PowerCut, RunConfig, RunResult};
 pub use shrink::NotShrunk;
 pub use shrink::recorded_ops::ReplayOp;

@@ -35,6 +35,7 @@ use crate::run::any_plan::AnyName;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
+use crate::run::variant::Variant;
 use crate::run::{Needs, ObservedRun, RunConfig, run};
 use crate::shrink::recorded_ops::{Drained, RecordedOps, ReplayOp};
 
@@ -322,14 +323,14 @@ pub(crate) enum OpSource<'a> {
 /// Simulates a run of a workload on this system, which must have it. Programs can ask for workloads that exist for real
 /// nodes only, and get the ones that these extend.
 pub(crate) fn simulate(
-    system: System,
+    Variant { system, placement }: Variant,
     name: AnyName,
     config: &RunConfig,
     ops: OpSource<'_>,
     options: RunOptions<'_>,
 ) -> ObservedRun {
     let deletes = config.settings.event_store.is_some_and(|own| own.deletes);
-    let run = Simulation { config, ops, options };
+    let run = Simulation { config, ops, options, placement };
     let AnyName::Listed(name) = name else { return run.of(OnGroup(workload::queue())) };
     match (system, name) {
         (System::Cache, Name::Register) => run.of(CacheWorkload(Registers::register())),
@@ -357,11 +358,12 @@ struct Simulation<'a> {
     config: &'a RunConfig,
     ops: OpSource<'a>,
     options: RunOptions<'a>,
+    placement: cache::placement::Strategy,
 }
 
 impl Simulation<'_> {
     fn of<W: Simulated>(self, workload: W) -> ObservedRun {
-        let Simulation { config, ops, options } = self;
+        let Simulation { config, ops, options, placement } = self;
         let ops: Box<dyn Generator<Op = W::Op, Ret = W::Ret>> = match ops {
             OpSource::Plan(plan) => {
                 let mut rng = RandomStream::Ops.rng(config.seed);
@@ -380,7 +382,8 @@ impl Simulation<'_> {
             }
         };
         let ops = OpsOf::new(workload, config.bugs, ops, config.client_nodes(), config.concurrency);
-        let needs = Needs { background: W::HAS_BACKGROUND, situations: W::SITUATIONS, audit: W::AUDIT };
+        let needs =
+            Needs { background: W::HAS_BACKGROUND, situations: W::SITUATIONS, audit: W::AUDIT, placement };
         run(config, Box::new(ops), needs, options)
     }
 }

@@ -30,6 +30,7 @@ pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
 /// Like [`flags`], for any workload.
 pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     let workload = plan.workload();
+    let options = plan.options();
     let plan = plan.base();
     let Plan { nodes, concurrency, rate, time_limit, kinds, .. } = plan;
     let faults = match schedule {
@@ -45,6 +46,9 @@ pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
         "{system}--workload {workload} {faults} --nodes {nodes} --concurrency {concurrency} --rate {rate} --time-limit {}",
         time_limit.as_secs_f64()
     );
+    for (name, value) in options {
+        let _ = write!(words, " --set {name}={value}");
+    }
     for bug in plan.bug_names() {
         let _ = write!(words, " --bug {bug}");
     }

@@ -31,6 +31,11 @@ pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) destination: Destination,
 
+    /// Set an option of the system: placement=ring makes the cache use consistent hashing [default:
+    /// placement=balanced]
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    pub(crate) options: Vec<String>,
+
     /// Seeds to run: from A (inclusive) to B (exclusive), or a single seed
     #[arg(
         long,
@@ -47,7 +52,7 @@ pub(crate) struct SimArgs {
     /// Replay a minimized failure from the replay.json file that a sweep saved
     #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
         "system", "workload", "nemesis", "node_counts", "concurrency", "rate", "time_limit", "seeds", "schedule",
-        "bug", "out", "part",
+        "bug", "out", "part", "options",
     ])]
     pub(crate) replay: Option<PathBuf>,
 

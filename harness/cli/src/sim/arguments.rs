@@ -81,11 +81,16 @@ impl Arguments {
             ..Plan::default()
         };
         check_op_count(&plan)?;
-        let plan = AnyPlan::new(system, workload, plan).ok_or_else(|| {
+        let mut plan = AnyPlan::new(system, workload, plan).ok_or_else(|| {
             let name = system.name();
             let known = system.workload_names().join(", ");
             Refusal::wrong(format_args!("--workload {workload}: {name} can be simulated with {known}"))
         })?;
+        for option in &args.options {
+            let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            plan.set_option(name, value)
+                .map_err(|why| Refusal::wrong(format_args!("--set {}: {why}", option.escape_debug())))?;
+        }
         writable_folder("--out", &args.destination.out)?;
         Ok(Arguments {
             plan,
@@ -104,12 +109,14 @@ impl Arguments {
     pub(super) fn announce(&self) -> String {
         let Plan { nodes, concurrency, rate, time_limit, .. } = self.plan.base();
         let workload = self.plan.workload();
-        let with_bugs = self.plan.base().bug_names();
-        let with_bugs =
-            if with_bugs.is_empty() { String::new() } else { format!(", with {}", with_bugs.join(", ")) };
+        let mut extras: Vec<String> =
+            self.plan.options().iter().map(|(name, value)| format!("{name}={value}")).collect();
+        extras.extend(self.plan.base().bug_names().into_iter().map(str::to_owned));
+        let with_extras =
+            if extras.is_empty() { String::new() } else { format!(", with {}", extras.join(", ")) };
         let pace = if *rate > 0.0 { format!("{rate} ops/s") } else { "no rate limit".to_owned() };
         format!(
-            "seeds: {}..{}\n{} on {}{with_bugs}; {workload} with {}, {pace}, {} s; faults: {}\n{}",
+            "seeds: {}..{}\n{} on {}{with_extras}; {workload} with {}, {pace}, {} s; faults: {}\n{}",
             self.seeds.start,
             self.seeds.end,
             self.plan.base().system(),

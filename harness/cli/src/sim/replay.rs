@@ -11,7 +11,7 @@ use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::stop_on_signal;
 use serde_json::{Value, json};
-use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome, System};
+use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome};
 
 use super::findings::findings;
 use super::{describe, print_trace, series, settings};
@@ -45,7 +45,7 @@ pub(super) fn replay(
     let finding = findings(&checked).into_iter().next();
     let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
     cases.push(TestCase::new(&name, verdict, &finding.map(|finding| finding.sentence).unwrap_or_default()));
-    let system = System::named(&file.system).expect("a file that has run names a system");
+    let system = file.simulated().expect("a file that has run names a system");
     let coverage = series::coverage(system, file.nodes, result);
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
     if as_json {

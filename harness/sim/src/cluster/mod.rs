@@ -142,6 +142,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) bugs: Bugs,
     /// Whether processes also do what servers do [beside](Background) the state machine.
     pub(crate) has_background: bool,
+    /// The placement with which the cache is created.
+    pub(crate) placement: cache::placement::Strategy,
 }
 
 pub(crate) struct SimCluster<M: Machine> {

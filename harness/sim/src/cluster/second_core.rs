@@ -111,6 +111,8 @@ pub(crate) struct Process<'a> {
     /// Whether faults are over, and progress is required.
     pub(crate) is_calm: bool,
     pub(crate) settings: &'a Settings,
+    /// The placement with which the cache is created.
+    pub(crate) placement: cache::placement::Strategy,
 }
 
 /// What second cores of this state machine send to each other.
@@ -258,6 +260,7 @@ impl<M: Machine> SimCluster<M> {
             bugs: self.config.bugs,
             is_calm: self.second.is_calm,
             settings: &self.config.settings,
+            placement: self.config.placement,
         };
         self.nodes[index].second = Some(SecondLoop {
             core: M::Second::begin(&process),

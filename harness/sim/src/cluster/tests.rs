@@ -14,7 +14,14 @@ fn cluster(nodes: u16) -> SimCluster<kv::Store> {
 
 fn cluster_of(seed: u64, nodes: u16) -> SimCluster<kv::Store> {
     let (settings, bugs) = (Settings::plain(), Bugs::none());
-    let mut cluster = SimCluster::new(ClusterConfig { nodes, seed, settings, bugs, has_background: false });
+    let mut cluster = SimCluster::new(ClusterConfig {
+        nodes,
+        seed,
+        settings,
+        bugs,
+        has_background: false,
+        placement: cache::placement::Strategy::default(),
+    });
     for node in 0..usize::from(nodes) {
         cluster.start_process(node);
     }

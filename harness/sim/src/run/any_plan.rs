@@ -7,6 +7,7 @@ use workload::Name;
 use crate::clients::event_store::EventStoreSettings;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
+use crate::run::variant::{OptionError, Variant};
 use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::system::{OpSource, System, simulate};
 
@@ -49,11 +50,12 @@ impl System {
 pub struct AnyPlan {
     base: Plan,
     pub(crate) workload: AnyName,
+    pub(crate) variant: Variant,
 }
 
 impl From<Plan> for AnyPlan {
     fn from(base: Plan) -> AnyPlan {
-        AnyPlan { workload: AnyName::Listed(base.workload), base }
+        AnyPlan { workload: AnyName::Listed(base.workload), variant: base.simulated().into(), base }
     }
 }
 
@@ -62,10 +64,27 @@ impl AnyPlan {
     pub fn new(system: System, workload: &str, plan: Plan) -> Option<AnyPlan> {
         let workload = AnyName::find(system, workload)?;
         let listed = if let AnyName::Listed(name) = workload { name } else { system.workloads()[0] };
-        Some(AnyPlan { base: Plan { system: Some(system), workload: listed, ..plan }, workload })
+        Some(AnyPlan {
+            base: Plan { system: Some(system), workload: listed, ..plan },
+            workload,
+            variant: system.into(),
+        })
     }
 
-    /// Everything but the workload.
+    /// Sets an option of the system, such as the cache's `placement` to `ring`.
+    ///
+    /// # Errors
+    /// The system has no such option, or the value is invalid.
+    pub fn set_option(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+        self.variant.set(name, value)
+    }
+
+    /// Returns the names and values of the options that differ from their defaults.
+    pub fn options(&self) -> Vec<(&'static str, &'static str)> {
+        self.variant.options()
+    }
+
+    /// Everything but the workload and the options.
     pub fn base(&self) -> &Plan {
         &self.base
     }
@@ -94,6 +113,6 @@ impl AnyPlan {
     }
 
     pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
-        simulate(self.base.simulated(), self.workload, config, OpSource::Plan(&self.base), options)
+        simulate(self.variant, self.workload, config, OpSource::Plan(&self.base), options)
     }
 }

@@ -18,11 +18,13 @@ pub(crate) mod options;
 pub(crate) mod plan;
 mod replacements;
 pub(crate) mod settings;
+pub(crate) mod variant;
 
 use std::fmt::Write as _;
 use std::hash::Hash;
 use std::time::Duration;
 
+use cache::placement::Strategy;
 use nemesis::{AppliedFault, Nemesis, Schedule, Time};
 use raft::Bugs;
 use raft::script::Move;
@@ -177,6 +179,8 @@ pub(crate) struct Needs {
     /// The situations that it can be in.
     pub(crate) situations: &'static [&'static str],
     pub(crate) audit: Option<Audit>,
+    /// The placement with which the cache is created.
+    pub(crate) placement: Strategy,
 }
 
 /// Runs one configuration.
@@ -226,6 +230,7 @@ impl<'a, M: Machine> Run<'a, M> {
             settings: config.settings.clone(),
             bugs: config.bugs,
             has_background: needs.background,
+            placement: needs.placement,
         };
         let mut cluster = SimCluster::new(cluster_config);
         cluster.black_box = options.black_box;

@@ -135,6 +135,12 @@ impl Plan {
 
     /// The same, with the history.
     pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
-        simulate(self.simulated(), AnyName::Listed(self.workload), config, OpSource::Plan(self), options)
+        simulate(
+            self.simulated().into(),
+            AnyName::Listed(self.workload),
+            config,
+            OpSource::Plan(self),
+            options,
+        )
     }
 }

@@ -32,9 +32,10 @@ use crate::checks::outcome::{Reason, RunOutcome};
 use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
 use crate::run::settings::Settings;
+use crate::run::variant::Variant;
 use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
-use crate::system::{OpSource, System, simulate};
+use crate::system::{OpSource, simulate};
 
 /// The most events in all runs together.
 const BUDGET: u64 = 100_000_000;
@@ -56,7 +57,7 @@ const SHARE: u64 = 20;
 /// Everything that determines a run, with its ops.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
-    pub(crate) system: System,
+    pub(crate) variant: Variant,
     pub(crate) workload: AnyName,
     /// Its schedule is replaced by `faults`.
     config: RunConfig,
@@ -68,7 +69,7 @@ impl Case {
     /// The case that repeats an observed run of this plan.
     pub(crate) fn of(plan: &AnyPlan, config: &RunConfig, observed: &ObservedRun) -> Case {
         Case {
-            system: plan.base().simulated(),
+            variant: plan.variant,
             workload: plan.workload,
             config: config.clone(),
             faults: observed.result.faults.clone(),
@@ -97,7 +98,7 @@ impl Case {
 
     /// Runs the case.
     pub(crate) fn run(&self, options: RunOptions<'_>) -> ObservedRun {
-        simulate(self.system, self.workload, &self.config(), OpSource::Recorded(&self.ops), options)
+        simulate(self.variant, self.workload, &self.config(), OpSource::Recorded(&self.ops), options)
     }
 }
 

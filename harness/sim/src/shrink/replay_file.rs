@@ -18,6 +18,7 @@ use crate::run::any_plan::{AnyName, AnyPlan};
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
+use crate::run::variant::Variant;
 use crate::run::{CheckedRun, ObservedRun, RunConfig, RunResult};
 use crate::shrink::recorded_ops::ReplayOp;
 use crate::shrink::script::{self, NoScript};
@@ -28,7 +29,7 @@ use crate::system::{OpSource, System, simulate};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayFile {
-    /// The system.
+    /// The system, or `cache-ring` for the cache with the hash ring.
     pub system: String,
     /// The workload.
     pub workload: String,
@@ -143,17 +144,22 @@ impl ReplayFile {
         let RunConfig { seed, nodes, concurrency, time_limit, settings, schedule, bugs, .. } = case.config();
         let limit = Time::default().after(time_limit).0;
         ReplayFile {
-            system: case.system.name().to_owned(),
+            system: case.variant.name().to_owned(),
             workload: case.workload.as_str().to_owned(),
             seed,
             nodes,
             concurrency,
             time_limit: limit,
             settings,
-            bugs: case.system.names_of(bugs).into_iter().map(str::to_owned).collect(),
+            bugs: case.variant.system.names_of(bugs).into_iter().map(str::to_owned).collect(),
             schedule: schedule.to_toml().lines().map(str::to_owned).collect(),
             ops: case.ops.iter().filter(|op| op.is_final_read || op.time < limit).cloned().collect(),
         }
+    }
+
+    /// Returns the system that the file simulates, or `None` if the file names an unknown system.
+    pub fn simulated(&self) -> Option<System> {
+        Variant::from_name(&self.system).map(|variant| variant.system)
     }
 
     /// The file as JSON.
@@ -177,9 +183,9 @@ impl ReplayFile {
     }
 
     fn observe(&self, options: RunOptions<'_>) -> Result<ObservedRun, ReplayError> {
-        let (config, (system, workload)) = (self.config()?, self.name()?);
+        let (config, (variant, workload)) = (self.config()?, self.name()?);
         self.check_ops()?;
-        Ok(simulate(system, workload, &config, OpSource::Recorded(&self.ops), options))
+        Ok(simulate(variant, workload, &config, OpSource::Recorded(&self.ops), options))
     }
 
     /// Checks the ops. One that would never be issued is an error in the file.
@@ -206,11 +212,11 @@ impl ReplayFile {
         Ok(())
     }
 
-    fn name(&self) -> Result<(System, AnyName), ReplayError> {
-        if let Some(system) = System::named(&self.system)
-            && let Some(name) = AnyName::find(system, &self.workload)
+    fn name(&self) -> Result<(Variant, AnyName), ReplayError> {
+        if let Some(variant) = Variant::from_name(&self.system)
+            && let Some(name) = AnyName::find(variant.system, &self.workload)
         {
-            return Ok((system, name));
+            return Ok((variant, name));
         }
         let workload = self.workload.parse()?;
         Err(ReplayError::System {
@@ -231,8 +237,8 @@ impl ReplayFile {
             return Err(ReplayError::Invalid("`time_limit`: at most a day"));
         }
         check_settings(&self.settings).map_err(ReplayError::Invalid)?;
-        let (system, _) = self.name()?;
-        let bugs = system.bugs(&self.bugs)?;
+        let (variant, _) = self.name()?;
+        let bugs = variant.system.bugs(&self.bugs)?;
         let schedule = Schedule::parse(&self.schedule.join("\n"), &cluster(self.nodes))?;
         if schedule.names_clients() {
             return Err(ReplayError::Invalid("`schedule`: only links between nodes"));

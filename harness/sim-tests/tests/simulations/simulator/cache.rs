@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use nemesis::{Kind, Kinds};
-use sim::{Plan, ReplayFile, RunOptions, System, sweep};
+use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System, sweep};
 use workload::Name;
 
 fn plan(workload: Name, nodes: u16) -> Plan {
@@ -38,6 +38,38 @@ fn cache_is_valid_under_all_faults() {
         untested.retain(|kind| swept.table.faults.get(kind).is_none_or(|(runs, ..)| *runs == 0));
     }
     assert_eq!(untested, []);
+}
+
+fn with_ring(plan: Plan) -> AnyPlan {
+    let mut plan = AnyPlan::from(plan);
+    plan.set_option("placement", "ring").unwrap();
+    plan
+}
+
+#[test]
+fn ring_is_valid_under_partitions_kills_and_membership_changes() {
+    let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Membership]);
+    let plan = with_ring(Plan { kinds, ..plan(Name::CasRegister, 5) });
+    let seeds = crate::simulator::seeds(6);
+    let mut swept = sim::SweepResult::default();
+    let _ = (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
+    if let Some((seed, run)) = &swept.failed {
+        panic!("seed {seed}: {}", run.outcome);
+    }
+    assert!(swept.without_verdict == 0, "{:?}", swept.no_verdicts);
+    assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
+    assert!(swept.table.faults.get(&Kind::Membership).is_some_and(|(runs, ..)| *runs > 0));
+}
+
+#[test]
+fn reduced_failure_keeps_the_ring() {
+    let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
+    let plan = with_ring(Plan { bugs, time_limit: Duration::from_secs(1), ..plan(Name::Register, 3) });
+    let reduced = plan.shrink(0, &mut |_, _, _| {}, &AtomicBool::new(false)).unwrap();
+    let file = ReplayFile::parse(&reduced.file.to_json()).unwrap();
+    let replayed = file.run(RunOptions::traced()).unwrap().result;
+    assert!(replayed.outcome.is_failure() && file.simulated() == Some(System::Cache));
+    assert!(replayed.trace.unwrap().contains("the placement is ring"));
 }
 
 /// The log is slow in this run, so a replaced primary needs long to count its losses.

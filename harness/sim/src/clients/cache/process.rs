@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cache::map::{Incarnation, Map, Shard};
+use cache::map::{Incarnation, Machine, Map, Shard};
+use cache::placement::Strategy;
 use cache::policy::Policy;
 use cache::replication::{self, Hello, Outcome, Progress, Refused, Wait};
 use cache::timers::Timers;
@@ -32,12 +33,16 @@ use crate::cluster::second_core::{Input, Output, Process, SecondCore};
 const PARKED: Duration = Duration::from_secs(5);
 /// A client's connection is closed when its answer has waited for this long.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The pause between two proposals to select the ring.
+const SELECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A process of the cache.
 pub(crate) struct CacheProcess {
     pub(super) node: replication::Node,
     policy: Policy,
     timers: Timers,
+    /// When this process next proposes the ring, if it was started with `--placement ring`.
+    selects_ring_at: Option<Duration>,
     outgoing: LiteMap<NodeId, Outgoing>,
     incoming: Incoming,
     /// The number of the last connection that it opened, counted over all processes of the node.
@@ -180,6 +185,15 @@ impl CacheProcess {
         }
     }
 
+    /// Returns the log entry that selects the ring, if it is time to propose it.
+    fn select_ring(&mut self, now: Duration) -> Option<Bytes> {
+        if self.node.map().strategy() == Strategy::Ring || now < self.selects_ring_at? {
+            return None;
+        }
+        self.selects_ring_at = Some(now + SELECT_INTERVAL);
+        Some(Machine::select_ring())
+    }
+
     /// Opens connections that are due.
     fn dial(&mut self, now: Duration, out: &mut Output<Cluster>) {
         let own = (self.node.id(), self.node.incarnation());
@@ -286,11 +300,10 @@ impl CacheProcess {
         if let Some(random) = &mut self.proposals {
             random.change(&mut sent.proposals, &self.node, now.0, &mut self.situations);
         }
-        out.calls.extend(
-            sent.proposals
-                .into_iter()
-                .map(|proposal| Call::Write { request: None, command: proposal.encode() }),
-        );
+        let mut entries: Vec<Bytes> =
+            sent.proposals.iter().map(|proposal| self.node.map().encode(proposal)).collect();
+        entries.extend(self.select_ring(now.0));
+        out.calls.extend(entries.into_iter().map(|command| Call::Write { request: None, command }));
         for (to, message) in sent.messages {
             let stream = self.outgoing.get_mut(&to);
             out.send.extend(
@@ -321,6 +334,9 @@ fn changes(before: &Map, now: &Map) -> impl Iterator<Item = String> {
         format!("shard {shard} {primary} of {}", members.join(" "))
     });
     let mut changed: Vec<String> = changed.map(shard).collect();
+    if before.strategy() != now.strategy() {
+        changed.push(format!("the placement is {}", now.strategy().name()));
+    }
     if (before.copies, before.min_in_sync) != (now.copies, now.min_in_sync) {
         changed.push(format!("{} copies, at least {}", now.copies, now.min_in_sync));
     }
@@ -338,17 +354,20 @@ impl SecondCore<Cluster> for CacheProcess {
     type Observer = Observer;
 
     fn begin(process: &Process<'_>) -> CacheProcess {
-        let Process { node: id, nodes, random, boot, bugs, is_calm, settings } = *process;
+        let Process { node: id, nodes, random, boot, bugs, is_calm, settings, placement } = *process;
         let bugs = crate::system::cache_bugs(bugs);
         let CacheSettings { piece, late_proposals, keeps_values, window } =
             settings.cache.unwrap_or(CacheSettings::DEFAULT);
         let window = window.map(|window| Duration::from_nanos(window.0));
         let mut node = replication::Node::new(id, Incarnation(random), SHARDS, bugs).with_pieces_of(piece);
         node.watch(keeps_values);
+        // Only the founders name the placement. Nodes that join later learn it from the map.
+        let strategy = (id.0 <= nodes).then_some(placement);
         CacheProcess {
             node,
-            policy: Policy::new(id.0.to_string(), nodes.into()).with_window(window),
+            policy: Policy::new(id.0.to_string(), nodes.into()).with_window(window).with_strategy(strategy),
             timers: Timers::default(),
+            selects_ring_at: (strategy == Some(Strategy::Ring)).then_some(Duration::ZERO),
             outgoing: LiteMap::default(),
             incoming: Incoming::default(),
             connections: u64::from(boot) << 32,
