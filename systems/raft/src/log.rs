@@ -235,6 +235,10 @@ impl Log {
         self.discarded.0.free(64);
     }
 
+    pub(crate) fn free_all_discarded(&mut self) {
+        self.discarded = Uncompared::default();
+    }
+
     /// Resets the count of writes.
     pub(crate) fn forget_writes(&mut self) {
         self.writes = Uncompared::default();

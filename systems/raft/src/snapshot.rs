@@ -43,13 +43,23 @@ impl Raft {
         };
         let id = self.rules().snapshot_id(checkpoint.id, self.hard.term);
         self.snapshot = Checkpoint { id, ..checkpoint };
-        self.log.compact(self.compact_up_to(index));
+        self.log.compact(self.compact_up_to(index, self.config.tail.usual));
     }
 
-    /// The index up to which the log can be discarded with a snapshot at `index`.
-    fn compact_up_to(&self, index: Index) -> Index {
+    /// Discards the entries that the latest snapshot covers, except those that a live follower still needs.
+    pub fn discard_tail(&mut self) {
+        self.log.compact(self.compact_up_to(self.snapshot.index(), 0));
+    }
+
+    /// Frees the memory of all discarded entries now. Otherwise, a few are freed with each input.
+    pub fn free_discarded_entries(&mut self) {
+        self.log.free_all_discarded();
+    }
+
+    /// The index up to which the log can be discarded with a snapshot at `index`, if it keeps `usual` entries.
+    fn compact_up_to(&self, index: Index, usual: u64) -> Index {
         let (tail, bytes) = (self.config.tail, self.config.tail_bytes);
-        let usual = self.tail_start(index, tail.usual, bytes.usual);
+        let usual = self.tail_start(index, usual, bytes.usual);
         let Standing::Leader(leader) = &self.standing else { return usual };
         let there = leader.followers.values().filter(|progress| progress.present());
         let needed = there.map(|progress| progress.fetching().unwrap_or(progress.matched)).min();

@@ -23,7 +23,7 @@
 //! # Snapshots
 //! From time to time, the state and the session table are saved as a snapshot, and the log keeps only its
 //! last entries ([`snapshots`]). A replica that starts loads its latest snapshot, and executes the entries
-//! after it as the leader reports them as committed.
+//! after it as the leader reports them as committed. [`Replica::reclaim`] frees the space of a state that has shrunk.
 //!
 //! # Loss of a quorum
 //! A new cluster can be started with the state of one node: [`recover`].
@@ -32,6 +32,7 @@
 mod attachments;
 mod fetching;
 pub mod interface;
+mod reclaim;
 pub mod recover;
 mod replica;
 pub mod sessions;
@@ -43,6 +44,7 @@ pub use interface::{
     Call, CallId, Discarded, Effects, Event, Failed, Fate, Halt, Members, Noted, Outcome, Status, Timer,
     Unknown, Wait,
 };
+pub use reclaim::Reclaim;
 pub use recover::Salvaged;
 pub use replica::{Config, OpenError, Replica, Wanted};
 pub use sessions::Sessions;

@@ -16,6 +16,7 @@ use crate::attachments::Storing;
 use crate::interface::{
     Call, CallId, Discarded, Effects, Event, Failed, Fate, Halt, Members, Noted, Outcome, Status, Timer, Wait,
 };
+use crate::reclaim::Reclaiming;
 use crate::sessions::{self, Sessions, Verdict};
 use crate::snapshots::{self, Rule, Snapshots};
 use crate::waiting::Waiting;
@@ -120,6 +121,7 @@ pub struct Replica<M: StateMachine, D: Disk> {
     pub(crate) sessions: Sessions<M::Reply>,
     pub(crate) snapshots: Snapshots<M::Frozen>,
     pub(crate) storing: Storing,
+    pub(crate) reclaiming: Reclaiming,
     waiting: Waiting<M::Query>,
     pub(crate) own: OwnSession,
     pub(crate) applied: Index,
@@ -228,6 +230,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             sessions,
             snapshots: Snapshots::new(applied),
             storing: Storing::default(),
+            reclaiming: Reclaiming::default(),
             waiting,
             own,
             applied,
@@ -315,6 +318,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
         if !turn.reads.is_empty() {
             self.drive(now, Input::Read(turn.reads), effects);
+        }
+        if self.writing.is_none() {
+            self.finish_reclaiming();
         }
         self.write(effects);
         self.tell_of_snapshot(now, effects);
@@ -670,14 +676,19 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         if self.writing.is_some() || self.unwritten.0.is_empty() {
             return;
         }
+        self.forget_segments();
         let group = std::mem::take(&mut self.unwritten.0);
-        // Removes what the core has removed from its log, except for the entry that this write continues.
-        let base = self.raft.log().base().index();
-        self.wal.forget(group.after().map_or(base, |after| base.min(after.index)));
         self.writing = Some(self.unwritten.1);
         if let Err(why) = self.wal.append(group) {
             self.halt(why.into(), effects);
         }
+    }
+
+    /// Removes from disk what the core has removed from its log, except for the entry that the next write continues.
+    pub(crate) fn forget_segments(&mut self) {
+        let base = self.raft.log().base().index();
+        let continued = self.unwritten.0.after().map_or(base, |after| after.index);
+        self.wal.forget(base.min(continued));
     }
 
     fn on_disk(&mut self, now: Now, ticket: Ticket, result: io::Result<()>, effects: &mut Effects<M::Reply>) {
@@ -685,7 +696,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             Some(Completion::Failed(why)) => self.halt(why.into(), effects),
             Some(Completion::Durable(_)) => self.on_durable(now, effects),
             Some(Completion::Written(source)) => self.on_draft_written(source, effects),
-            Some(Completion::GivenUp(source, _)) => self.on_draft_given_up(source),
+            Some(Completion::GivenUp(source, failure)) => self.on_draft_given_up(source, failure),
             Some(Completion::Filed(Source::Taken)) => self.continue_storing(),
             Some(Completion::Filed(Source::Fetched)) => self.continue_fetching(effects),
             Some(Completion::FilingGivenUp(Source::Taken, _)) => self.store_later(),

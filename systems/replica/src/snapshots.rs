@@ -88,7 +88,7 @@ pub(crate) struct Snapshots<F> {
     /// Snapshots of which peers have requested pieces since the latest one was written.
     requested: BTreeSet<EntryId>,
     /// The latest snapshot that the core knows.
-    reported: Index,
+    pub(crate) reported: Index,
 }
 
 struct Taking<F> {
@@ -185,8 +185,11 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let (rule, last) = (self.config.snapshots, self.wal.snapshot_size());
         let (has_attached, attached) = self.snapshots.attached;
         let shrinks = has_attached && self.snapshots.since_last >= last.saturating_sub(attached);
-        let due =
-            damaged || shrinks || rule.is_due(entries, self.snapshots.bytes, self.snapshots.since_last, last);
+        let is_requested = self.reclaiming.needs_snapshot_after(self.snapshots.reported);
+        let due = damaged
+            || shrinks
+            || is_requested
+            || rule.is_due(entries, self.snapshots.bytes, self.snapshots.since_last, last);
         if !due || self.snapshots.taking.is_some() || self.wal.draft(Source::Taken).is_some() {
             return;
         }
@@ -200,14 +203,15 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let newer = self.wal.snapshot().is_some_and(|latest| latest.index() >= ahead);
         let Some(checkpoint) = self.raft.log().checkpoint(upto).filter(|_| !newer) else { return };
         self.snapshots.begin_counting(self.applied);
-        if self.wal.begin_draft(Source::Taken, &checkpoint).is_ok() {
-            let sessions = self.claimed_sessions().pieces(M::encode_reply);
-            let sessions = with_count(sessions, &self.machine.attachments());
-            self.snapshots.taking = Some(Taking { sessions, machine: self.machine.freeze() });
-            if let Some(journal) = &mut self.journal {
-                let state = (journal.wanted.state)(&self.machine, &self.sessions);
-                journal.noted.push(Noted::Reached(self.applied, state));
-            }
+        if let Err(failure) = self.wal.begin_draft(Source::Taken, &checkpoint) {
+            return self.reclaiming.fail(failure);
+        }
+        let sessions = self.claimed_sessions().pieces(M::encode_reply);
+        let sessions = with_count(sessions, &self.machine.attachments());
+        self.snapshots.taking = Some(Taking { sessions, machine: self.machine.freeze() });
+        if let Some(journal) = &mut self.journal {
+            let state = (journal.wanted.state)(&self.machine, &self.sessions);
+            journal.noted.push(Noted::Reached(self.applied, state));
         }
     }
 
@@ -250,10 +254,20 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
+    /// Gives up the snapshot that is being taken, unless it is almost finished.
+    pub(crate) fn cancel_snapshot(&mut self) {
+        if self.snapshots.taking.take().is_some() {
+            self.wal.give_up_draft(Source::Taken);
+        }
+    }
+
     /// A draft cannot be written. Nothing else is affected.
-    pub(crate) fn on_draft_given_up(&mut self, source: Source) {
+    pub(crate) fn on_draft_given_up(&mut self, source: Source, failure: wal::Failure) {
         match source {
-            Source::Taken => self.snapshots.taking = None,
+            Source::Taken => {
+                self.snapshots.taking = None;
+                self.reclaiming.fail(failure);
+            }
             Source::Fetched => self.discard_fetched(Discarded::Disk),
         }
     }

@@ -186,6 +186,19 @@ impl Cluster {
         }
     }
 
+    /// Asks a node to reclaim space, lets the cluster settle, and returns the result.
+    pub(crate) fn reclaim(
+        &mut self,
+        id: NodeId,
+        amount: replica::Reclaim,
+    ) -> Option<Result<(), wal::Failure>> {
+        self.begin_turn(id);
+        self.nodes.get_mut(&id).unwrap().replica.reclaim(amount);
+        self.end_turn(id);
+        self.settle();
+        self.nodes.get_mut(&id).unwrap().replica.take_reclaimed()
+    }
+
     /// Begins a turn of several events.
     pub(crate) fn begin_turn(&mut self, id: NodeId) {
         self.nodes.get_mut(&id).unwrap().turn = Some(Effects::default());

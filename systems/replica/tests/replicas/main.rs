@@ -16,5 +16,6 @@ mod cluster;
 mod disks;
 mod journal;
 mod random;
+mod reclaim;
 mod sessions;
 mod snapshots;
