@@ -13,7 +13,7 @@ use wal::{Disk, Ticket};
 
 use crate::batching::{self, Batch};
 use crate::clock::Clock;
-use crate::handle::{Machine, Request};
+use crate::handle::{Machine, Reclaimed, Request};
 use crate::levels::Levels;
 use crate::shared::Shared;
 use crate::shutdown::End;
@@ -38,6 +38,8 @@ pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) stop: CancellationToken,
     pub(crate) callers: Callers<M::Reply>,
+    /// The callers that wait for the replica to reclaim space.
+    pub(crate) reclaiming: Vec<Reclaimed>,
     /// Writes that wait for the next batch.
     pub(crate) writes: Batch<(CallId, Call<M::Query>)>,
     /// The memberships that the links follow: by the whole log, and by its executed part.
@@ -161,6 +163,13 @@ impl<M: Machine> EventLoop<M> {
                     look(self.replica.machine());
                     continue;
                 }
+                Request::Reclaim(amount, caller) => {
+                    // Clients that time out and retry must not grow the list.
+                    self.reclaiming.retain(|earlier| !earlier.is_closed());
+                    self.reclaiming.push(caller);
+                    self.replica.reclaim(amount);
+                    continue;
+                }
                 Request::WriteIfOpen(id, command, caller) => {
                     let request = self.replica.sessions().knows(id.session).then_some(id);
                     Event::Call(self.callers.add(caller), Call::Write { request, command })
@@ -248,6 +257,11 @@ impl<M: Machine> EventLoop<M> {
         for (call, outcome) in effects.reply.drain(..) {
             self.shared.counters.count_outcome(&outcome);
             self.callers.answer(call, outcome);
+        }
+        if let Some(result) = self.replica.take_reclaimed() {
+            for caller in self.reclaiming.drain(..) {
+                let _ = caller.send(result.clone());
+            }
         }
         halt
     }

@@ -8,7 +8,7 @@ use prost::Message as _;
 use raft::{
     Change, Command, Envelope, Membership, NodeId, Refusal, RequestId, StateMachine, Unchanged, Unfit,
 };
-use replica::{Call, Failed, Outcome, Unknown};
+use replica::{Call, Failed, Outcome, Reclaim, Unknown};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -36,6 +36,22 @@ pub(crate) enum Request<M: StateMachine> {
     /// node has executed.
     WriteIfOpen(RequestId, Command, oneshot::Sender<Outcome<M::Reply>>),
     Inspect(Box<dyn FnOnce(&M) + Send>),
+    Reclaim(Reclaim, Reclaimed),
+}
+
+/// The channel for the result of [`Handle::reclaim`].
+pub(crate) type Reclaimed = oneshot::Sender<Result<(), wal::Failure>>;
+
+/// The reason why a node could not free its space.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReclaimError {
+    /// The new snapshot could not be written. The node keeps running with its old files.
+    #[error("cannot write a snapshot: {0}")]
+    Disk(wal::Failure),
+    /// The node stopped first.
+    #[error("the node has stopped")]
+    Stopped,
 }
 
 /// The sending side of a replica's queue.
@@ -137,6 +153,14 @@ impl<M: StateMachine> Handle<M> {
         let (reply, answer) = oneshot::channel();
         self.queue.send(Request::Inspect(Box::new(|machine| drop(reply.send(look(machine)))))).await.ok()?;
         answer.await.ok()
+    }
+
+    /// Takes a snapshot on this node, and removes the files that it makes obsolete. The node keeps serving meanwhile.
+    pub async fn reclaim(&self, amount: Reclaim) -> Result<(), ReclaimError> {
+        let (reply, response) = oneshot::channel();
+        self.queue.send(Request::Reclaim(amount, reply)).await.map_err(|_| ReclaimError::Stopped)?;
+        let result = response.await.map_err(|_| ReclaimError::Stopped)?;
+        result.map_err(ReclaimError::Disk)
     }
 
     /// Whether the node is healthy, and the text of `/health`. `of_server` is why its server is unhealthy.

@@ -27,6 +27,9 @@
 //! running cluster ([`roster`]). Members of different versions work together (`levels`), and a folder of
 //! another cluster is refused (`cluster_id`).
 //!
+//! # Commands
+//! `local` is the `cluster` command of all three servers, and `status` shows the members of a running cluster.
+//!
 //! # Security
 //! Each port can have [`tls`] with client certificates, and the peer port a [`Password`]. There are no users or roles.
 #![forbid(unsafe_code)]
@@ -46,6 +49,8 @@ mod handle;
 mod http;
 mod joining;
 mod levels;
+#[cfg(feature = "commands")]
+pub mod local;
 pub mod logs;
 pub mod members;
 mod memory;
@@ -57,12 +62,15 @@ pub mod place;
 mod publish;
 mod roster;
 mod security;
+mod service_manager;
 pub mod settings;
 mod shared;
 mod shutdown;
 mod signals;
 mod size;
 mod start;
+#[cfg(feature = "commands")]
+mod status;
 mod steady;
 mod table;
 mod timers;
@@ -78,7 +86,7 @@ pub use clock::Clock;
 pub use config::{Config, DiskKind, Listeners, Retry};
 pub use extension::Extension;
 pub use founding::DraftFolder;
-pub use handle::{Handle, Machine};
+pub use handle::{Handle, Machine, ReclaimError};
 pub use http::{Connections, Http};
 pub use memory::memory;
 pub use metrics::MetricsPage;
@@ -86,10 +94,13 @@ pub use password::{Password, WrongPassword};
 pub use peers::{URL, URLS};
 pub use roster::{Answers, Roster, Silence, roster, rosters};
 pub use security::{Security, warn_if_exposed};
+pub use service_manager::notify_ready;
 pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};
 pub use size::size;
 pub use start::{Hooks, StartError, start, start_secured, start_with};
+#[cfg(feature = "commands")]
+pub use status::{ClusterStatus, StatusError};
 pub use table::table;
 
 /// The name of earlier releases.

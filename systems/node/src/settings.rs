@@ -4,9 +4,14 @@
 //! the others.
 
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
 use clap::{Arg, Command};
+
+/// The size limit for a configuration file, in MiB. A larger file was probably named by mistake.
+const MAX_FILE_MIB: u64 = 16;
 
 /// The flag with this name or alias.
 pub fn flag_named<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
@@ -32,10 +37,18 @@ fn names_of(flag: &Arg) -> impl Iterator<Item = &str> {
 /// Reads a configuration file.
 ///
 /// # Errors
-/// It cannot be read, or is not UTF-8. The message names the file.
+/// It cannot be read, is larger than 16 MiB, or is not UTF-8. The message names the file.
 pub fn read(path: &Path) -> Result<String, String> {
     let failure = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let bytes = std::fs::read(path).map_err(|why| failure(&why))?;
+    let limit = MAX_FILE_MIB << 20;
+    let mut bytes = Vec::new();
+    let file = File::open(path).map_err(|why| failure(&why))?;
+    file.take(limit + 1).read_to_end(&mut bytes).map_err(|why| failure(&why))?;
+    if bytes.len() as u64 > limit {
+        return Err(failure(&format!(
+            "this file is larger than {MAX_FILE_MIB} MiB; is it the configuration file?"
+        )));
+    }
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| failure(&"this file is not UTF-8; save it in that encoding"))?;
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))

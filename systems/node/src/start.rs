@@ -145,6 +145,7 @@ pub async fn start_secured<M: Machine>(
         shared: Arc::clone(&shared),
         stop: stop.clone(),
         callers: Callers::new(),
+        reclaiming: Vec::new(),
         writes: Batch::new(),
         followed: None,
         levels: Levels::new(config.id()),

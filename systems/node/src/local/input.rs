@@ -1,0 +1,92 @@
+//! Reads lines from standard input, and edits the current line in a terminal.
+
+use std::collections::VecDeque;
+use std::io::{ErrorKind, Read as _};
+
+use tokio::sync::mpsc;
+
+/// No action is this long, so the rest of a longer line is dropped.
+const MAX_LINE: usize = 200;
+/// The reader waits while this many lines are queued.
+const MAX_QUEUED: usize = 64;
+
+const CTRL_D: u8 = 4;
+const BACKSPACE: u8 = 8;
+const CTRL_U: u8 = 21;
+const ESCAPE: u8 = 27;
+const DELETE: u8 = 127;
+
+pub(super) struct Input {
+    /// `None` after the end of the input.
+    chunks: Option<mpsc::Receiver<Vec<u8>>>,
+    current: Vec<u8>,
+    lines: VecDeque<String>,
+}
+
+impl Input {
+    /// Reads standard input on its own thread, because a read from a terminal or a file can't be cancelled.
+    pub(super) fn from_stdin() -> std::io::Result<Input> {
+        let (sender, chunks) = mpsc::channel(1);
+        std::thread::Builder::new().name("input".to_owned()).spawn(move || {
+            let mut buffer = [0; 256];
+            loop {
+                let length = match std::io::stdin().read(&mut buffer) {
+                    Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                    Ok(0) | Err(_) => return,
+                    Ok(length) => length,
+                };
+                if sender.blocking_send(buffer[..length].to_vec()).is_err() {
+                    return;
+                }
+            }
+        })?;
+        Ok(Input { chunks: Some(chunks), ..Input::empty() })
+    }
+
+    pub(super) fn empty() -> Input {
+        Input { chunks: None, current: Vec::new(), lines: VecDeque::new() }
+    }
+
+    /// Waits for more input. After the end of the input it waits forever, so that the cluster keeps running.
+    pub(super) async fn read(&mut self) {
+        let has_room = self.lines.len() < MAX_QUEUED;
+        let (Some(chunks), true) = (&mut self.chunks, has_room) else { return std::future::pending().await };
+        if let Some(chunk) = chunks.recv().await {
+            self.edit(&chunk);
+        } else {
+            self.chunks = None;
+            self.end_line();
+        }
+    }
+
+    fn edit(&mut self, chunk: &[u8]) {
+        for &byte in chunk {
+            match byte {
+                b'\n' | b'\r' => self.end_line(),
+                BACKSPACE | DELETE => drop(self.current.pop()),
+                CTRL_U => self.current.clear(),
+                CTRL_D if self.current.is_empty() => self.lines.push_back("quit".to_owned()),
+                // An arrow key sends a whole sequence in one chunk, and none of it is text.
+                ESCAPE if !chunk.contains(&b'\n') => return,
+                _ if self.current.len() < MAX_LINE => self.current.push(byte),
+                _ => {}
+            }
+        }
+    }
+
+    fn end_line(&mut self) {
+        // Editors on Windows start a file with a byte order mark.
+        let line = self.typed().trim_start_matches('\u{feff}').to_owned();
+        self.lines.push_back(line);
+        self.current.clear();
+    }
+
+    /// The incomplete line.
+    pub(super) fn typed(&self) -> String {
+        String::from_utf8_lossy(&self.current).into_owned()
+    }
+
+    pub(super) fn next_line(&mut self) -> Option<String> {
+        self.lines.pop_front()
+    }
+}

@@ -1,0 +1,242 @@
+//! The members of a local cluster, their ports, and the directory that holds their data.
+//!
+//! The directory has a subdirectory and a log file for each node. `cluster.json` lists the members, so that the
+//! next run can start them at the addresses that their Raft logs contain.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+use super::error::ClusterError;
+use super::ports::Port;
+use super::server::Node;
+
+const MANIFEST: &str = "cluster.json";
+const DRAFT: &str = "cluster.json.new";
+const DEFAULT_NODES: u8 = 3;
+
+/// The contents of `cluster.json`.
+#[derive(Debug, Serialize, Deserialize)]
+struct Manifest {
+    server: String,
+    /// Random, so that the nodes of two clusters reject each other even if they use the same ports.
+    token: String,
+    /// The highest number that a node has had. Names are never reused, because a removed node can't return.
+    last_number: u32,
+    members: Vec<Member>,
+}
+
+/// A node, and the flags of its first start.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Member {
+    #[serde(flatten)]
+    pub(super) node: Node,
+    initial_cluster: String,
+    is_founder: bool,
+}
+
+/// A locked cluster directory and the reserved ports of its members.
+#[derive(Debug)]
+pub(super) struct Layout {
+    manifest: Manifest,
+    directory: PathBuf,
+    first_port: u16,
+    ports: BTreeMap<u32, [Port; 2]>,
+    /// The next node to add. It keeps its ports if adding fails, because the cluster may have added it anyway.
+    candidate: Option<Node>,
+    lock: File,
+    temporary: Option<TempDir>,
+}
+
+impl Layout {
+    /// Opens the cluster in `directory`, or plans a new one.
+    pub(super) fn open(
+        server: &str,
+        directory: Option<&Path>,
+        nodes: Option<u8>,
+        first_port: u16,
+    ) -> Result<Layout, ClusterError> {
+        let mut temporary = None;
+        let directory = if let Some(directory) = directory {
+            directory.to_owned()
+        } else {
+            let created = TempDir::with_prefix(format!("{server}-"));
+            let created = created.map_err(|error| ClusterError::File(std::env::temp_dir(), error))?;
+            temporary.insert(created).path().to_owned()
+        };
+        let lock = lock(&directory)?;
+
+        let stored = read_manifest(&directory)?;
+        let is_new = stored.is_none();
+        let manifest = stored.unwrap_or_else(|| Manifest {
+            server: server.to_owned(),
+            token: format!("local-{:016x}", rand::random::<u64>()),
+            last_number: 0,
+            members: Vec::new(),
+        });
+        if manifest.server != server {
+            return Err(ClusterError::OtherServer(directory, manifest.server));
+        }
+        if !is_new && nodes.is_some_and(|count| usize::from(count) != manifest.members.len()) {
+            return Err(ClusterError::NodeCount(directory, manifest.members.len()));
+        }
+
+        let ports = BTreeMap::new();
+        let mut layout = Layout { manifest, directory, first_port, ports, candidate: None, lock, temporary };
+        if is_new {
+            layout.found(nodes.unwrap_or(DEFAULT_NODES))?;
+        } else {
+            layout.reserve_stored_ports()?;
+        }
+        Ok(layout)
+    }
+
+    fn found(&mut self, count: u8) -> Result<(), ClusterError> {
+        let nodes: Vec<Node> = (0..count).map(|_| self.allocate()).collect::<Result<_, _>>()?;
+        let list = initial_cluster(nodes.iter());
+        let founder = |node| Member { node, initial_cluster: list.clone(), is_founder: true };
+        self.manifest.members = nodes.into_iter().map(founder).collect();
+        self.save()
+    }
+
+    fn reserve_stored_ports(&mut self) -> Result<(), ClusterError> {
+        for Member { node, .. } in &self.manifest.members {
+            let reserve = |port| {
+                Port::reserve(port).map_err(|source| ClusterError::PortInUse {
+                    node: node.name(),
+                    port,
+                    source,
+                })
+            };
+            self.ports.insert(node.number, [reserve(node.client_port)?, reserve(node.peer_port)?]);
+        }
+        Ok(())
+    }
+
+    fn allocate(&mut self) -> Result<Node, ClusterError> {
+        let client = Port::reserve_from(self.first_port)?;
+        let peer = Port::reserve_from(self.first_port)?;
+        self.manifest.last_number += 1;
+        let node =
+            Node { number: self.manifest.last_number, client_port: client.number, peer_port: peer.number };
+        self.ports.insert(node.number, [client, peer]);
+        Ok(node)
+    }
+
+    /// Returns the node that [`Layout::add_candidate`] will add.
+    pub(super) fn candidate(&mut self) -> Result<Node, ClusterError> {
+        let node = match self.candidate.take() {
+            Some(node) => node,
+            None => self.allocate()?,
+        };
+        Ok(self.candidate.insert(node).clone())
+    }
+
+    /// Records that the candidate has become a member.
+    pub(super) fn add_candidate(&mut self) -> Result<Member, ClusterError> {
+        let node = self.candidate.take().expect("the candidate was chosen before the change");
+        let others = self.manifest.members.iter().map(|member| &member.node);
+        let initial_cluster = initial_cluster(others.chain([&node]));
+        let member = Member { node, initial_cluster, is_founder: false };
+        self.manifest.members.push(member.clone());
+        self.save()?;
+        Ok(member)
+    }
+
+    /// Records that a node has left. Its ports stay reserved, so that no new node gets its old peer traffic.
+    pub(super) fn remove(&mut self, node: &Node) -> Result<(), ClusterError> {
+        self.manifest.members.retain(|member| member.node != *node);
+        self.save()
+    }
+
+    pub(super) fn members(&self) -> &[Member] {
+        &self.manifest.members
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    pub(super) fn is_temporary(&self) -> bool {
+        self.temporary.is_some()
+    }
+
+    pub(super) fn log_file(&self, node: &Node) -> PathBuf {
+        self.directory.join(format!("{}.log", node.name()))
+    }
+
+    /// The flags that all three servers take.
+    pub(super) fn flags(&self, member: &Member) -> Vec<std::ffi::OsString> {
+        let mut data_dir = std::ffi::OsString::from("--data-dir=");
+        data_dir.push(self.directory.join(member.node.name()));
+        let state = if member.is_founder { "new" } else { "existing" };
+        vec![
+            format!("--name={}", member.node.name()).into(),
+            data_dir,
+            format!("--initial-cluster={}", member.initial_cluster).into(),
+            format!("--initial-cluster-token={}", self.manifest.token).into(),
+            format!("--initial-cluster-state={state}").into(),
+        ]
+    }
+
+    /// Replaces the manifest atomically.
+    fn save(&self) -> Result<(), ClusterError> {
+        let path = self.directory.join(MANIFEST);
+        let draft = self.directory.join(DRAFT);
+        let write = || -> io::Result<()> {
+            let mut file = File::create(&draft)?;
+            writeln!(file, "{}", serde_json::to_string_pretty(&self.manifest)?)?;
+            file.sync_all()?;
+            fs::rename(&draft, &path)?;
+            self.lock.sync_all()
+        };
+        write().map_err(|error| ClusterError::File(path.clone(), error))
+    }
+}
+
+fn initial_cluster<'a>(nodes: impl Iterator<Item = &'a Node>) -> String {
+    let items: Vec<String> = nodes.map(|node| format!("{}={}", node.name(), node.peer_url())).collect();
+    items.join(",")
+}
+
+/// Creates the directory if necessary, and locks it.
+fn lock(directory: &Path) -> Result<File, ClusterError> {
+    let failure = |error| ClusterError::Directory(directory.to_owned(), error);
+    fs::create_dir_all(directory).map_err(failure)?;
+    let lock = File::open(directory).map_err(failure)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(ClusterError::DirectoryInUse(directory.to_owned())),
+        Err(TryLockError::Error(error)) => Err(failure(error)),
+    }
+}
+
+/// Returns `None` if the directory is empty.
+fn read_manifest(directory: &Path) -> Result<Option<Manifest>, ClusterError> {
+    let path = directory.join(MANIFEST);
+    match fs::read(&path) {
+        Ok(bytes) => {
+            let manifest: Manifest = serde_json::from_slice(&bytes)
+                .map_err(|error| ClusterError::Manifest(path.clone(), error))?;
+            if manifest.members.is_empty() {
+                return Err(ClusterError::Manifest(path, serde::de::Error::custom("it lists no members")));
+            }
+            Ok(Some(manifest))
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // Someone else's files could have the names of our nodes.
+            let entries = fs::read_dir(directory)
+                .map_err(|error| ClusterError::Directory(directory.to_owned(), error))?;
+            if entries.flatten().any(|entry| entry.file_name() != DRAFT && entry.file_name() != "lost+found")
+            {
+                return Err(ClusterError::ForeignDirectory(directory.to_owned()));
+            }
+            Ok(None)
+        }
+        Err(error) => Err(ClusterError::Directory(path, error)),
+    }
+}

@@ -1,0 +1,147 @@
+//! The interface between the `cluster` command and a server.
+
+use std::error::Error;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use futures_util::future::LocalBoxFuture;
+use serde::{Deserialize, Serialize};
+
+use crate::status::remote::{Remote, RemoteError, Role};
+
+/// A membership change in progress.
+pub type Change = LocalBoxFuture<'static, Result<(), Box<dyn Error>>>;
+
+/// The parts of the `cluster` command that differ between servers.
+///
+/// The provided methods use etcd's `Cluster` and `Maintenance` services, so they fit any server that serves
+/// [`Operators`](crate::operators::Operators) on its client port.
+pub trait Server {
+    /// The name of the program.
+    fn name(&self) -> &'static str;
+
+    /// The port that clients connect to by default.
+    fn default_port(&self) -> u16;
+
+    /// The flags that make a node listen at its addresses. The command adds `--name`, `--data-dir` and the
+    /// `--initial-cluster` flags, which all servers share.
+    fn address_flags(&self, node: &Node) -> Vec<String>;
+
+    /// Lines that tell the user how to write and read a value.
+    fn examples(&self, clients: &Clients) -> Vec<String>;
+
+    /// The key of the examples, if keys have a primary that differs from the leader.
+    fn example_key(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// The headings for [`Observation::cells`].
+    fn columns(&self) -> &'static [&'static str] {
+        &["ROLE", "TERM", "COMMIT"]
+    }
+
+    /// Asks a node for its state, with a timeout. Returns `None` if the node doesn't respond. `running` has the client
+    /// addresses of all nodes that are neither down nor paused.
+    fn observe(
+        &self,
+        node: &Node,
+        _running: Vec<SocketAddr>,
+    ) -> LocalBoxFuture<'static, Option<Observation>> {
+        let node = node.clone();
+        Box::pin(async move {
+            let status = connect(&node).await.ok()?.status().await.ok()?;
+            let role = Role::from_status(&status);
+            let summary = match role {
+                // The command announces the leader itself.
+                Role::Leader => String::new(),
+                Role::Leaderless => "knows no leader".to_owned(),
+                Role::Follower | Role::Learner => format!("is a {}", role.name()),
+            };
+            Some(Observation {
+                cells: vec![
+                    role.name().to_owned(),
+                    status.raft_term.to_string(),
+                    status.raft_index.to_string(),
+                ],
+                summary,
+                term: status.raft_term,
+                is_leader: role == Role::Leader,
+                is_primary: role == Role::Leader,
+                is_ready: matches!(role, Role::Leader | Role::Follower),
+            })
+        })
+    }
+
+    /// Tells the cluster, through the node `via`, that `node` is about to start for the first time.
+    fn add(&self, via: &Node, node: &Node) -> Change {
+        let via = via.clone();
+        let peer_url = node.peer_url();
+        Box::pin(async move { Ok(connect(&via).await?.add_member(peer_url).await?) })
+    }
+
+    /// Removes `node` from the cluster, through the node `via`. The removed node exits when it is no longer needed.
+    fn remove(&self, via: &Node, node: &Node) -> Change {
+        let via = via.clone();
+        let peer_url = node.peer_url();
+        Box::pin(async move { Ok(connect(&via).await?.remove_member(peer_url).await?) })
+    }
+}
+
+async fn connect(node: &Node) -> Result<Remote, RemoteError> {
+    let uri = format!("http://{}", node.client_address()).parse().expect("an address makes a valid URI");
+    Remote::connect(uri, None).await
+}
+
+/// The name and addresses of a node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Node {
+    pub(super) number: u32,
+    pub(super) client_port: u16,
+    pub(super) peer_port: u16,
+}
+
+impl Node {
+    /// The node's name, such as `n1`.
+    pub fn name(&self) -> String {
+        format!("n{}", self.number)
+    }
+
+    /// The address for clients.
+    pub fn client_address(&self) -> SocketAddr {
+        SocketAddr::from((Ipv4Addr::LOCALHOST, self.client_port))
+    }
+
+    /// The address for other nodes.
+    pub fn peer_url(&self) -> String {
+        format!("http://{}:{}", Ipv4Addr::LOCALHOST, self.peer_port)
+    }
+}
+
+/// The values that example commands need.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Clients {
+    /// The client addresses of all nodes, separated by commas.
+    pub addresses: String,
+    /// The address of a node that is running, if there is one, for clients that take only one address.
+    pub running: SocketAddr,
+    /// The command that starts this program from any directory, quoted for a shell.
+    pub program: String,
+}
+
+/// The state that a node reports.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Observation {
+    /// The node's values for [`Server::columns`].
+    pub cells: Vec<String>,
+    /// A phrase such as "is a follower", which is logged after the node's name when it changes, unless it is empty.
+    pub summary: String,
+    /// The node's Raft term.
+    pub term: u64,
+    /// True if the node is the Raft leader.
+    pub is_leader: bool,
+    /// True if the node executes the writes of the examples.
+    pub is_primary: bool,
+    /// True if the node is a full member that can serve clients.
+    pub is_ready: bool,
+}

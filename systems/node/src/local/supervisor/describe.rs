@@ -1,0 +1,70 @@
+//! Describes the cluster in text, for the view.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use super::Supervisor;
+use crate::local::layout::Layout;
+use crate::local::server::Clients;
+use crate::table::table;
+
+impl Supervisor<'_> {
+    pub(in crate::local) fn take_events(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.events)
+    }
+
+    pub(in crate::local) fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    /// Sentences that name the leader and the primary of the example key.
+    pub(super) fn roles(&self) -> [Option<String>; 2] {
+        let leader = self.leader().map(|index| {
+            let slot = &self.slots[index];
+            let term = slot.observation.as_ref().map_or(0, |observation| observation.term);
+            format!("{} is the leader in term {term}", slot.name())
+        });
+        let primary = self.primary().zip(self.server.example_key());
+        let primary =
+            primary.map(|(index, key)| format!("{} is the primary of `{key}`", self.slots[index].name()));
+        [leader, primary]
+    }
+
+    pub(in crate::local) fn headline(&self) -> String {
+        let [leader, primary] = self.roles();
+        let leader = leader.unwrap_or_else(|| "There is no leader".to_owned());
+        match (primary, self.server.example_key()) {
+            (Some(primary), _) => format!("{leader}. {primary}."),
+            (None, Some(key)) => format!("{leader}. `{key}` has no primary."),
+            (None, None) => format!("{leader}."),
+        }
+    }
+
+    pub(in crate::local) fn table(&self) -> String {
+        let columns = self.server.columns();
+        let rows: Vec<Vec<String>> = self.slots.iter().map(|slot| slot.row(columns.len())).collect();
+        table(&[&["NODE", "ADDRESS", "PID", "STATE"], columns].concat(), &rows)
+    }
+
+    pub(in crate::local) fn examples(&self) -> Vec<String> {
+        let all: Vec<SocketAddr> =
+            self.layout.members().iter().map(|member| member.node.client_address()).collect();
+        let running = self.running();
+        let addresses: Vec<String> = all.iter().map(ToString::to_string).collect();
+        self.server.examples(&Clients {
+            addresses: addresses.join(","),
+            running: *all.iter().find(|address| running.contains(address)).unwrap_or(&all[0]),
+            program: invocation(),
+        })
+    }
+}
+
+/// The command that starts this program, in a form that also works in another terminal.
+fn invocation() -> String {
+    let called = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let is_in_path = called.parent() == Some(Path::new(""));
+    let path = if is_in_path { called } else { std::path::absolute(&called).unwrap_or(called) };
+    let path = path.to_string_lossy();
+    let is_plain = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    if is_plain { path.into_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+}

@@ -1,0 +1,85 @@
+//! Shows the cluster to the user: as a live page in a terminal, and otherwise as a log.
+
+use std::collections::VecDeque;
+use std::io::{self, Write as _};
+use std::time::Instant;
+
+use super::action::HELP;
+use super::screen::{Screen, Size};
+use super::supervisor::Supervisor;
+use crate::table::escape;
+
+/// The number of recent events on the page, if the terminal has room for them.
+const MAX_EVENTS: usize = 12;
+
+pub(super) struct View {
+    screen: Option<Screen>,
+    started: Instant,
+    recent: VecDeque<String>,
+}
+
+impl View {
+    pub(super) fn open() -> io::Result<View> {
+        Ok(View { screen: Screen::open()?, started: Instant::now(), recent: VecDeque::new() })
+    }
+
+    pub(super) fn is_interactive(&self) -> bool {
+        self.screen.is_some()
+    }
+
+    /// Reports a change, with the time since the start.
+    pub(super) fn log(&mut self, event: &str) -> io::Result<()> {
+        let line = format!("{:6.1} s  {}", self.started.elapsed().as_secs_f64(), escape(event));
+        if !self.is_interactive() {
+            return writeln!(io::stdout(), "{line}");
+        }
+        if self.recent.len() == MAX_EVENTS {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(line);
+        Ok(())
+    }
+
+    /// Prints the client commands once, unless the page shows them.
+    pub(super) fn introduce(&self, cluster: &Supervisor<'_>) -> io::Result<()> {
+        if self.is_interactive() {
+            return Ok(());
+        }
+        writeln!(io::stdout(), "{}", introduction(cluster).join("\n"))
+    }
+
+    /// Updates the page, if there is one. `typed` is the action that the user is typing.
+    pub(super) fn draw(&mut self, cluster: &Supervisor<'_>, typed: &str) -> io::Result<()> {
+        let Some(screen) = &mut self.screen else { return Ok(()) };
+        let size = Size::of_terminal();
+
+        let mut top = introduction(cluster);
+        // Wrapped rows would be unreadable.
+        top.extend(cluster.table().lines().map(|row| row.chars().take(size.columns).collect::<String>()));
+        top.extend([String::new(), cluster.headline(), String::new()]);
+        let mut events: Vec<String> = self.recent.iter().cloned().collect();
+        let bottom = [String::new(), HELP.to_owned(), format!("> {}", escape(typed))];
+
+        // A page that is too tall would scroll. Old events are dropped first, and then lines from the top.
+        while size.rows_for(&top) + size.rows_for(&events) + size.rows_for(&bottom) > size.rows {
+            if events.len() > 1 || (top.is_empty() && !events.is_empty()) {
+                events.remove(0);
+            } else if top.is_empty() {
+                break;
+            } else {
+                top.remove(0);
+            }
+        }
+        screen.draw([top, events, bottom.to_vec()].concat(), size)
+    }
+}
+
+fn introduction(cluster: &Supervisor<'_>) -> Vec<String> {
+    let layout = cluster.layout();
+    let fate = if layout.is_temporary() { " (deleted on exit)" } else { "" };
+    let mut lines = vec![format!("Data and logs: {}{fate}", layout.directory().display())];
+    lines.push("Try this in another terminal:".to_owned());
+    lines.extend(cluster.examples().iter().map(|line| format!("  {line}")));
+    lines.push(String::new());
+    lines.iter().map(|line| escape(line)).collect()
+}

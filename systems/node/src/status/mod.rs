@@ -1,0 +1,210 @@
+//! The `status` command of `raft-node` and `event-store`: one row for each member of a cluster.
+//!
+//! The first node that responds provides the member list, and then every member reports on itself. No step needs a
+//! quorum, so the command also works when the cluster is down, which is when operators need it most.
+
+pub(crate) mod remote;
+
+use std::fmt::Write as _;
+
+use futures_util::future::{join_all, select_ok};
+use serde_json::{Value, json};
+use tonic::transport::Uri;
+use wire::etcdserverpb as pb;
+
+use self::remote::{Remote, RemoteError, Role};
+use crate::table::{escape, table};
+use crate::tls::Tls;
+
+/// The members of a cluster, and the state that each one reports.
+#[derive(Debug)]
+pub struct ClusterStatus {
+    members: Vec<MemberStatus>,
+}
+
+#[derive(Debug)]
+struct MemberStatus {
+    member: pb::Member,
+    status: Result<pb::StatusResponse, RemoteError>,
+}
+
+/// None of the given nodes has responded.
+#[derive(Debug, thiserror::Error)]
+#[error("no node responds: {0}")]
+pub struct StatusError(RemoteError);
+
+impl ClusterStatus {
+    /// Queries the cluster that these nodes belong to. One reachable node is enough.
+    ///
+    /// # Panics
+    /// `nodes` is empty.
+    pub async fn query(nodes: &[Uri], tls: Option<&Tls>) -> Result<ClusterStatus, StatusError> {
+        let attempts = nodes.iter().map(|uri| Box::pin(introduce(uri, tls)));
+        let ((members, first), _) = select_ok(attempts).await.map_err(StatusError)?;
+
+        let first_id = first.header.map(|header| header.member_id);
+        let query = async |member: pb::Member| {
+            // The user may have reached the first node through a tunnel, and its advertised address may not work here.
+            let status =
+                if first_id == Some(member.id) { Ok(first.clone()) } else { status_of(&member, tls).await };
+            MemberStatus { member, status }
+        };
+        let mut members = join_all(members.into_iter().map(query)).await;
+        members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
+        Ok(ClusterStatus { members })
+    }
+
+    /// True if a leader and a majority of the voters respond.
+    pub fn is_available(&self) -> bool {
+        let (responding, voters) = self.voters();
+        self.leader().is_some() && 2 * responding > voters
+    }
+
+    /// Renders a table, followed by each problem and a summary.
+    pub fn to_text(&self) -> String {
+        let mut headings =
+            vec!["NAME", "ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "APPLIED", "REVISION", "SIZE"];
+        // Only a key-value store has revisions.
+        if self.responses().all(|(_, status)| revision(status) == 0) {
+            headings.truncate(headings.len() - 2);
+        }
+        let rows: Vec<Vec<String>> = self.members.iter().map(|member| member.row(headings.len())).collect();
+        let mut text = table(&headings, &rows);
+        text.push_str("\n\n");
+
+        for member in &self.members {
+            for problem in member.problems() {
+                let _ = writeln!(text, "{}: {}", escape(&member.name()), escape(problem.trim()));
+            }
+        }
+        let (responding, voters) = self.voters();
+        let _ = match self.leader() {
+            Some(leader) => write!(text, "{} is the leader.", escape(&leader.name())),
+            None => write!(text, "No leader responds."),
+        };
+        let _ = write!(text, " Responding voters: {responding} of {voters}.");
+        text
+    }
+
+    /// Renders the status as one JSON object.
+    pub fn to_json(&self) -> String {
+        let members: Vec<Value> = self.members.iter().map(MemberStatus::to_json).collect();
+        let leader = self.leader().map(MemberStatus::name);
+        json!({ "available": self.is_available(), "leader": leader, "members": members }).to_string()
+    }
+
+    fn responses(&self) -> impl Iterator<Item = (&MemberStatus, &pb::StatusResponse)> {
+        self.members.iter().filter_map(|member| Some((member, member.status.as_ref().ok()?)))
+    }
+
+    /// A deposed leader may not know it yet, so the highest term decides.
+    fn leader(&self) -> Option<&MemberStatus> {
+        let leaders = self.responses().filter(|(_, status)| Role::from_status(status) == Role::Leader);
+        leaders.max_by_key(|(_, status)| status.raft_term).map(|(member, _)| member)
+    }
+
+    /// The number of voters that respond, and the number of all voters.
+    fn voters(&self) -> (usize, usize) {
+        let voters = self.members.iter().filter(|member| !member.member.is_learner);
+        (voters.clone().filter(|member| member.status.is_ok()).count(), voters.count())
+    }
+}
+
+impl MemberStatus {
+    /// A member has no name until it has started.
+    fn name(&self) -> String {
+        if self.member.name.is_empty() { self.id() } else { self.member.name.clone() }
+    }
+
+    /// The ID as `etcdctl` prints and accepts it.
+    fn id(&self) -> String {
+        format!("{:x}", self.member.id)
+    }
+
+    fn role(&self) -> &'static str {
+        match &self.status {
+            Ok(status) => Role::from_status(status).name(),
+            Err(RemoteError::NotStarted) => "not started",
+            Err(_) => "unreachable",
+        }
+    }
+
+    fn problems(&self) -> Vec<String> {
+        match &self.status {
+            Ok(status) => status.errors.clone(),
+            Err(error) => vec![error.to_string()],
+        }
+    }
+
+    fn row(&self, columns: usize) -> Vec<String> {
+        let address = self.member.client_urls.first().map_or("-", String::as_str);
+        let mut row = vec![self.name(), self.id(), address.to_owned(), self.role().to_owned()];
+        if let Ok(status) = &self.status {
+            row.extend(
+                [status.raft_term, status.raft_index, status.raft_applied_index].map(|n| n.to_string()),
+            );
+            row.push(revision(status).to_string());
+            row.push(format_size(status.db_size));
+        }
+        row.resize(columns, "-".to_owned());
+        row
+    }
+
+    fn to_json(&self) -> Value {
+        let status = self.status.as_ref().ok();
+        let store = status.filter(|status| revision(status) > 0);
+        json!({
+            "name": self.member.name,
+            "id": self.id(),
+            "client_urls": self.member.client_urls,
+            "role": self.role(),
+            "voter": !self.member.is_learner,
+            "term": status.map(|status| status.raft_term),
+            "commit_index": status.map(|status| status.raft_index),
+            "applied_index": status.map(|status| status.raft_applied_index),
+            "revision": store.map(revision),
+            "bytes": store.map(|status| status.db_size),
+            "problems": self.problems(),
+        })
+    }
+}
+
+/// Returns the members that a node knows, and its own status.
+async fn introduce(
+    uri: &Uri,
+    tls: Option<&Tls>,
+) -> Result<(Vec<pb::Member>, pb::StatusResponse), RemoteError> {
+    let node = Remote::connect(uri.clone(), tls).await?;
+    Ok((node.members().await?, node.status().await?))
+}
+
+/// Tries all advertised addresses of a member concurrently.
+async fn status_of(member: &pb::Member, tls: Option<&Tls>) -> Result<pb::StatusResponse, RemoteError> {
+    let uris: Vec<Uri> = member.client_urls.iter().filter_map(|url| url.parse().ok()).collect();
+    if uris.is_empty() {
+        return Err(RemoteError::NotStarted);
+    }
+    let query = async |uri: Uri| {
+        let status = Remote::connect(uri.clone(), tls).await?.status().await?;
+        // Members that advertise the same address, such as 0.0.0.0, must not all get one node's status.
+        if status.header.is_none_or(|header| header.member_id != member.id) {
+            return Err(RemoteError::OtherNode(uri));
+        }
+        Ok(status)
+    };
+    let (status, _) = select_ok(uris.into_iter().map(|uri| Box::pin(query(uri)))).await?;
+    Ok(status)
+}
+
+fn revision(status: &pb::StatusResponse) -> i64 {
+    status.header.map_or(0, |header| header.revision)
+}
+
+fn format_size(bytes: i64) -> String {
+    for (unit, size) in [("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1000)] {
+        if bytes >= size {
+            return format!("{}.{} {unit}", bytes / size, bytes % size * 10 / size);
+        }
+    }
+    format!("{bytes} B")
+}
