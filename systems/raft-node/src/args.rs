@@ -16,6 +16,10 @@ use wal::Identity;
 use crate::members::{BadMembers, Members};
 use crate::recover::Recover;
 
+const SNAPSHOT_COUNT: u64 = 10_000;
+/// The election timeout must allow for this many heartbeats, as in etcd.
+pub(crate) const MIN_HEARTBEATS: u64 = 5;
+
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
 /// The flags are a subset of etcd's, plus a few extra ones. Most other flags of etcd are accepted with a
@@ -106,7 +110,8 @@ pub struct Args {
     pub fault_dir: Option<PathBuf>,
 
     /// Time without a leader before a node starts an election, in milliseconds; the actual timeout is
-    /// randomized between this value and twice this value
+    /// randomized between this value and twice this value. If --heartbeat-interval is above 60, the default
+    /// is 1000 or five heartbeats, whichever is longer
     #[arg(long, value_name = "MS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(5..=600_000))]
     pub election_timeout: u64,
 
@@ -118,8 +123,9 @@ pub struct Args {
     #[arg(long, value_name = "THOUSANDTHS", value_parser = clap::value_parser!(u32).range(0..=400))]
     pub read_lease: Option<u32>,
 
-    /// Number of log entries between snapshots; older entries are removed after each snapshot
-    #[arg(long, value_name = "ENTRIES", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Number of log entries between snapshots; older entries are removed after each snapshot. 0 selects the
+    /// default
+    #[arg(long, value_name = "ENTRIES", default_value_t = SNAPSHOT_COUNT)]
     pub snapshot_count: u64,
 
     /// Number of log entries to retain before a snapshot, so that a node that was down briefly can catch up
@@ -178,7 +184,9 @@ Exit codes:
   254  wrong arguments, a port in use, another node's data, or not a member of the cluster
   1    anything else
 
-Example:
+Examples:
+  raft-node cluster           three nodes on this machine
+  raft-node                   one node; then: etcdctl put greeting hello
   raft-node --name n1 --initial-cluster n1=http://127.0.0.1:2380,n2=http://127.0.0.1:2480 \\
     --listen-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380";
 
@@ -383,7 +391,7 @@ impl Args {
         if !Identity::is_token(&self.initial_cluster_token) {
             return Err(BadArgs::Token(self.initial_cluster_token.clone()));
         }
-        if self.election_timeout < 5 * self.heartbeat_interval {
+        if self.election_timeout < MIN_HEARTBEATS * self.heartbeat_interval {
             let (election, heartbeat) = (self.election_timeout, self.heartbeat_interval);
             return Err(BadArgs::ShortElectionTimeout { election, heartbeat });
         }
@@ -415,7 +423,7 @@ impl Args {
             heartbeat: Duration::from_millis(self.heartbeat_interval),
             election: (election, election * 2),
             lease: self.read_lease.map(|drift| Lease { drift }),
-            snapshot_every: self.snapshot_count,
+            snapshot_every: if self.snapshot_count == 0 { SNAPSHOT_COUNT } else { self.snapshot_count },
             tail: self.snapshot_catchup_entries,
             snapshot_piece: self.snapshot_piece as usize,
             quota: self.quota_backend_bytes.try_into().unwrap_or(0),

@@ -1,42 +1,75 @@
 //! etcd's configuration file. Its keys are the names of flags, except in the two sections for TLS.
+//!
+//! As in etcd, keys are case-insensitive, and the last of several identical keys wins.
 
 use std::path::Path;
 
-use yaml_rust2::{Yaml, YamlLoader};
+use super::yaml::{self, Value};
+use super::{Setting, Source};
 
-use super::Setting;
-
-/// The sections for TLS, and the beginning of the names of their flags.
+/// The sections for TLS, and the prefix of their flags.
 const SECTIONS: [(&str, &str); 2] = [("client-transport-security", ""), ("peer-transport-security", "peer-")];
 
-pub(super) fn read(path: &Path) -> Result<Vec<Setting>, String> {
+/// Returns one setting for each key, and adds a warning for each key that is overridden.
+pub(super) fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Setting>, String> {
     let text = node::settings::read(path)?;
-    parse(&text).map_err(|why| format!("{}: {why}", path.display()))
+    let mut overridden = Vec::new();
+    let settings = parse(&text, &mut overridden).map_err(|why| format!("{}: {why}", path.display()))?;
+    if !overridden.is_empty() {
+        let keys = overridden.join(", ");
+        warnings.push(format!(
+            "{}: these keys appear more than once, and only one value is used: {keys}",
+            path.display()
+        ));
+    }
+    Ok(settings)
 }
 
-fn parse(text: &str) -> Result<Vec<Setting>, String> {
-    let documents = YamlLoader::load_from_str(text).map_err(|why| why.to_string())?;
+fn parse(text: &str, overridden: &mut Vec<String>) -> Result<Vec<Setting>, String> {
+    let document = yaml::load(text).map_err(|why| why.to_string())?;
+    let setting = |name, value, origin| Setting { name, value: text_of(value), origin, source: Source::File };
     let mut settings = Vec::new();
-    for (key, value) in entries(documents.first().unwrap_or(&Yaml::Null), "the file")? {
-        let Some((_, prefix)) = SECTIONS.iter().find(|(section, _)| *section == key) else {
-            settings.push(Setting { name: key.clone(), value: text_of(value, &key)?, origin: key });
+    for (key, value) in entries(&document, "the file", overridden)? {
+        let name = key.to_ascii_lowercase();
+        let Some((_, prefix)) = SECTIONS.iter().find(|(section, _)| *section == name) else {
+            settings.push(setting(name, value, key.to_owned()));
             continue;
         };
-        for (inner, value) in entries(value, &key)? {
+        for (inner, value) in entries(value, key, overridden)? {
             let origin = format!("{key}.{inner}");
-            let name = flag_in_section(prefix, &inner).unwrap_or_else(|| origin.clone());
-            settings.push(Setting { name, value: text_of(value, &origin)?, origin });
+            let flag = flag_in_section(prefix, &inner.to_ascii_lowercase());
+            settings.push(setting(flag.unwrap_or_else(|| origin.to_ascii_lowercase()), value, origin));
         }
     }
     Ok(settings)
 }
 
-fn entries<'a>(map: &'a Yaml, what: &str) -> Result<Vec<(String, &'a Yaml)>, String> {
-    match map {
-        Yaml::Hash(map) => map.iter().map(|(key, value)| Ok((text_of(key, what)?, value))).collect(),
-        Yaml::Null => Ok(Vec::new()),
-        _ => Err(format!("{what} must consist of lines such as `name: value`")),
+/// The entries of a map, without those that another entry overrides.
+fn entries<'a>(
+    map: &'a Value,
+    what: &str,
+    overridden: &mut Vec<String>,
+) -> Result<Vec<(&'a str, &'a Value)>, String> {
+    let all = match map {
+        Value::Map(entries) => entries.as_slice(),
+        Value::Scalar(text) if text.is_empty() => &[],
+        _ => return Err(format!("{what} must consist of lines such as `name: value`")),
+    };
+    let mut entries: Vec<(&str, &Value)> = Vec::new();
+    let mut positions = std::collections::BTreeMap::new();
+    for (key, value) in all {
+        let position = *positions.entry(key.to_ascii_lowercase()).or_insert(entries.len());
+        let Some(earlier) = entries.get_mut(position) else {
+            entries.push((key, value));
+            continue;
+        };
+        // etcd applies the keys in sorted order, so `data-dir` overrides `Data-Dir` wherever it is.
+        if key.as_str() >= earlier.0 {
+            *earlier = (key, value);
+        }
+        overridden.push(key.clone());
     }
+    Ok(entries)
 }
 
 /// The flag for a key in a section for TLS, if etcd has one.
@@ -52,19 +85,13 @@ fn flag_in_section(prefix: &str, key: &str) -> Option<String> {
     }
 }
 
-/// A value as a flag has it.
-fn text_of(value: &Yaml, key: &str) -> Result<String, String> {
+/// Formats a value as the argument of a flag.
+fn text_of(value: &Value) -> String {
     match value {
-        Yaml::Null => Ok(String::new()),
-        Yaml::String(text) | Yaml::Real(text) => Ok(text.clone()),
-        Yaml::Integer(number) => Ok(number.to_string()),
-        Yaml::Boolean(is_on) => Ok(is_on.to_string()),
-        Yaml::Array(items) => {
-            let items: Result<Vec<String>, String> = items.iter().map(|item| text_of(item, key)).collect();
-            Ok(items?.join(","))
-        }
+        Value::Scalar(text) => text.clone(),
+        Value::List(items) => items.iter().map(text_of).collect::<Vec<_>>().join(","),
         // Only settings that have no effect here are maps.
-        Yaml::Hash(map) => Ok(if map.is_empty() { String::new() } else { "…".to_owned() }),
-        Yaml::Alias(_) | Yaml::BadValue => Err(format!("{key}: invalid value")),
+        Value::Map(entries) if entries.is_empty() => String::new(),
+        Value::Map(_) => "…".to_owned(),
     }
 }

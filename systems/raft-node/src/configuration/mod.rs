@@ -6,17 +6,22 @@
 
 mod file;
 mod unsupported;
+mod values;
+mod yaml;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::Command;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
 use node::settings::{flag_named, is_given, name_in};
 
-use crate::args::Args;
+use crate::args::{Args, MIN_HEARTBEATS};
 
 const PREFIX: &str = "ETCD_";
+/// etcd's default election timeout, in milliseconds.
+const ETCD_ELECTION_TIMEOUT: u64 = 1000;
 
 /// The flags that name the other sources.
 #[derive(clap::Args)]
@@ -37,6 +42,14 @@ struct Setting {
     value: String,
     /// How the operator has written it.
     origin: String,
+    source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Flag,
+    Variable,
+    File,
 }
 
 /// The result of all sources.
@@ -74,8 +87,13 @@ pub(crate) fn resolve(
     }
     let named_by_variable = settings.iter().find(|setting| setting.name == "config-file");
     if let Some(path) = config_file.or(named_by_variable.map(|setting| PathBuf::from(&setting.value))) {
-        settings.extend(file::read(&path)?);
+        settings.extend(file::read(&path, &mut warnings)?);
     }
+
+    for setting in &mut settings {
+        setting.value = values::translate(setting);
+    }
+    protect_existing_data(&settings, &matches)?;
 
     let mut seen = BTreeSet::new();
     let mut ignored = Vec::new();
@@ -84,7 +102,7 @@ pub(crate) fn resolve(
         match flag_named(command, &setting.name) {
             // These two are one flag here, and either may be true.
             Some(flag) if is_given(flag, &arguments) && !setting.name.ends_with("auto-tls") => {}
-            Some(_) => arguments.push(format!("--{}={}", setting.name, translated(&setting)).into()),
+            Some(_) => arguments.push(format!("--{}={}", setting.name, setting.value).into()),
             None => ignored.extend(unsupported::check(&setting)?),
         }
     }
@@ -100,15 +118,55 @@ pub(crate) fn resolve(
 fn setting_of_variable((name, value): (OsString, OsString)) -> Option<Setting> {
     let origin = name.into_string().ok()?;
     let name = origin.strip_prefix(PREFIX)?.to_ascii_lowercase().replace('_', "-");
-    Some(Setting { name, value: value.to_string_lossy().into_owned(), origin })
+    Some(Setting { name, value: value.to_string_lossy().into_owned(), origin, source: Source::Variable })
 }
 
-/// The value of a setting, as this server's flag takes it.
-fn translated(setting: &Setting) -> &str {
-    match (&setting.name[..], &setting.value[..]) {
-        ("log-level", "panic" | "fatal") => "error",
-        ("log-format", "console") => "text",
-        (_, value) => value,
+/// Rejects a file that moves the node away from its data. Release 80b3236 and earlier ones ignored keys with capital
+/// letters, such as `Data-Dir` or `Name`, and kept the data in the default directory instead.
+fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
+    let was_ignored = |setting: &Setting| setting.source == Source::File && setting.origin != setting.name;
+    let old = data_dir(matches, settings.iter().filter(|setting| !was_ignored(setting)));
+    let new = data_dir(matches, settings.iter());
+    let is_same = old.canonicalize().ok() == new.canonicalize().ok();
+    if is_same || !old.join(wal::Identity::FILE).exists() {
+        return Ok(());
+    }
+
+    let find = |name| settings.iter().find(|setting| setting.name == name && was_ignored(setting));
+    let Some(Setting { name, origin, .. }) = find("data-dir").or_else(|| find("name")) else { return Ok(()) };
+    let old = old.display();
+    let new = new.display();
+    Err(format!(
+        "the key `{origin}` selects the data directory {new}, but earlier releases ignored that key, and {old} \
+         contains data\n  hint: to keep using that data, remove the key `{origin}`; to use {new}, spell the key `{name}`"
+    ))
+}
+
+/// The data directory that follows from the command line and these settings.
+fn data_dir<'a>(matches: &ArgMatches, settings: impl Iterator<Item = &'a Setting>) -> PathBuf {
+    let settings: Vec<&Setting> = settings.collect();
+    let value = |id: &str, name: &str| {
+        let flag = matches.get_raw(id).and_then(|mut values| values.next()).map(OsString::from);
+        if matches.value_source(id) == Some(ValueSource::CommandLine) {
+            return flag;
+        }
+        let setting = settings.iter().find(|setting| setting.name == name && !setting.value.is_empty());
+        setting.map(|setting| OsString::from(&setting.value)).or(flag)
+    };
+    let directory = value("data_dir", "data-dir").unwrap_or_else(|| {
+        let mut directory = value("name", "name").unwrap_or_default();
+        directory.push(".raft");
+        directory
+    });
+    PathBuf::from(directory)
+}
+
+/// Lengthens the default election timeout if the heartbeat interval needs it, as etcd's default of 100 ms does.
+pub(crate) fn fit_election_timeout(args: &mut Args, matches: &ArgMatches) {
+    let is_default = matches.value_source("election_timeout") == Some(ValueSource::DefaultValue);
+    let minimum = MIN_HEARTBEATS * args.heartbeat_interval;
+    if is_default && args.election_timeout < minimum {
+        args.election_timeout = minimum.max(ETCD_ELECTION_TIMEOUT);
     }
 }
 
@@ -127,7 +185,12 @@ fn take_unsupported(arguments: &mut Vec<OsString>) -> Vec<Setting> {
             Some(next.to_string_lossy().into_owned())
         });
         let value = value.unwrap_or_else(|| "true".to_owned());
-        settings.push(Setting { name: name.to_owned(), value, origin: format!("--{name}") });
+        settings.push(Setting {
+            name: name.to_owned(),
+            value,
+            origin: format!("--{name}"),
+            source: Source::Flag,
+        });
     }
     // Of a repeated flag, the last one counts.
     settings.reverse();
@@ -187,6 +250,82 @@ mod tests {
         let (flags, warnings) = resolved("--logger zap --enable-pprof", &[], file).unwrap();
         assert_eq!(flags, "--peer-cert-file=p --peer-cert-allowed-cn=a,b");
         assert!(warnings.ends_with("--enable-pprof, --logger, log-outputs"), "{warnings}");
+    }
+
+    #[test]
+    fn values_are_read_as_etcd_reads_them() {
+        for (file, expected) in [
+            (
+                "peer-transport-security: {auto-tls: no, client-cert-auth: On}",
+                "--peer-auto-tls=false --peer-client-cert-auth=true",
+            ),
+            ("force-new-cluster: off\nname: no", "--name=no"),
+            (
+                "quota-backend-bytes: 8e9\nsnapshot-count: 50_000",
+                "--quota-backend-bytes=8000000000 --snapshot-count=50000",
+            ),
+            ("watch-progress-notify-interval: 2500000000", "--watch-progress-notify-interval=2500ms"),
+            ("watch-progress-notify-interval: 1", "--watch-progress-notify-interval=100ms"),
+            ("watch-progress-notify-interval: 7s", "--watch-progress-notify-interval=7s"),
+            ("watch-progress-notify-interval: 0", ""),
+            (
+                "advertise-client-urls: http://a:1, http://b:1",
+                "--advertise-client-urls=http://a:1,http://b:1",
+            ),
+            ("LOG-LEVEL: warning", "--log-level=warn"),
+            (
+                "Client-Transport-Security: &tls {Key-File: k}\npeer-transport-security: {<<: *tls}",
+                "--key-file=k --peer-key-file=k",
+            ),
+            ("# only a comment", ""),
+        ] {
+            assert_eq!(resolved("", &[], file), Ok((expected.to_owned(), String::new())), "{file}");
+        }
+    }
+
+    #[test]
+    fn repeated_key_has_the_value_that_etcd_uses() {
+        for (file, expected) in [
+            ("name: a\nname: b", "--name=b"),
+            ("name: a\nName: b", "--name=a"),
+            ("Name: a\nname: b", "--name=b"),
+            ("name: a\nname:", ""),
+        ] {
+            let (flags, warnings) = resolved("", &[], file).unwrap();
+            assert_eq!(flags, expected, "{file}");
+            assert!(warnings.contains("more than once"), "{warnings}");
+        }
+    }
+
+    #[test]
+    fn file_beyond_the_limits_is_rejected() {
+        let deep = format!("name:\n{}x", "- ".repeat(100_000));
+        assert!(resolved("", &[], &deep).unwrap_err().contains("nested too deeply"));
+
+        let chain = |items: usize| {
+            let line = |level: usize| {
+                format!("k{level}: &a{level} [{}]", vec![format!("*a{}", level - 1); items].join(","))
+            };
+            format!("k0: &a0 x\n{}", (1..100).map(line).collect::<Vec<_>>().join("\n"))
+        };
+        assert!(resolved("", &[], &chain(1)).unwrap_err().contains("nested too deeply"));
+        assert!(resolved("", &[], &chain(9)).unwrap_err().contains("too many values"));
+    }
+
+    #[test]
+    fn capitalized_key_does_not_abandon_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().display();
+        let file = format!("name: {root}/a\nData-Dir: {root}/new");
+        assert!(resolved("", &[], &file).unwrap().0.ends_with("/new"));
+
+        std::fs::create_dir(directory.path().join("a.raft")).unwrap();
+        std::fs::write(directory.path().join("a.raft").join(wal::Identity::FILE), "").unwrap();
+        let error = resolved("", &[], &file).unwrap_err();
+        assert!(error.contains("`Data-Dir`") && error.contains("a.raft contains data"), "{error}");
+        assert!(resolved("--data-dir elsewhere", &[], &file).is_ok());
+        assert!(resolved("", &[], &file.replace("Data-Dir", "data-dir")).is_ok());
+        assert!(resolved("", &[], &file.replace("/new", "/./a.raft")).is_ok());
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(super) fn is_flag_of_etcd(name: &str) -> bool {
 ///
 /// # Errors
 /// The node would be less durable or less protected without the setting.
-pub(super) fn check(Setting { name, value, origin }: &Setting) -> Result<Option<String>, String> {
+pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Option<String>, String> {
     let refusal = |why: &str| Err(format!("{origin} is not supported, and {why}"));
     let with_note = |note: &str| Ok(Some(format!("{origin} ({note})")));
     match (&name[..], &value[..]) {

@@ -1,0 +1,74 @@
+//! Translates the values that etcd accepts into the values of this server's flags.
+
+use std::time::Duration;
+
+use super::{Setting, Source};
+
+const BOOLEANS: [&str; 5] =
+    ["auto-tls", "peer-auto-tls", "client-cert-auth", "peer-client-cert-auth", "force-new-cluster"];
+const INTEGERS: [&str; 5] = [
+    "election-timeout",
+    "heartbeat-interval",
+    "quota-backend-bytes",
+    "snapshot-catchup-entries",
+    "snapshot-count",
+];
+/// etcd raises shorter intervals between progress notifications to this one.
+const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns the value for the flag, or an empty string if the flag keeps its default. A value that etcd would
+/// reject is returned unchanged, so that the flag's parser reports it.
+pub(super) fn translate(setting: &Setting) -> String {
+    let name = setting.name.as_str();
+    let value = setting.value.as_str();
+    let translated = match name {
+        "log-level" => log_level(value),
+        "log-format" if value == "console" => Some("text".to_owned()),
+        _ if BOOLEANS.contains(&name) => boolean(value).map(|value| value.to_string()),
+        _ if INTEGERS.contains(&name) => integer(value).map(|value| value.to_string()),
+        _ if name.ends_with("-urls") => Some(value.split(',').map(str::trim).collect::<Vec<_>>().join(",")),
+        _ if name.ends_with("watch-progress-notify-interval") => progress_interval(value, setting.source),
+        _ => None,
+    };
+    translated.unwrap_or_else(|| value.to_owned())
+}
+
+fn log_level(value: &str) -> Option<String> {
+    match value.to_ascii_lowercase().as_str() {
+        "dpanic" | "panic" | "fatal" => Some("error".to_owned()),
+        "warning" => Some("warn".to_owned()),
+        _ => None,
+    }
+}
+
+/// Parses the booleans of YAML 1.1, which etcd's file uses, and those of Go, which its flags and variables use.
+fn boolean(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
+        "false" | "f" | "no" | "n" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// Parses a whole number in any notation of YAML 1.1, such as `8_000_000_000` or `8e9`.
+fn integer(value: &str) -> Option<i64> {
+    let digits = value.replace('_', "");
+    if let Ok(number) = digits.parse() {
+        return Some(number);
+    }
+    // A float that is a whole number prints without a fraction.
+    digits.parse::<f64>().ok()?.to_string().parse().ok()
+}
+
+/// etcd's file has durations in nanoseconds, and zero selects the default everywhere.
+fn progress_interval(value: &str, source: Source) -> Option<String> {
+    if matches!(value, "0" | "0s") {
+        return Some(String::new());
+    }
+    if source != Source::File {
+        return None;
+    }
+    let nanoseconds = u64::try_from(integer(value)?).ok()?;
+    let interval = Duration::from_nanos(nanoseconds).max(MIN_PROGRESS_INTERVAL);
+    Some(format!("{}ms", interval.as_millis()))
+}
