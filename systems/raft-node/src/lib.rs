@@ -9,7 +9,8 @@
 //! health; also as JSON over HTTP (`gateway`). `Auth.Authenticate` answers that authentication is not enabled. Other
 //! methods are answered with the code `Unimplemented` and their name.
 //!
-//! [`recover`] works offline, on the data folder of a node that does not run.
+//! [`recover`] works offline, on the data folder of a node that does not run. `commands` has the subcommands `cluster` and
+//! `status`.
 //!
 //! Each port can have TLS with client certificates (`tls`). Left out: users and roles.
 #![forbid(unsafe_code)]
@@ -34,6 +35,8 @@ use crate::tls::TlsFlags;
 pub mod api;
 pub mod args;
 mod calls;
+#[cfg(feature = "commands")]
+mod commands;
 mod configuration;
 mod connection;
 mod direct;
@@ -55,6 +58,7 @@ pub mod request_id;
 pub mod saved;
 pub mod serve;
 mod services;
+mod space;
 mod storage;
 mod tls;
 mod upkeep;
@@ -72,20 +76,22 @@ const OTHER: u8 = 1;
 /// The whole program: takes its arguments, the program's name first, and returns the exit code. Blocks while
 /// the node runs.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
+    #[cfg(feature = "commands")]
+    node::local::exit_with_parent();
     node::keep_files_private();
     let command = command();
     let configuration =
         configuration::resolve(&command, arguments.into_iter().collect(), std::env::vars_os());
-    ExitCode::from(match configuration.map(|configuration| start(command, configuration)) {
+    match configuration.map(|configuration| start(command, configuration)) {
         Ok(Ok(code)) => code,
         Ok(Err(message)) => {
             // Help goes to standard output, errors to standard error. If that fails, there is nowhere to
             // report it.
             let _ = message.print();
-            if message.use_stderr() { USAGE } else { 0 }
+            ExitCode::from(if message.use_stderr() { USAGE } else { 0 })
         }
-        Err(why) => end_with(&why, USAGE),
-    })
+        Err(why) => end_with(&why, USAGE).into(),
+    }
 }
 
 /// [`CommandLine`] is released, so later flags have types of their own.
@@ -99,27 +105,39 @@ struct MoreFlags {
 
 fn command() -> clap::Command {
     let command = augmented::<Sources>(augmented::<MoreFlags>(CommandLine::command()));
+    #[cfg(feature = "commands")]
+    let command = described(command, <commands::Command as clap::Subcommand>::augment_subcommands);
     command.mut_subcommand("recover", augmented::<Revisions>)
 }
 
-/// Adds flags to a command, and keeps its description.
+/// Adds flags to a command.
 fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
+    described(command, Flags::augment_args)
+}
+
+/// Extends a command and keeps its description, which clap would replace with that of the extension.
+fn described(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
     let (about, long_about) = (command.get_about().cloned(), command.get_long_about().cloned());
-    Flags::augment_args(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
+    extend(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
 }
 
 /// Does what the command line says, and returns the exit code.
-fn start(command: clap::Command, configuration: Configuration) -> Result<u8, clap::Error> {
+fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCode, clap::Error> {
     let Configuration { arguments, mut warnings } = configuration;
     let matches = command.try_get_matches_from(arguments)?;
+    #[cfg(feature = "commands")]
+    if matches.subcommand_name().is_some_and(<commands::Command as clap::Subcommand>::has_subcommand) {
+        return Ok(commands::Command::from_arg_matches(&matches)?.run());
+    }
     let CommandLine { command, mut args } = CommandLine::from_arg_matches(&matches)?;
     if let (Some(Offline::Recover(flags)), Some((_, matches))) = (command, matches.subcommand()) {
-        return Ok(recover_from(&flags, Revisions::from_arg_matches(matches)?));
+        return Ok(recover_from(&flags, Revisions::from_arg_matches(matches)?).into());
     }
     let more = MoreFlags::from_arg_matches(&matches)?;
     warnings.extend(configuration::choose_addresses(&mut args));
+    configuration::fit_election_timeout(&mut args, &matches);
     more.tls.secure_defaults(&mut args, &matches);
-    Ok(run(&args, &more, &warnings))
+    Ok(run(&args, &more, &warnings).into())
 }
 
 /// Prints a report on standard output. If that fails, the report goes to standard error.

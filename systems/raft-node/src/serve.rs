@@ -36,6 +36,7 @@ use crate::outgoing::{self, MAX_ANSWER};
 use crate::place::{self, Misplaced, Place};
 use crate::refusal::{self, MAX_REQUEST};
 use crate::services::Services;
+use crate::space::{self, Shrinkage};
 use crate::tls::{self, Ports};
 use crate::upkeep;
 use crate::watches::Watches;
@@ -106,8 +107,9 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     // Start the node. Its hooks share these with the services, which can exist only once it runs.
     let watches = Arc::<Watches>::default();
     let latest = Arc::<Latest>::default();
+    let shrinkage = Arc::<Shrinkage>::default();
     let store = Store::new().with_bugs(plan.bugs);
-    let hooks = hooks(&watches, &latest);
+    let hooks = hooks(&watches, &latest, &shrinkage);
     let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
@@ -131,7 +133,9 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     let extension: Arc<dyn Extension> = Arc::new(services.clone());
     handle.extend(&extension);
     tokio::spawn(upkeep::run(services.clone(), plan.retention));
+    tokio::spawn(space::run(handle.clone(), shrinkage));
     let mut open = open(accept(clients, &plan, &ports)?, &services);
+    node::notify_ready();
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
         end = handle.ended() => Some(end),
@@ -150,12 +154,14 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
 }
 
 /// Tells the watches and the metrics what the node has applied.
-fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>) -> Hooks<Store> {
+fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, shrinkage: &Arc<Shrinkage>) -> Hooks<Store> {
     let watches = Arc::clone(watches);
     let latest = Arc::clone(latest);
+    let shrinkage = Arc::clone(shrinkage);
     Hooks {
         applied: Box::new(move |store| {
             latest.note(store);
+            shrinkage.note(store.bytes());
             watches.applied(store);
         }),
         ..Hooks::default()

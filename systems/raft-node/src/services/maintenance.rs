@@ -1,9 +1,11 @@
-//! etcd's `Maintenance` service: status, alarms, hashes, snapshots and the transfer of leadership.
+//! etcd's `Maintenance` service: status, alarms, defragmentation, hashes, snapshots and the transfer of leadership.
 
 use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt as _};
 use kv::{Alarm, Answer, Command, Image, Query, Revision, Trouble};
+use node::ReclaimError;
+use replica::Reclaim;
 use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::alarm_request::AlarmAction;
@@ -12,6 +14,7 @@ use wire::etcdserverpb::maintenance_server::Maintenance;
 use crate::api::{Done, EtcdApi};
 use crate::refusal;
 use crate::saved;
+use crate::space;
 
 /// The version of etcd's API that clients see. They choose features by it: Kubernetes relies on
 /// progress requests of watches only from 3.5.13 on.
@@ -94,7 +97,11 @@ impl Maintenance for EtcdApi {
         &self,
         _request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
-        tracing::info!("nothing to defragment: a compaction frees its space at once");
+        space::reclaim(self.handle(), Reclaim::All).await.map_err(|error| match error {
+            ReclaimError::Stopped => refusal::stopped(),
+            error => Status::internal(error.to_string()),
+        })?;
+        tracing::info!("defragmented");
         Ok(Response::new(pb::DefragmentResponse { header: Some(self.header(self.revision())) }))
     }
 

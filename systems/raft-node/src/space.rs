@@ -1,0 +1,64 @@
+//! Returns disk space and memory to the system after the store has shrunk.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use kv::Store;
+use node::{Handle, ReclaimError};
+use replica::Reclaim;
+use tokio::sync::Notify;
+
+/// A store that has shrunk by fewer bytes waits for its next regular snapshot.
+const MIN_FREED: usize = 16 << 20;
+
+/// Detects that compactions have made most of the files on disk obsolete.
+#[derive(Debug, Default)]
+pub(crate) struct Shrinkage {
+    /// The largest size of the store since space was last reclaimed.
+    peak: AtomicUsize,
+    detected: Notify,
+}
+
+impl Shrinkage {
+    /// Records the size of the store after entries were applied.
+    pub(crate) fn note(&self, bytes: usize) {
+        let peak = self.peak.fetch_max(bytes, Relaxed);
+        // Waiting until the store has halved ensures that the snapshot writes less than it frees.
+        if bytes <= peak / 2 && peak - bytes >= MIN_FREED {
+            self.peak.store(bytes, Relaxed);
+            self.detected.notify_one();
+        }
+    }
+}
+
+/// Reclaims space whenever the store has shrunk. Every node runs this, because each has its own files.
+pub(crate) async fn run(node: Handle<Store>, shrinkage: Arc<Shrinkage>) {
+    loop {
+        shrinkage.detected.notified().await;
+        match reclaim(&node, Reclaim::Shrunk).await {
+            Ok(()) => tracing::info!("freed the space of the compacted history"),
+            Err(ReclaimError::Stopped) => return,
+            Err(error) => tracing::warn!(%error, "cannot free the space of the compacted history"),
+        }
+    }
+}
+
+/// Replaces the node's files with a new snapshot, and releases unused memory.
+pub(crate) async fn reclaim(node: &Handle<Store>, amount: Reclaim) -> Result<(), ReclaimError> {
+    #[cfg(feature = "mimalloc")]
+    allow_small_purges();
+    let result = node.reclaim(amount).await;
+    // mimalloc returns free pages only during later allocations, and an idle node makes too few of them.
+    #[cfg(feature = "mimalloc")]
+    mimalloc::collect(true);
+    result
+}
+
+/// By default, mimalloc only returns whole huge pages of 2 MiB, which is faster. But after a large compaction, a few
+/// small allocations would then keep hundreds of megabytes.
+#[cfg(feature = "mimalloc")]
+fn allow_small_purges() {
+    const MIN_PURGE_KIB: std::ffi::c_long = 64;
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, MIN_PURGE_KIB);
+}

@@ -1,0 +1,46 @@
+//! Disk space is returned after a compaction.
+#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+
+use bytes::Bytes;
+use wire::etcdserverpb as pb;
+
+use crate::cluster::{Cluster, Node, eventually};
+use crate::lifecycle::{put_at_last, value_at_last};
+
+const MIB: u64 = 1 << 20;
+
+fn disk_usage(node: &Node) -> u64 {
+    // A file can be removed between the listing and the query of its size.
+    let sizes = std::fs::read_dir(node.data()).unwrap().filter_map(|entry| entry.ok()?.metadata().ok());
+    sizes.map(|metadata| metadata.len()).sum()
+}
+
+#[tokio::test]
+async fn compaction_frees_most_space_and_defragmentation_the_rest() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].give("--wal-segment-size", &MIB.to_string());
+    cluster.nodes[0].give("--snapshot-catchup-entries", "20");
+    let mut cluster = cluster.started().await;
+    let node = &mut cluster.nodes[0];
+
+    // Each write replaces the value, so only the history is large.
+    let value = Bytes::from(vec![7; 400 << 10]);
+    let put = pb::PutRequest { key: "k".into(), value, ..Default::default() };
+    for _ in 0..60 {
+        eventually("the write succeeds", || async { node.kv().put(put.clone()).await.ok() }).await;
+    }
+    put_at_last(node, "k", "small").await;
+    assert!(disk_usage(node) > 20 * MIB);
+
+    let revision = node.status().await.unwrap().header.unwrap().revision;
+    node.kv().compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+    eventually("only the log's tail is left", || async { (disk_usage(node) < 13 * MIB).then_some(()) }).await;
+    assert!(disk_usage(node) > 5 * MIB, "the tail must stay for nodes that are down");
+
+    node.maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();
+    eventually("one segment is left", || async { (disk_usage(node) < 2 * MIB).then_some(()) }).await;
+
+    node.kill().await;
+    node.start();
+    assert_eq!(value_at_last(node, "k").await, b"small");
+}
