@@ -168,7 +168,10 @@ fn warn_of_open_ports(plan: &Plan) {
 
 fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
     warn_of_open_ports(plan);
-    let listens = || writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients);
+    let listens = || {
+        node::notify_ready();
+        writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients)
+    };
     let Some(cluster) = &plan.cluster else {
         end_when_asked(signals, None);
         let _ = listens();

@@ -4,15 +4,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use events::Bugs;
 use node::cluster::{Cluster, ClusterFlags};
+use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{DiskKind, Security};
 
-use crate::client::Command;
+use crate::client;
 use crate::tls::{self, TlsFlags};
 
+/// The port of `KurrentDB`.
+pub(crate) const DEFAULT_PORT: u16 = 2113;
 /// The largest append, in bytes. A log entry has up to 32 MiB, including the names and types of events.
 pub(crate) const LARGEST_APPEND: usize = 30 << 20;
 
@@ -24,7 +27,7 @@ pub(crate) struct Flags {
     pub(crate) command: Option<Command>,
 
     /// Port to listen on for clients
-    #[arg(long, default_value_t = 2113)]
+    #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
 
     /// Address to listen on. Without --certificate-file, anyone who can connect can read and write
@@ -78,6 +81,14 @@ pub(crate) struct Flags {
     tls: TlsFlags,
 }
 
+#[derive(Subcommand, Clone, Debug)]
+pub(crate) enum Command {
+    /// Run a cluster on this machine, and kill, pause, add or remove its nodes
+    Cluster(ClusterCommand),
+    #[command(flatten)]
+    Client(Box<client::Command>),
+}
+
 /// Parses a number of bytes within these limits.
 fn size(limits: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
     move |text| match node::size(text)? {
@@ -113,7 +124,8 @@ Exit codes:
   254  wrong arguments, or a port or folder is in use
   1    anything else
 
-Example:
+Examples:
+  event-store cluster                                    three nodes on this machine
   event-store --port 2114 --data-dir /tmp/store          then connect to esdb://127.0.0.1:2114?tls=false";
 
 /// The configuration that follows from the flags.

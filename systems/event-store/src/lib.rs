@@ -27,6 +27,7 @@ mod gossip;
 mod groups;
 mod incomplete;
 mod indexing;
+mod local_cluster;
 mod multi_appends;
 mod news;
 mod projections;
@@ -48,6 +49,8 @@ use ::projections::Codes;
 use clap::Parser as _;
 use history::printable;
 
+use crate::args::Command;
+
 /// The exit code for invalid flags, or a port that is in use.
 const WRONG: u8 = 254;
 
@@ -59,6 +62,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// Like [`main_from`], for a program with projections in Rust. All nodes of a cluster need the same.
 // Not generic, or the whole server would be compiled again in the crate that calls this.
 pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
+    node::local::exit_with_parent();
     let flags = match args::Flags::try_parse_from(arguments) {
         Ok(flags) => flags,
         Err(said) => {
@@ -73,8 +77,11 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Err(why) => return complain(&why.to_string(), 1),
     };
     node::keep_files_private();
-    if let Some(command) = flags.command {
-        let result = runtime.block_on(client::run(command, &codes));
+    if let Some(Command::Cluster(command)) = flags.command {
+        return command.run(&local_cluster::EventStore);
+    }
+    if let Some(Command::Client(command)) = flags.command {
+        let result = runtime.block_on(client::run(*command, &codes));
         let result = result.and_then(|text| client::print(&text).map_err(|why| why.to_string().into()));
         return result.map_or_else(|failure| complain(&failure.why, failure.code), |_| ExitCode::SUCCESS);
     }

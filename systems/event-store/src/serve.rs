@@ -198,6 +198,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
             .await?;
     clock.get_or_init(|| handle.clock().clone());
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");
+    node::notify_ready();
     warn_of_addresses(plan);
 
     // A larger message ends its call, and not only the append that it has.

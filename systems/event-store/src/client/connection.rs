@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use node::tls::{self, ClientFlags};
+use node::tls::{self, ClientFlags, Tls};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
 use wire::event_store::client::Empty;
@@ -27,6 +27,15 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    pub(super) fn addresses(&self) -> &[Uri] {
+        &self.url.addresses
+    }
+
+    /// The certificates of the flags, or else those of the connection string.
+    pub(super) fn tls(&self) -> Option<&Tls> {
+        self.certificates.tls().or(self.url.tls.as_ref())
+    }
+
     /// True if there is another node to try when one fails.
     pub(super) fn has_alternatives(&self) -> bool {
         self.url.addresses.len() > 1
@@ -34,7 +43,7 @@ impl Node {
 
     /// Connects to one address, with this command's certificates.
     pub(super) async fn connect_to(&self, uri: &Uri) -> Result<Channel, String> {
-        let tls = self.certificates.tls().or(self.url.tls.as_ref());
+        let tls = self.tls();
         if uri.scheme_str() == Some("https") && tls.is_none() {
             return Err(format!(
                 "--url {uri} needs --cacert, and usually --cert and --key; if the node has no TLS, use http:// or \

@@ -8,6 +8,7 @@ mod projection;
 mod query;
 mod rebuild;
 mod snapshots;
+mod status;
 mod time;
 mod url;
 mod verify;
@@ -32,6 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// What to do on a running node.
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Command {
+    /// Show the role, term and commit index of every member
+    Status(status::Status),
     /// Append events to a stream
     Append(events::Append),
     /// Print the events of a stream, one JSON object per line
@@ -100,6 +103,7 @@ impl Failure {
 /// Says what went wrong.
 pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failure> {
     match command {
+        Command::Status(status) => status.run().await,
         Command::Append(append) => Ok(printable(&append.run().await?).into_owned()),
         Command::Read(read) => Ok(read.run().await?),
         Command::Group { action } => action.run().await,

@@ -6,9 +6,10 @@ use node::tls::{BadTls, File, Identity, Settings, Tls};
 use percent_encoding::percent_decode_str;
 use tonic::transport::Uri;
 
+use crate::args::DEFAULT_PORT;
+
 const CONNECTION_STRING_SCHEMES: [&str; 6] =
     ["kurrentdb", "kurrentdb+discover", "kurrent", "kurrent+discover", "esdb", "esdb+discover"];
-const DEFAULT_PORT: u16 = 2113;
 
 /// The nodes that a subcommand may connect to.
 #[derive(Clone, Debug)]

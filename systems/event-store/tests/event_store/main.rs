@@ -10,6 +10,7 @@ mod compatible;
 mod deletions;
 mod emitted;
 mod groups;
+mod local_cluster;
 mod orders;
 #[path = "../../../../nemesis/net/tests/net/own_process.rs"]
 mod own_process;
