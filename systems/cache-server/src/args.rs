@@ -13,6 +13,7 @@ use cache::store::{Limit, Policy};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, Subcommand, ValueEnum};
 use node::cluster::{Cluster, ClusterFlags};
+use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{Password, Security};
 
@@ -20,7 +21,7 @@ use crate::admin;
 use crate::tls::TlsFlags;
 
 /// The port of Redis.
-const DEFAULT_PORT: u16 = 6379;
+pub(crate) const DEFAULT_PORT: u16 = 6379;
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
@@ -134,6 +135,8 @@ pub(crate) struct Flags {
 /// What else the program does.
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Action {
+    /// Run a cluster on this machine, and kill, pause, add or remove its nodes
+    Cluster(ClusterCommand),
     #[command(flatten)]
     Admin(admin::Command),
 }
@@ -191,6 +194,7 @@ Exit codes:
   1    anything else
 
 Examples:
+  cache-server cluster                three nodes on this machine
   cache-server --port 6380            then: redis-cli -p 6380
   cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt
   cache-server --port 7001 --name n1 \\

@@ -67,6 +67,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn start(arguments: Vec<OsString>) -> ExitCode {
+    node::local::exit_with_parent();
     let configuration = match configuration::resolve(&Flags::command(), arguments) {
         Ok(configuration) => configuration,
         Err(why) => return complain(&why.to_string(), WRONG),
@@ -80,8 +81,10 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
         }
     };
-    if let Some(Action::Admin(command)) = &flags.action {
-        return admin::run(command);
+    match &flags.action {
+        Some(Action::Cluster(command)) => return command.clone().run(&admin::CacheServer),
+        Some(Action::Admin(command)) => return admin::run(command),
+        None => {}
     }
     let plan = match flags.plan() {
         Ok(plan) => plan,

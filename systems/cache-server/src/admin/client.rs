@@ -69,15 +69,18 @@ impl Client {
         Client::connect_to(&target.node, target, TIMEOUT)
     }
 
+    /// Connects without TLS and without a password.
+    pub(super) fn connect_plain(address: SocketAddr, timeout: Duration) -> Result<Client, ClientError> {
+        Ok(Client(BufReader::new(Stream::plain(open_socket(address, timeout)?))))
+    }
+
     /// Connects to any node of the cluster, with the credentials for `--node`.
     pub(super) fn connect_to(
         address: &Address,
         target: &Target,
         timeout: Duration,
     ) -> Result<Client, ClientError> {
-        let socket = TcpStream::connect_timeout(&address.socket, timeout)?;
-        socket.set_read_timeout(Some(timeout))?;
-        socket.set_write_timeout(Some(timeout))?;
+        let socket = open_socket(address.socket, timeout)?;
         let stream = match target.tls.tls() {
             Some(tls) => tls.connect(socket, &address.host)?,
             None => Stream::plain(socket),
@@ -103,6 +106,13 @@ impl Client {
         self.0.get_mut().write_all(&request)?;
         read_reply(&mut self.0.by_ref().take(MAX_REPLY), MAX_DEPTH)
     }
+}
+
+fn open_socket(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect_timeout(&address, timeout)?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))?;
+    Ok(socket)
 }
 
 fn read_reply(input: &mut impl BufRead, depth: usize) -> Result<Reply, ClientError> {

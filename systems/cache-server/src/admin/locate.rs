@@ -40,6 +40,13 @@ pub(super) fn run(target: &Target, key: &[u8], as_json: bool) -> Result<String, 
     Ok(format!("{heading}\n{}", node::table(&["NODE", "ADDRESS", "ROLE"], &rows)))
 }
 
+/// Returns the address of the node that serves a key, if there is one.
+pub(super) fn primary(client: &mut Client, key: &str) -> Result<Option<String>, ClientError> {
+    let reply = client.call(&["CACHE", "LOCATE", key])?;
+    let location = parse(key.as_bytes(), &reply).ok_or(ClientError::Protocol)?;
+    Ok(location.nodes.into_iter().find(|node| node.role == "primary").map(|node| node.address))
+}
+
 fn parse(key: &[u8], reply: &Reply) -> Option<Location> {
     let Reply::Array(fields) = reply else { return None };
     let [_, Reply::Integer(slot), _, Reply::Integer(shard), _, Reply::Array(nodes), ..] = &fields[..] else {

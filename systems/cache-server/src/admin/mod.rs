@@ -1,6 +1,7 @@
-//! The subcommands that query a running cluster: `status`, `locate` and `plan`.
+//! The subcommands that query a running cluster: `status`, `locate`, `plan`, and the cache's part of `cluster`.
 
 mod client;
+mod local_cluster;
 mod locate;
 mod snapshot;
 mod status;
@@ -15,6 +16,7 @@ use clap::{Args, Subcommand};
 use node::tls::ClientFlags;
 
 use self::client::{Client, ClientError};
+pub(crate) use self::local_cluster::CacheServer;
 use crate::args::{PASSWORD, Secret};
 use crate::outgoing::Address;
 

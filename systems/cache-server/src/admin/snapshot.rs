@@ -87,23 +87,23 @@ pub(super) struct Rebalance {
 
 /// A reply that consists of `name:value` lines.
 #[derive(Clone)]
-struct Fields(String);
+pub(super) struct Fields(String);
 
 impl Fields {
-    fn fetch(client: &mut Client, words: &[&str]) -> Result<Fields, ClientError> {
+    pub(super) fn fetch(client: &mut Client, words: &[&str]) -> Result<Fields, ClientError> {
         client.call(words)?.into_text().map(Fields)
     }
 
-    fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.lines().filter_map(move |line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
-    fn get<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub(super) fn get<T: FromStr>(&self, name: &str) -> Option<T> {
         self.all(name).next()?.parse().ok()
     }
 
     /// Returns the rest of the line `name:NUMBER,…` about a node.
-    fn of_node<'a>(&'a self, name: &'a str, number: u16) -> Option<&'a str> {
+    pub(super) fn of_node<'a>(&'a self, name: &'a str, number: u16) -> Option<&'a str> {
         self.all(name).find_map(|value| {
             let (node, rest) = value.split_once(',').unwrap_or((value, ""));
             (node.parse() == Ok(number)).then_some(rest)
@@ -111,22 +111,22 @@ impl Fields {
     }
 
     /// Returns the number of keys in all databases of an `INFO` reply.
-    fn keys(&self) -> u64 {
+    pub(super) fn keys(&self) -> u64 {
         let counts = self.0.lines().filter_map(|line| line.split_once(":keys=")?.1.split(',').next());
         counts.filter_map(|count| count.parse::<u64>().ok()).fold(0, u64::saturating_add)
     }
 }
 
 /// A `node` line of `CACHE STATUS`.
-struct Registration<'a> {
-    number: u16,
-    incarnation: &'a str,
-    address: &'a str,
-    shards_served: u64,
+pub(super) struct Registration<'a> {
+    pub(super) number: u16,
+    pub(super) incarnation: &'a str,
+    pub(super) address: &'a str,
+    pub(super) shards_served: u64,
 }
 
 impl Registration<'_> {
-    fn parse(line: &str) -> Option<Registration<'_>> {
+    pub(super) fn parse(line: &str) -> Option<Registration<'_>> {
         let mut fields = line.split(',');
         Some(Registration {
             number: fields.next()?.parse().ok()?,

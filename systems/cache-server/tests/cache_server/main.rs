@@ -6,6 +6,7 @@ mod alone;
 mod async_mode;
 mod client;
 mod cluster;
+mod local_cluster;
 mod operators;
 mod peer_password;
 mod random_commands;

@@ -1,0 +1,108 @@
+//! The cache's part of the `cluster` subcommand.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
+
+use cache::slots::SHARDS;
+use node::local::{Change, Clients, Node, Observation, Server};
+
+use super::client::{Client, ClientError};
+use super::locate;
+use super::snapshot::{Fields, Registration};
+
+const KEY: &str = "greeting";
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// This is longer than the node's own timeout, whose error says more.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct CacheServer;
+
+impl Server for CacheServer {
+    fn name(&self) -> &'static str {
+        "cache-server"
+    }
+
+    fn default_port(&self) -> u16 {
+        crate::args::DEFAULT_PORT
+    }
+
+    fn address_flags(&self, node: &Node) -> Vec<String> {
+        let address = node.client_address();
+        vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())]
+    }
+
+    fn examples(&self, clients: &Clients) -> Vec<String> {
+        let client = format!("redis-cli -c -p {}", clients.running.port());
+        vec![format!("{client} set {KEY} hello"), format!("{client} get {KEY}")]
+    }
+
+    fn example_key(&self) -> Option<&'static str> {
+        Some(KEY)
+    }
+
+    fn columns(&self) -> &'static [&'static str] {
+        &["SHARDS SERVED", "COPIES HELD", "KEYS"]
+    }
+
+    fn observe(
+        &self,
+        node: &Node,
+        running: Vec<SocketAddr>,
+    ) -> Pin<Box<dyn Future<Output = Option<Observation>>>> {
+        let address = node.client_address();
+        let task = tokio::task::spawn_blocking(move || observe(address, &running));
+        Box::pin(async { task.await.ok()?.ok() })
+    }
+
+    /// A new node adds itself when it starts.
+    fn add(&self, _via: &Node, _node: &Node) -> Change {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn remove(&self, via: &Node, node: &Node) -> Change {
+        let address = via.client_address();
+        let name = node.name();
+        let forget =
+            move || Client::connect_plain(address, CHANGE_TIMEOUT)?.call(&["CLUSTER", "FORGET", &name]);
+        let task = tokio::task::spawn_blocking(forget);
+        Box::pin(async { Ok(task.await?.map(drop)?) })
+    }
+}
+
+/// Returns the node's own view of the cluster, which it also has without a Raft leader.
+fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, ClientError> {
+    let mut client = Client::connect_plain(address, POLL_TIMEOUT)?;
+    let info = Fields::fetch(&mut client, &["INFO"])?;
+    let status = Fields::fetch(&mut client, &["CACHE", "STATUS", "LOCAL"])?;
+    let number: u16 = info.get("cache_node").ok_or(ClientError::Protocol)?;
+    let nodes: Vec<Registration<'_>> = status.all("node").filter_map(Registration::parse).collect();
+
+    let mut observation = Observation::default();
+    observation.term = status.get("term").unwrap_or_default();
+    observation.is_leader = status.get("leader") == Some(number);
+
+    // After a restart, the map describes the node's previous process until the new one has registered.
+    let incarnation = info.all("cache_incarnation").next();
+    let Some(own) = nodes.iter().find(|node| node.number == number && Some(node.incarnation) == incarnation)
+    else {
+        return Ok(observation);
+    };
+    let copies = status.of_node("copies", number).and_then(|line| line.split(',').next()).unwrap_or("-");
+    observation.cells = vec![own.shards_served.to_string(), copies.to_owned(), info.keys().to_string()];
+    observation.summary = format!("serves {} of {SHARDS} shards", own.shards_served);
+    observation.is_primary = locate::primary(&mut client, KEY)?.is_some_and(|primary| primary == own.address);
+    observation.is_ready = is_ready(&status, &nodes, running);
+    Ok(observation)
+}
+
+/// True if the running nodes serve all shards. If no node is down, all shards must also be where they belong, so that
+/// the next kill loses nothing.
+fn is_ready(status: &Fields, nodes: &[Registration<'_>], running: &[SocketAddr]) -> bool {
+    let is_running =
+        |node: &Registration<'_>| node.address.parse().is_ok_and(|address| running.contains(&address));
+    let served: u64 = nodes.iter().filter(|node| is_running(node)).map(|node| node.shards_served).sum();
+    let has_leader = status.get::<u16>("leader").is_some_and(|leader| leader != 0);
+    let is_placed = status.get::<u64>("unplaced") == Some(0);
+    has_leader && served == u64::from(SHARDS) && (is_placed || !nodes.iter().all(is_running))
+}

@@ -1,0 +1,67 @@
+//! The subcommand `cluster`. The tests of `raft-node` cover the parts that all servers share.
+
+use std::io::{BufRead as _, BufReader, Lines, Write as _};
+use std::net::SocketAddr;
+use std::process::{ChildStdout, Command, Stdio};
+use std::time::Instant;
+
+use tempfile::TempDir;
+
+use crate::client::Client;
+use crate::running::PATIENCE;
+
+/// Returns the next line that contains this text.
+fn until(lines: &mut Lines<BufReader<ChildStdout>>, text: &str) -> String {
+    let line = lines.map(Result::unwrap).find(|line| line.contains(text) || line.contains("error")).unwrap();
+    assert!(line.contains(text), "{line}");
+    line
+}
+
+fn address_in(line: &str) -> SocketAddr {
+    line.split(' ').find_map(|word| word.parse().ok()).unwrap()
+}
+
+/// Follows redirects as a cluster client does. A busy machine can cause a failover at any time.
+fn ask(entry: SocketAddr, command: &str) -> String {
+    let start = Instant::now();
+    loop {
+        let mut reply = Client::of(entry).ask(command);
+        if reply.starts_with("-MOVED") {
+            reply = Client::of(address_in(&reply)).ask(command);
+        }
+        if !reply.starts_with('-') || start.elapsed() > PATIENCE {
+            return reply;
+        }
+    }
+}
+
+#[test]
+fn value_survives_the_replacement_of_its_primary() {
+    let scratch = TempDir::new().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cache-server"));
+    command
+        .args(["cluster", "--port", "0"])
+        .env("TMPDIR", scratch.path())
+        .env("CACHE_REQUIREPASS", "not for these nodes");
+    let mut cluster = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut actions = cluster.stdin.take().unwrap();
+    let lines = &mut BufReader::new(cluster.stdout.take().unwrap()).lines();
+
+    let first = address_in(&until(lines, "n1 started"));
+    until(lines, "the cluster is ready");
+    assert_eq!(ask(first, "SET greeting hello"), "+OK");
+
+    writeln!(actions, "wait\nkill\nwait").unwrap();
+    let killed = until(lines, "was killed");
+    let killed = killed.split(' ').rev().nth(2).unwrap();
+    assert!(!until(lines, "is the primary of `greeting`").contains(killed));
+    until(lines, "the cluster is ready");
+
+    writeln!(actions, "remove {killed}\nadd\nwait").unwrap();
+    let added = address_in(&until(lines, "n4 started"));
+    until(lines, "the cluster is ready");
+    assert_eq!(ask(added, "GET greeting"), "hello");
+
+    writeln!(actions, "quit").unwrap();
+    assert!(cluster.wait().unwrap().success());
+}
