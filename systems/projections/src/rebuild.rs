@@ -5,8 +5,8 @@
 //! have the same position, the second replaces the first. The events that the replay emits are only counted: the first
 //! state has emitted them already, so none is emitted twice.
 //!
-//! The replay overwrites the state files as it passes them. At the end, the node removes all other state files and records
-//! the request as done. A node that crashes before that finds the request again, and starts over.
+//! The replay only stages its state files, so a failed rebuild changes nothing. At the end, they replace the old ones, and
+//! the node records the request as done. A node that crashes before that finds the request again, and starts over.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ enum Stage {
 #[derive(Debug)]
 struct Replay {
     fold: Fold,
-    /// The positions of the state files that the replay has written.
+    /// The positions of the state files that the replay has staged.
     written: BTreeSet<u64>,
 }
 
@@ -150,7 +150,7 @@ impl Replay {
                 return Err(RebuildError::Stopped(failure.clone()));
             }
             if self.fold.is_file_due() {
-                let size = storage::write(files, &self.fold)
+                let size = storage::stage(files, &self.fold)
                     .map_err(|why| RebuildError::Storage(why.to_string()))?;
                 self.fold.count_file(size);
                 self.written.insert(event.position);

@@ -44,12 +44,21 @@ pub trait Storage {
         None
     }
 
-    /// Removes the files of a version, except those at the positions in `keep`, and then records that the rebuild with
-    /// this request is done. By default, it removes all files of the version.
+    /// Writes a file of a rebuild. It stays invisible until [`finish_rebuild`](Storage::finish_rebuild), because the
+    /// rebuild may still fail. By default, it is discarded.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    fn stage(&self, _id: &Id, _position: u64, content: Content<'_>) -> io::Result<()> {
+        content(&mut io::sink()).map(drop)
+    }
+
+    /// Replaces the files of a version with those that were staged at these positions, and then records that the rebuild
+    /// with this request is done. By default, it removes all files of the version.
     ///
     /// # Errors
     /// A file cannot be removed, or the request cannot be recorded.
-    fn finish_rebuild(&self, id: &Id, _request: u64, _keep: &BTreeSet<u64>) -> io::Result<()> {
+    fn finish_rebuild(&self, id: &Id, _request: u64, _staged: &BTreeSet<u64>) -> io::Result<()> {
         self.retain(&|name, version| name == id.0 && version == id.1);
         Ok(())
     }
@@ -128,12 +137,21 @@ pub(crate) fn latest(
 
 /// Writes the state file of a fold, and returns its size.
 pub(crate) fn write(files: &impl Storage, fold: &Fold) -> io::Result<u64> {
+    write_with(fold, |content| files.write(&fold.version().id(), fold.position(), content))
+}
+
+/// Stages the state file of a rebuild, and returns its size.
+pub(crate) fn stage(files: &impl Storage, fold: &Fold) -> io::Result<u64> {
+    write_with(fold, |content| files.stage(&fold.version().id(), fold.position(), content))
+}
+
+fn write_with(fold: &Fold, write: impl FnOnce(Content<'_>) -> io::Result<()>) -> io::Result<u64> {
     let size = std::cell::Cell::new(0);
     let content = |mut out: &mut dyn io::Write| {
         size.set(state_file::write(fold, &mut out)?);
         Ok(size.get())
     };
-    files.write(&fold.version().id(), fold.position(), &content)?;
+    write(&content)?;
     Ok(size.get())
 }
 

@@ -11,6 +11,8 @@ use projections::storage::Content;
 use projections::{Id, Storage};
 
 const SUFFIX: &str = ".state";
+/// The extension of a state file whose rebuild has not finished. The next attempt overwrites it.
+const STAGED: &str = "staged";
 /// The file, next to a version's state files, with the position of the last rebuild request that this node has finished.
 const REBUILT: &str = "rebuilt";
 
@@ -66,6 +68,24 @@ impl StateFiles {
     pub(super) fn path(&self, id: &Id, position: u64) -> PathBuf {
         self.folder(id).join(format!("{position:020}{SUFFIX}"))
     }
+
+    fn write_to(&self, id: &Id, path: &Path, content: Content<'_>) -> io::Result<()> {
+        let folder = self.folder(id);
+        let draft = path.with_extension("part");
+        let write = || {
+            fs::create_dir_all(&folder)?;
+            let mut file = BufWriter::new(Synced { file: File::create(&draft)?, unsynced: 0 });
+            content(&mut file)?;
+            file.flush()?;
+            file.get_ref().file.sync_all()?;
+            fs::rename(&draft, path)?;
+            File::open(&folder)?.sync_all()
+        };
+        write().inspect_err(|_| {
+            // A draft that is left behind is overwritten later.
+            let _ = fs::remove_file(&draft);
+        })
+    }
 }
 
 impl Storage for StateFiles {
@@ -84,21 +104,11 @@ impl Storage for StateFiles {
     }
 
     fn write(&self, id: &Id, position: u64, content: Content<'_>) -> io::Result<()> {
-        let (folder, path) = (self.folder(id), self.path(id, position));
-        let draft = path.with_extension("part");
-        let write = || {
-            fs::create_dir_all(&folder)?;
-            let mut file = BufWriter::new(Synced { file: File::create(&draft)?, unsynced: 0 });
-            content(&mut file)?;
-            file.flush()?;
-            file.get_ref().file.sync_all()?;
-            fs::rename(&draft, &path)?;
-            File::open(&folder)?.sync_all()
-        };
-        write().inspect_err(|_| {
-            // A draft that is left behind is overwritten later.
-            let _ = fs::remove_file(&draft);
-        })
+        self.write_to(id, &self.path(id, position), content)
+    }
+
+    fn stage(&self, id: &Id, position: u64, content: Content<'_>) -> io::Result<()> {
+        self.write_to(id, &self.path(id, position).with_extension(STAGED), content)
     }
 
     fn last_rebuild(&self, id: &Id) -> Option<u64> {
@@ -106,13 +116,17 @@ impl Storage for StateFiles {
         fs::read_to_string(self.folder(id).join(REBUILT)).ok()?.strip_suffix('\n')?.parse().ok()
     }
 
-    fn finish_rebuild(&self, id: &Id, request: u64, keep: &BTreeSet<u64>) -> io::Result<()> {
+    fn finish_rebuild(&self, id: &Id, request: u64, staged: &BTreeSet<u64>) -> io::Result<()> {
         let directory = self.folder(id);
         fs::create_dir_all(&directory)?;
         for position in self.positions(id) {
-            if !keep.contains(&position) {
+            if !staged.contains(&position) {
                 fs::remove_file(self.path(id, position))?;
             }
+        }
+        for position in staged {
+            let path = self.path(id, *position);
+            fs::rename(path.with_extension(STAGED), path)?;
         }
         // The old files must not come back after a power failure once the rebuild counts as done.
         File::open(&directory)?.sync_all()?;

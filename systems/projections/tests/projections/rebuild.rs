@@ -22,6 +22,7 @@ const ORDERS: u64 = 5000;
 #[derive(Clone, Default)]
 struct Disk {
     files: Rc<RefCell<BTreeMap<u64, Vec<u8>>>>,
+    staged: Rc<RefCell<BTreeMap<u64, Vec<u8>>>>,
     last_rebuild: Rc<RefCell<Option<u64>>>,
 }
 
@@ -59,8 +60,17 @@ impl Storage for Disk {
         *self.last_rebuild.borrow()
     }
 
-    fn finish_rebuild(&self, _: &Id, request: u64, keep: &BTreeSet<u64>) -> io::Result<()> {
-        self.files.borrow_mut().retain(|position, _| keep.contains(position));
+    fn stage(&self, _: &Id, position: u64, content: Content<'_>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        content(&mut bytes)?;
+        self.staged.borrow_mut().insert(position, bytes);
+        Ok(())
+    }
+
+    fn finish_rebuild(&self, _: &Id, request: u64, positions: &BTreeSet<u64>) -> io::Result<()> {
+        let mut staged = self.staged.take();
+        staged.retain(|position, _| positions.contains(position));
+        *self.files.borrow_mut() = staged;
         *self.last_rebuild.borrow_mut() = Some(request);
         Ok(())
     }
@@ -235,8 +245,12 @@ fn rebuild_that_would_change_the_output_keeps_the_previous_state() {
     let extra = NewEvent { id: extra_id, kind: "due".into(), ..NewEvent::default() };
     node.change(&Change::Paused(named()));
     node.append("emitted-orders-1", vec![extra]);
+    node.settle();
+    node.disk.files.borrow_mut().pop_first().expect("there is a file that the replay would write again");
+    let files = node.disk.files.borrow().clone();
     node.request_rebuild();
     node.settle();
+    assert!(*node.disk.files.borrow() == files, "a restart must not load the rejected state");
     let error = RebuildError::OutputDiffers { replayed: ORDERS, emitted: ORDERS + 1 };
     assert_eq!((node.state(), node.placed()), (RebuildState::Failed(error), ORDERS + 1));
 }
