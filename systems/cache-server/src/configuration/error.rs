@@ -82,6 +82,8 @@ pub(super) enum Problem {
     RestrictedUser,
     #[error("the default user is already defined; remove one of the two lines")]
     DuplicateUser,
+    #[error("--requirepass or CACHE_REQUIREPASS also sets the password; remove that setting or this line")]
+    TwoPasswords,
     #[error(
         "this server can't use a password hash on its own; add a `requirepass` line with the same password"
     )]

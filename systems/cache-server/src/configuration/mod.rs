@@ -183,6 +183,12 @@ impl Configuration {
         let user = directives.remove("user");
         let is_in_environment = std::env::var_os(PASSWORD).is_some_and(|password| !password.is_empty());
         if is_in_environment || self.has_flag(command, "requirepass") {
+            // In Redis, `user` would win. Dropping it would leave the server open if the flag is empty.
+            if let Some(user) = user
+                && !matches!(acl::parse_default_user(&user.arguments), Ok(Credential::NoPassword))
+            {
+                return Err(user.error(Problem::TwoPasswords));
+            }
             directives.remove("requirepass");
             return Ok(());
         }

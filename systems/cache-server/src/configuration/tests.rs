@@ -124,6 +124,8 @@ fn unrestricted_default_user_is_accepted() {
     ] {
         assert!(resolved(file, &[]).unwrap_err().contains("`user`: "), "{file}");
     }
+    let error = resolved("user default on >sesame ~* &* +@all", &["--requirepass", ""]).unwrap_err();
+    assert!(error.contains("also sets the password"), "{error}");
 }
 
 #[test]
