@@ -17,7 +17,7 @@ use super::supervisor::{Changed, PendingChange, Supervisor};
 use super::view::View;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of the action `wait`. It is longer than the 30 s that the cache waits before it takes over a shard by
+/// The timeout of the startup and of `wait`. It is longer than the 30 s that the cache waits before it takes over a shard by
 /// force.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -42,8 +42,6 @@ impl Signals {
 /// The work that must finish before the next action starts.
 enum Task {
     None,
-    /// A script's actions wait for the startup, so that its first `kill` finds a leader.
-    Startup,
     Wait(Instant),
     Change(PendingChange),
 }
@@ -52,7 +50,7 @@ impl Task {
     async fn changed(&mut self) -> Result<Changed, ActionError> {
         match self {
             Task::Change(change) => change.await,
-            Task::None | Task::Startup | Task::Wait(_) => pending().await,
+            Task::None | Task::Wait(_) => pending().await,
         }
     }
 }
@@ -70,8 +68,9 @@ struct Session<'a> {
 pub(super) async fn run(cluster: Supervisor<'_>, signals: Signals) -> Result<(), ClusterError> {
     let view = View::open()?;
     let input = if screen::is_background_job() { Input::empty() } else { Input::from_stdin()? };
-    let mut session =
-        Session { cluster, view, input, task: Task::Startup, has_failed: false, should_quit: false };
+    // A script's actions wait for the startup, so that its first `kill` finds a leader.
+    let task = Task::Wait(Instant::now() + WAIT_TIMEOUT);
+    let mut session = Session { cluster, view, input, task, has_failed: false, should_quit: false };
     let result = session.run(signals).await;
 
     let Session { cluster, view, has_failed, .. } = session;
@@ -118,7 +117,7 @@ impl Session<'_> {
 
     fn finish_waiting(&mut self) -> io::Result<()> {
         match self.task {
-            Task::Startup | Task::Wait(_) if self.cluster.is_ready() => {
+            Task::Wait(_) if self.cluster.is_ready() => {
                 self.task = Task::None;
                 self.cluster.announce_ready();
             }
@@ -147,7 +146,7 @@ impl Session<'_> {
             _ if self.should_quit => false,
             Task::None => true,
             // A person may have to fix the cluster before it can become ready.
-            Task::Startup | Task::Wait(_) => self.view.is_interactive(),
+            Task::Wait(_) => self.view.is_interactive(),
             Task::Change(_) => false,
         }
     }

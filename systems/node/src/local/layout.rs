@@ -37,6 +37,8 @@ pub(super) struct Member {
     pub(super) node: Node,
     initial_cluster: String,
     is_founder: bool,
+    /// True if the node was removed, but has not exited yet. It may still have data to hand over, and a vote.
+    pub(super) is_leaving: bool,
 }
 
 /// A locked cluster directory and the reserved ports of its members.
@@ -98,7 +100,8 @@ impl Layout {
     fn found(&mut self, count: u8) -> Result<(), ClusterError> {
         let nodes: Vec<Node> = (0..count).map(|_| self.allocate()).collect::<Result<_, _>>()?;
         let list = initial_cluster(nodes.iter());
-        let founder = |node| Member { node, initial_cluster: list.clone(), is_founder: true };
+        let founder =
+            |node| Member { node, initial_cluster: list.clone(), is_founder: true, is_leaving: false };
         self.manifest.members = nodes.into_iter().map(founder).collect();
         self.save()
     }
@@ -141,10 +144,18 @@ impl Layout {
         let node = self.candidate.take().expect("the candidate was chosen before the change");
         let others = self.manifest.members.iter().map(|member| &member.node);
         let initial_cluster = initial_cluster(others.chain([&node]));
-        let member = Member { node, initial_cluster, is_founder: false };
+        let member = Member { node, initial_cluster, is_founder: false, is_leaving: false };
         self.manifest.members.push(member.clone());
         self.save()?;
         Ok(member)
+    }
+
+    /// Records that a node is leaving.
+    pub(super) fn mark_leaving(&mut self, node: &Node) -> Result<(), ClusterError> {
+        for member in self.manifest.members.iter_mut().filter(|member| member.node == *node) {
+            member.is_leaving = true;
+        }
+        self.save()
     }
 
     /// Records that a node has left. Its ports stay reserved, so that no new node gets its old peer traffic.

@@ -37,8 +37,6 @@ pub(super) struct Slot {
     pub(super) member: Member,
     pub(super) process: Option<Process>,
     pub(super) state: State,
-    /// True if the node was removed from the cluster, and is still handing over its data.
-    pub(super) is_leaving: bool,
     /// The latest response. Only a running node has one.
     pub(super) observation: Option<Observation>,
     /// True if the observation was requested after the last action, which it therefore reflects.
@@ -54,7 +52,6 @@ impl Slot {
             member,
             process: None,
             state: State::Down,
-            is_leaving: false,
             observation: None,
             is_current: false,
             is_polling: false,
@@ -90,7 +87,7 @@ impl Slot {
                 return None;
             }
             self.set_state(State::Unresponsive);
-            return (!self.is_leaving).then(|| "is not responding".to_owned());
+            return (!self.member.is_leaving).then(|| "is not responding".to_owned());
         };
 
         // Waiting for a second identical summary skips the many brief states of a rebalancing.
@@ -109,7 +106,7 @@ impl Slot {
     pub(super) fn row(&self, columns: usize) -> Vec<String> {
         let pid = self.process.as_ref().map_or("-".to_owned(), |process| process.id().to_string());
         let state =
-            if self.is_leaving && self.state != State::Paused { "leaving" } else { self.state.name() };
+            if self.member.is_leaving && self.state != State::Paused { "leaving" } else { self.state.name() };
         let mut row = vec![self.name(), self.node().client_address().to_string(), pid, state.to_owned()];
         let width = row.len() + columns;
         if let Some(observation) = &self.observation {

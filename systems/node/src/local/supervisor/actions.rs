@@ -26,7 +26,7 @@ impl Supervisor<'_> {
 
     pub(in crate::local) fn restart(&mut self, target: Target) -> Result<(), ActionError> {
         let index = self.resolve(target, |_| true)?;
-        if self.slots[index].is_leaving {
+        if self.slots[index].member.is_leaving {
             return Err(ActionError::WrongState(self.slots[index].name(), "leaving the cluster"));
         }
         if self.slots[index].state != State::Down {
@@ -85,14 +85,14 @@ impl Supervisor<'_> {
             }
             Changed::Removed(node) => {
                 for slot in self.slots.iter_mut().filter(|slot| *slot.node() == node) {
-                    slot.is_leaving = true;
+                    slot.member.is_leaving = true;
                     // The cluster no longer counts on a paused node, and that node would never exit.
                     if slot.state == State::Paused {
                         slot.set_state(State::Down);
                     }
                 }
                 self.next_epoch();
-                self.layout.remove(&node)?;
+                self.layout.mark_leaving(&node)?;
             }
         }
         Ok(())
@@ -125,7 +125,7 @@ impl Supervisor<'_> {
 
     /// A node through which `subject` can be added or removed. A node that is ready is preferred.
     fn contact(&self, subject: &Node) -> Result<&Node, ActionError> {
-        let others = self.slots.iter().filter(|slot| slot.node() != subject && !slot.is_leaving);
+        let others = self.slots.iter().filter(|slot| slot.node() != subject && !slot.member.is_leaving);
         let responding = others.filter_map(|slot| Some((slot, slot.observation.as_ref()?)));
         let best = responding.max_by_key(|(_, observation)| (observation.is_leader, observation.is_ready));
         best.map(|(slot, _)| slot.node()).ok_or(ActionError::NoOtherNode)

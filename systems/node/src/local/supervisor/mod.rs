@@ -118,9 +118,10 @@ impl<'a> Supervisor<'a> {
             self.transition(index, State::Down, &event);
         }
 
-        let has_left = |slot: &mut Slot| slot.is_leaving && slot.state == State::Down;
+        let has_left = |slot: &mut Slot| slot.member.is_leaving && slot.state == State::Down;
         for slot in self.slots.extract_if(.., has_left) {
             self.events.push(format!("{} has left the cluster", slot.name()));
+            self.layout.remove(slot.node())?;
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ impl Supervisor<'_> {
     pub(in crate::local) fn is_ready(&self) -> bool {
         let is_ready = |slot: &Slot| {
             let reports_ready = slot.observation.as_ref().is_some_and(|observation| observation.is_ready);
-            slot.is_current && reports_ready && !slot.is_leaving
+            slot.is_current && reports_ready && !slot.member.is_leaving
         };
         let mut running = self.slots.iter().filter(|slot| slot.state.should_respond());
         self.leader().is_some() && self.primary().is_some() && running.all(is_ready)
