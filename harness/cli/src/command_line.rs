@@ -1,6 +1,7 @@
 //! The whole command line: the list of subcommands, each with its arguments.
 
 use std::ffi::OsString;
+use std::slice;
 use std::time::Duration;
 
 #[cfg(feature = "full")]
@@ -22,6 +23,7 @@ use crate::heal::HealArgs;
 use crate::init::InitArgs;
 use crate::list::ListArgs;
 use crate::quick_build::Threshold;
+use crate::runs::{self, CleanArgs, OpenArgs, RunsArgs};
 use crate::script::ScriptArgs;
 use crate::toxiproxy::ToxiproxyArgs;
 
@@ -56,7 +58,9 @@ impl Harness {
         let command = Harness::organized();
         let names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
         let matches = command.try_get_matches_from(arguments).map_err(|error| with_suggestion(error, &names));
-        Harness::from_arg_matches(&matches?)
+        let mut harness = Harness::from_arg_matches(&matches?)?;
+        harness.command.resolve_runs();
+        Ok(harness)
     }
 }
 
@@ -78,6 +82,9 @@ pub(crate) enum Command {
     Search(Box<SearchArgs>),
     Reduce(ReduceArgs),
     Heal(HealArgs),
+    Runs(RunsArgs),
+    Open(OpenArgs),
+    Clean(CleanArgs),
     Init(InitArgs),
     Check(CheckArgs),
     #[cfg(feature = "full")]
@@ -104,6 +111,22 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Turns names such as `latest` into paths, wherever a run directory is expected.
+    fn resolve_runs(&mut self) {
+        let (paths, out) = match self {
+            Command::Run(args) => (args.replay.as_mut_slice(), Some(args.destination.out.as_path())),
+            Command::Sim(args) => (args.replay.as_mut_slice(), None),
+            Command::Check(args) => (args.files.as_mut_slice(), None),
+            Command::Convert(args) => (slice::from_mut(&mut args.file), None),
+            Command::Reduce(args) => (slice::from_mut(&mut args.folder), None),
+            Command::Heal(args) => (slice::from_mut(&mut args.folder), None),
+            _ => return,
+        };
+        for path in paths {
+            runs::resolve(path, out);
+        }
+    }
+
     /// Returns the point at which this command is slow enough to mention the installed binary, if that is faster.
     pub(crate) fn slow_after(&self) -> Option<Threshold> {
         match self {

@@ -18,7 +18,7 @@ Example:   harness heal histories/runs/latest")]
 pub(crate) struct HealArgs {
     /// Folder of the run
     #[arg(value_name = "RUN", default_value = "histories/runs/latest")]
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
 }
 
 /// Runs `harness heal`.

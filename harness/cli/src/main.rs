@@ -33,6 +33,7 @@ mod passwords;
 mod plan;
 mod quick_build;
 mod run;
+mod runs;
 mod script;
 mod search;
 #[cfg(feature = "full")]
@@ -109,6 +110,9 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Search(args) => search::search(&args, password),
         Command::Reduce(args) => search::reduce::reduce(&args, password),
         Command::Heal(args) => heal::heal(&args),
+        Command::Runs(args) => runs::list(&args),
+        Command::Open(args) => runs::open(&args),
+        Command::Clean(args) => runs::clean(&args),
         Command::Check(args) => check::check(&args),
         #[cfg(feature = "full")]
         Command::Crash(args) => crash::crash(args, &words),

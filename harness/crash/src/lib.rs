@@ -96,7 +96,7 @@ fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
     };
 
     let name = format!("{}-{}", stamp(started), settings.seed);
-    let folder = Folder::of_run(&settings.out, &settings.group(), &name)?;
+    let folder = Folder::begin_run(&settings.out, &settings.group(), &name)?;
     let report = Report::new(settings, &recorded, &findings, &checker, folder.path());
     report.save(&folder, &recorded, &findings)?;
     Ok(report)

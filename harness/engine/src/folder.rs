@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
@@ -14,6 +15,8 @@ use serde::Serialize;
 pub struct Folder {
     /// It is absolute.
     path: PathBuf,
+    /// Tells `harness runs` and `harness clean` that the run is in progress, until the last clone is dropped.
+    lock: Option<Arc<File>>,
 }
 
 /// A folder or a file in it cannot be written.
@@ -34,12 +37,69 @@ impl Folder {
     pub const PAGE: &str = "report.html";
     /// The name of the file with the verdict.
     pub const RESULTS: &str = "results.json";
+    /// The link in the output directory to the newest run.
+    pub const LATEST: &str = "latest";
+    /// The link in the output directory to the newest search.
+    pub const LATEST_SEARCH: &str = "latest-search";
 
-    /// Creates the folder of a run, and links `latest` to it.
+    /// Creates an output directory with a `.gitignore`. An existing directory is left alone, because it may be the
+    /// user's.
+    pub fn create_output(out: &Path) -> Result<(), FolderError> {
+        if out.exists() {
+            return Ok(());
+        }
+        fs::create_dir_all(out).map_err(of_folder(out))?;
+        let ignore = out.join(".gitignore");
+        fs::write(&ignore, "# Written by harness. `harness clean` deletes old runs.\n*\n")
+            .map_err(of_file(&ignore))
+    }
+
+    /// Creates the directory of a run, marks it as in progress, and links `latest` to it.
+    pub fn begin_run(out: &Path, group: &str, name: &str) -> Result<Folder, FolderError> {
+        Folder::begin(out, group, name, Folder::LATEST)
+    }
+
+    /// Creates the directory of a search, marks it as in progress, and links `latest-search` to it.
+    pub fn begin_search(out: &Path) -> Result<Folder, FolderError> {
+        Folder::begin(out, "searches", &stamp(SystemTime::now()), Folder::LATEST_SEARCH)
+    }
+
+    fn begin(out: &Path, group: &str, name: &str, link: &str) -> Result<Folder, FolderError> {
+        Folder::create_output(out)?;
+        let mut folder = Folder::create(&out.join(group), name)?;
+        // Some filesystems have no locks, and a run works without one.
+        let lock = File::open(&folder.path).and_then(|file| file.lock().map(|()| file));
+        folder.lock = lock.ok().map(Arc::new);
+        folder.link_as(out, link)?;
+        Ok(folder)
+    }
+
+    /// Creates the directory of a run and links `latest` to it, without a lock or a `.gitignore`.
     pub fn of_run(out: &Path, group: &str, name: &str) -> Result<Folder, FolderError> {
         let folder = Folder::create(&out.join(group), name)?;
-        link_latest(out, &folder.path)?;
+        folder.link_as(out, Folder::LATEST)?;
         Ok(folder)
+    }
+
+    /// Marks an existing run as in use until the last clone is dropped, unless another process has done so.
+    #[must_use]
+    pub fn in_use(mut self) -> Folder {
+        self.lock = File::open(&self.path).ok().filter(|file| file.try_lock().is_ok()).map(Arc::new);
+        self
+    }
+
+    /// Points the link `out/name` at this directory, and replaces an old link atomically.
+    pub fn link_as(&self, out: &Path, name: &str) -> Result<(), FolderError> {
+        let out = fs::canonicalize(out).map_err(of_folder(out))?;
+        let target = self.path.strip_prefix(&out).unwrap_or(&self.path);
+        let link = out.join(name);
+        let temporary = out.join(format!("{name}.{}", std::process::id()));
+        let _ = fs::remove_file(&temporary); // of a killed process: in containers, ids repeat
+        symlink(target, &temporary).map_err(of_folder(&temporary))?;
+        fs::rename(&temporary, &link).map_err(|error| {
+            let _ = fs::remove_file(&temporary); // the first error is the useful one
+            of_folder(&link)(error)
+        })
     }
 
     /// Creates `parent/name`, or `name.2` and so on if that exists.
@@ -60,7 +120,7 @@ impl Folder {
 
     /// A folder that exists.
     pub fn open(path: &Path) -> Result<Folder, FolderError> {
-        Ok(Folder { path: fs::canonicalize(path).map_err(of_folder(path))? })
+        Ok(Folder { path: fs::canonicalize(path).map_err(of_folder(path))?, lock: None })
     }
 
     /// Its path.
@@ -100,20 +160,6 @@ fn of_folder(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
 
 fn of_file(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
     move |source| FolderError { path: path.to_owned(), source, is_user_error: false }
-}
-
-/// Links `out/latest` to the run, replacing the old link atomically.
-fn link_latest(out: &Path, run: &Path) -> Result<(), FolderError> {
-    let out = fs::canonicalize(out).map_err(of_folder(out))?;
-    let target = run.strip_prefix(&out).unwrap_or(run);
-    let latest = out.join("latest");
-    let temporary = out.join(format!("latest.{}", std::process::id()));
-    let _ = fs::remove_file(&temporary); // of a killed process: in containers, ids repeat
-    symlink(target, &temporary).map_err(of_folder(&temporary))?;
-    fs::rename(&temporary, &latest).map_err(|error| {
-        let _ = fs::remove_file(&temporary); // the first error is the useful one
-        of_folder(&latest)(error)
-    })
 }
 
 /// The time in the name of a folder, such as `20261122T235803`, in UTC.

@@ -3,6 +3,7 @@
 //!
 //! - [`series`] runs the seeds of an engine, alone or in parts, and sums them up.
 //! - [`Output`] has the flags for results. [`formats`] writes those for build servers, and [`page`] frames pages.
+//! - [`past_runs`] finds the runs in an output directory.
 //! - [`render`] prints results, the [`Board`] shows progress, and [`exit`] ends the program.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
@@ -12,6 +13,7 @@ pub mod crash_model;
 pub mod exit;
 pub mod flags;
 mod output;
+pub mod past_runs;
 mod released;
 mod scratch;
 pub mod series;

@@ -1,6 +1,5 @@
 //! `harness maelstrom serve`: shows the runs in a folder to a browser on this machine.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
@@ -10,19 +9,18 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use clap::Args;
-use engine::{Folder, Verdict};
+use engine::Folder;
 use frontend::exit::{Exit, Refusal};
 use frontend::page::{escape, frame_without_verdict};
-use frontend::{render, signals};
+use frontend::{past_runs, render, signals};
 use itertools::Itertools as _;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use serde_json::Value;
 use tokio::net::TcpListener;
 
 use crate::report::NODE_FILES;
 
-const STYLE: &str = "a { color: var(--ok); } .card { padding: 10px 20px; } .card table { width: 100%; } \
-    .card tr:last-child td { border: 0; } .card td:not(:last-child) { width: 1%; white-space: nowrap; }";
+const TITLE: &str = "harness maelstrom serve";
+const STYLE: &str = "a { color: var(--ok); } .card { padding: 10px 20px; }";
 
 /// Show the results of tests in a browser, on this machine only.
 #[derive(Args, Debug)]
@@ -77,7 +75,7 @@ fn respond(store: &Path, uri: &Uri, headers: &HeaderMap) -> Response {
 
 fn content(store: &Path, path: &Path) -> io::Result<Response> {
     if path == store {
-        return Ok(Html(runs(store)?).into_response());
+        return Ok(Html(past_runs::index(TITLE, &past_runs::scan(store)?)).into_response());
     }
     if path.is_dir() {
         let rows = entries(path)?.iter().map(|file| link(store, file, &name(file))).join("<br>");
@@ -96,33 +94,9 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     Ok((headers, fs::read(path)?).into_response())
 }
 
-/// The table of all runs, the newest first.
-fn runs(store: &Path) -> io::Result<String> {
-    let workloads = entries(store)?
-        .into_iter()
-        .filter_map(|workload| entries(&workload).ok().filter(|_| !workload.is_symlink()));
-    let runs = workloads.flatten().filter(|run| !run.is_symlink()).sorted_by_key(|run| name(run)).rev();
-    let mut rows = String::new();
-    for run in runs {
-        let results = fs::read(run.join(Folder::RESULTS))
-            .ok()
-            .and_then(|text| serde_json::from_slice::<Value>(&text).ok());
-        let Some(results) = results else { continue };
-        let verdict = Verdict::of_word(results["verdict"].as_str().unwrap_or_default());
-        let reason = escape(results["reason"].as_str().unwrap_or_default());
-        let title = run.strip_prefix(store).unwrap_or(&run).to_string_lossy();
-        let (report, files) = (link(store, &run.join(Folder::PAGE), &title), link(store, &run, "files"));
-        let _ = writeln!(
-            rows,
-            "<tr><td>{report}<td>{files}<td><span class=\"badge {verdict}\">{verdict}</span><td>{reason}"
-        );
-    }
-    Ok(page("Runs", &format!("<table>{rows}</table>")))
-}
-
 fn page(headline: &str, content: &str) -> String {
     let body = format!("<section class=\"card\">{content}</section>\n");
-    frame_without_verdict("harness maelstrom serve", headline, STYLE, &body)
+    frame_without_verdict(TITLE, headline, STYLE, &body)
 }
 
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {

@@ -74,8 +74,8 @@ impl Test {
     /// Creates the folder of a run, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
     pub(crate) fn create_folder(&self) -> Result<Folder, Refusal> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
-        let folder =
-            Folder::of_run(&self.out, &self.settings.workload.to_string(), &name).map_err(Refusal::broken)?;
+        let folder = Folder::begin_run(&self.out, &self.settings.workload.to_string(), &name)
+            .map_err(Refusal::broken)?;
 
         // These are for scripts that were written for Maelstrom. Another run may be making them, too.
         let _ = fs::remove_file(self.out.join("current"));

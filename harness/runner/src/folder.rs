@@ -60,7 +60,8 @@ impl Folder {
         started: SystemTime,
     ) -> Result<Folder, Error> {
         let group = title(system, workload, faults);
-        Folder::named(&plan.out, &group, &format!("{}-{}", stamp(started), plan.seed))
+        let name = format!("{}-{}", stamp(started), plan.seed);
+        Ok(Folder { inner: engine::Folder::begin_run(&plan.out, &group, &name)?, origin: None })
     }
 
     /// Creates `out/group/name`, or `name.2` and so on if that exists, and links `latest` to it.

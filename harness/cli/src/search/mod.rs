@@ -22,9 +22,9 @@ use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use engine::{Example, Finding, Folder, Kind, Outcome, Rule, Verdict, stamp};
+use engine::{Example, Finding, Folder, Kind, Outcome, Rule, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds, writable_folder};
 use frontend::series::{Engine, Series, seeds};
@@ -95,13 +95,10 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
     let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
     let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule_for(&mix)).within(budget);
-    let out = match part {
-        Some(_) => destination.out.clone(),
-        None => {
-            Folder::create(&destination.out.join("searches"), &stamp(SystemTime::now()))?.path().to_owned()
-        }
-    };
-    let mut series = Series::open(&out, definition, part)?;
+    // The series creates the directory of a part itself.
+    let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
+    let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
+    let mut series = Series::open(out, definition, part)?;
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
     // Search, and then reduce what was found.
@@ -259,7 +256,7 @@ impl Search<'_> {
 
             // That run may have needed luck that another one did not.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
-                Some((*other, folder_of(series.out(), *other).join("latest").canonicalize().ok()?))
+                Some((*other, folder_of(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
             });
             for (other, folder) in others.take(MAX_REDUCED_RUNS - 1) {
                 if reduction.has_failed_again() || is_interrupted() {

@@ -65,7 +65,9 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     use_threads(args.threads, &resolve(&case)?.1)?;
 
     let original = Original { case, folder: &args.folder, target };
-    let reduction = reduce_run(original, &args.folder.join("reduced"), &launcher, budget)?;
+    // `harness clean` must not delete the run meanwhile.
+    let run = Folder::open(&args.folder)?.in_use();
+    let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
     let finding = reduction.after.as_ref().and_then(|(_, outcome)| outcome.finding.as_ref());
     let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
     if output.json {

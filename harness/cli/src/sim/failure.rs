@@ -246,7 +246,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
         None => faults_flag(&arguments.kinds).replace(',', "+"),
     };
     let group = format!("sim-{}-{}-{faults}", arguments.plan.base().system(), arguments.plan.workload());
-    let folder = Folder::of_run(out, &group, &seed.to_string())?;
+    let folder = Folder::begin_run(out, &group, &seed.to_string())?;
     folder.write("history.jsonl", &recorded.history)?;
     let steps: Vec<Step> = recorded.result.faults.iter().cloned().map(Step::from).collect();
     folder.write("schedule.toml", for_simulator(&Schedule::from(steps).to_toml()))?;

@@ -262,7 +262,8 @@ impl Series {
             Folder::open(&self.out)
         } else {
             let Range { start, end } = self.record.seeds();
-            Folder::create(&self.out.join("series"), &format!("{}-{start}-{end}", stamp(SystemTime::now())))
+            let name = format!("{}-{start}-{end}", stamp(SystemTime::now()));
+            Folder::create_output(&self.out).and_then(|()| Folder::create(&self.out.join("series"), &name))
         };
         let mut summary = self.summary();
         summary.save(folder);

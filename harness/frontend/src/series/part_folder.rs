@@ -22,6 +22,7 @@ impl PartFolder {
         refuse_other_division(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
+        engine::Folder::create_output(out).map_err(|error| failed(error.source))?;
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
 

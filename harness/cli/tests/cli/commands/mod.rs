@@ -16,6 +16,7 @@ mod other_formats;
 mod outside_text;
 mod pages;
 mod parts;
+mod past_runs;
 mod proof;
 mod recorded_runs;
 mod shared_inputs;

@@ -1,0 +1,178 @@
+//! `harness clean`: deletes old runs.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use engine::{Folder, Verdict};
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{count, in_seconds};
+use frontend::past_runs::{PastRun, RunKind, format_size};
+use frontend::render::{self, Lines};
+use serde_json::{Value, json};
+
+use super::open::{INDEX, is_own_index, write_index};
+use super::{OutputDirectory, name, to_json, totals};
+
+/// Delete valid runs and searches, and keep the failures.
+///
+/// It never deletes a run that is in progress, has pending cleanup, or contains a file that the harness didn't
+/// create. To keep any other run, rename its own directory. It never deletes a resumable part, and never follows a symbolic link.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 a run could not be deleted.
+Example:   harness clean --all --older-than 7d --dry-run")]
+pub(crate) struct CleanArgs {
+    /// Also delete invalid, unknown and interrupted runs
+    #[arg(long)]
+    all: bool,
+
+    /// Only delete runs that started longer ago than this, such as 12h or 7d
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    older_than: Option<Duration>,
+
+    /// Print what would be deleted, without deleting anything
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+
+    #[command(flatten)]
+    directory: OutputDirectory,
+
+    /// Print the result as one JSON object, with no other text on standard output
+    #[arg(long)]
+    json: bool,
+}
+
+fn age(text: &str) -> Result<Duration, String> {
+    let expected = || "expected a duration with a unit, such as 30m, 12h or 7d".to_owned();
+    // Other flags read a bare number as seconds. Here, a user who means days would lose recent runs.
+    if !text.ends_with(['s', 'm', 'h', 'd']) {
+        return Err(expected());
+    }
+    let seconds = match text.strip_suffix('d') {
+        Some(days) => days.trim().parse::<f64>().map_err(|_| expected())? * 86_400.0,
+        None => in_seconds(text).map_err(|_| expected())?,
+    };
+    Duration::try_from_secs_f64(seconds).map_err(|_| expected())
+}
+
+/// The result of cleaning.
+#[derive(Default)]
+struct Outcome<'a> {
+    removed: Vec<&'a PastRun>,
+    /// The runs that the flags select but that are protected or could not be deleted, with the reasons.
+    skipped: Vec<(&'a PastRun, String)>,
+    failures_kept: u64,
+    has_errors: bool,
+}
+
+/// Runs `harness clean`.
+pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, Refusal> {
+    let out = &args.directory.out;
+    let runs = args.directory.scan()?;
+    let cutoff = args.older_than.map(|age| SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH));
+
+    let mut outcome = Outcome::default();
+    for run in runs.iter().filter(|run| cutoff.is_none_or(|cutoff| run.started_before(cutoff))) {
+        let is_selected = args.all || run.verdict == Some(Verdict::Valid);
+        if !is_selected && !run.is_running {
+            outcome.failures_kept += 1;
+        } else if let Some(protection) = run.protection(out) {
+            outcome.skipped.push((run, protection.to_string()));
+        } else if !args.dry_run
+            && let Err(error) = remove(out, run)
+        {
+            outcome.skipped.push((run, format!("cannot delete it: {error}")));
+            outcome.has_errors = true;
+        } else {
+            outcome.removed.push(run);
+        }
+    }
+
+    if args.json {
+        render::json(&outcome.to_json(out, args.dry_run))?;
+    } else {
+        render::text(&outcome.to_text(args.dry_run))?;
+    }
+    if !args.dry_run && !outcome.removed.is_empty() {
+        update_references(&args.directory, &outcome.removed)?;
+    }
+    Ok(if outcome.has_errors { Exit::Broken } else { Exit::Valid })
+}
+
+fn remove(out: &Path, run: &PastRun) -> io::Result<()> {
+    match fs::remove_dir_all(out.join(&run.name)) {
+        // Another `harness clean` was faster.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Makes the links and the index point at runs that still exist, and removes empty groups.
+fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Result<(), Refusal> {
+    let out = &directory.out;
+    let remaining = directory.scan()?;
+    for (link, kind) in [(Folder::LATEST, RunKind::Run), (Folder::LATEST_SEARCH, RunKind::Search)] {
+        let target = fs::read_link(out.join(link)).unwrap_or_default();
+        if !removed.iter().any(|run| run.name == target) {
+            continue;
+        }
+        match remaining.iter().rfind(|run| run.kind == kind) {
+            Some(newest) => Folder::open(&out.join(&newest.name))?.link_as(out, link)?,
+            None => drop(fs::remove_file(out.join(link))),
+        }
+    }
+
+    for run in removed {
+        let group: PathBuf = out.join(run.name.parent().unwrap_or(&run.name));
+        // `harness maelstrom test` also links to the latest run of each workload.
+        let link = group.join(Folder::LATEST);
+        if fs::read_link(&link).is_ok_and(|target| Some(target.as_os_str()) == run.name.file_name()) {
+            let _ = fs::remove_file(link);
+        }
+        // This fails, as intended, unless the group is empty.
+        let _ = fs::remove_dir(group);
+    }
+
+    if is_own_index(&out.join(INDEX)) {
+        write_index(out, &remaining)?;
+    }
+    Ok(())
+}
+
+impl Outcome<'_> {
+    fn to_text(&self, is_dry_run: bool) -> String {
+        let (verb, sentence) =
+            if is_dry_run { ("would delete", "Would delete") } else { ("deleted", "Deleted") };
+        let mut lines = Lines::default();
+        for run in &self.removed {
+            lines.add(format_args!("{verb} {} ({}, {})", name(run), run.status(), format_size(run.bytes)));
+        }
+        for (run, reason) in &self.skipped {
+            lines.add(format_args!("kept {}: {reason}", name(run)));
+        }
+
+        if self.removed.is_empty() {
+            lines.add("There is nothing to delete.");
+        } else {
+            lines.add(format_args!("{sentence} {}.", totals(self.removed.iter().copied())));
+        }
+        if self.failures_kept > 0 {
+            let kept = count(self.failures_kept, "run");
+            lines.add(format_args!("Kept {kept} without a valid verdict; --all deletes such runs too."));
+        }
+        lines.to_string()
+    }
+
+    fn to_json(&self, out: &Path, is_dry_run: bool) -> Value {
+        let removed: Vec<Value> = self.removed.iter().map(|run| to_json(run, out)).collect();
+        let with_reason = |(run, reason): &(&PastRun, String)| {
+            let mut entry = to_json(run, out);
+            entry["reason"] = json!(reason);
+            entry
+        };
+        let skipped: Vec<Value> = self.skipped.iter().map(with_reason).collect();
+        json!({ "dry_run": is_dry_run, "deleted": removed, "skipped": skipped, "failures_kept": self.failures_kept })
+    }
+}

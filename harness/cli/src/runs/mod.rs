@@ -1,0 +1,118 @@
+//! `harness runs`, `harness open` and `harness clean`: the commands for past runs.
+
+mod clean;
+mod open;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use engine::Folder;
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::count;
+use frontend::past_runs::{self, PastRun, format_size};
+use frontend::render;
+use history::printable;
+use serde_json::{Value, json};
+
+pub(crate) use self::clean::{CleanArgs, clean};
+pub(crate) use self::open::{OpenArgs, open};
+
+const DEFAULT_OUT: &str = "histories/runs";
+/// The table shortens a summary to this many characters.
+const MAX_SUMMARY: usize = 92;
+
+/// List past runs and searches, with their verdicts and sizes.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
+Example:   harness runs")]
+pub(crate) struct RunsArgs {
+    #[command(flatten)]
+    directory: OutputDirectory,
+
+    /// Print the result as one JSON object, with no other text on standard output
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Debug)]
+struct OutputDirectory {
+    /// Directory that contains the runs
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
+    out: PathBuf,
+}
+
+impl OutputDirectory {
+    fn scan(&self) -> Result<Vec<PastRun>, Refusal> {
+        let failure = |error| Refusal::wrong(format_args!("--out {}: {error}", self.out.display()));
+        // The default directory doesn't exist before the first run, but any other is probably misspelled.
+        if self.out != Path::new(DEFAULT_OUT) {
+            std::fs::metadata(&self.out).map_err(failure)?;
+        }
+        past_runs::scan(&self.out).map_err(failure)
+    }
+}
+
+/// Replaces `latest`, or a name that `harness runs` prints, with the path of that run. An existing path wins.
+pub(crate) fn resolve(path: &mut PathBuf, out: Option<&Path>) {
+    let in_output = out.unwrap_or(Path::new(DEFAULT_OUT)).join(&*path);
+    let is_link = [Folder::LATEST, Folder::LATEST_SEARCH].iter().any(|link| path.starts_with(link));
+    if !path.exists() && (is_link || in_output.exists()) {
+        *path = in_output;
+    }
+}
+
+/// Runs `harness runs`.
+pub(crate) fn list(args: &RunsArgs) -> Result<Exit, Refusal> {
+    let out = &args.directory.out;
+    let runs = args.directory.scan()?;
+    if args.json {
+        let runs: Vec<Value> = runs.iter().map(|run| to_json(run, out)).collect();
+        render::json(&json!({ "runs": runs }))?;
+    } else if runs.is_empty() {
+        render::text(&format!("There are no runs in {}.\n", printable(&out.to_string_lossy())))?;
+    } else {
+        let total = format!("{} in {}", totals(runs.iter()), printable(&out.to_string_lossy()));
+        render::text(&format!("{}\n{total}. To see a report: harness open RUN\n", table(&runs)))?;
+    }
+    Ok(Exit::Valid)
+}
+
+/// The newest run comes last, where the user's eyes are.
+fn table(runs: &[PastRun]) -> String {
+    let row = |cells: [&str; 4]| format!("{:16}  {:11}  {:>6}  {}\n", cells[0], cells[1], cells[2], cells[3]);
+    let mut table = row(["STARTED (UTC)", "VERDICT", "SIZE", "RUN"]);
+    for run in runs {
+        table += &row([&run.started_minute(), run.status(), &format_size(run.bytes), &name(run)]);
+        if !run.summary.is_empty() {
+            let summary = printable(&run.summary);
+            let shown: String = summary.chars().take(MAX_SUMMARY).collect();
+            let ellipsis = if shown.len() < summary.len() { "…" } else { "" };
+            table.extend(["    ", &shown, ellipsis, "\n"]);
+        }
+    }
+    table
+}
+
+fn name(run: &PastRun) -> String {
+    printable(&run.name.to_string_lossy()).into_owned()
+}
+
+/// For example, `3 runs (12 MB)`.
+fn totals<'a>(runs: impl Iterator<Item = &'a PastRun> + Clone) -> String {
+    let bytes = runs.clone().map(|run| run.bytes).sum();
+    format!("{} ({})", count(runs.count() as u64, "run"), format_size(bytes))
+}
+
+fn to_json(run: &PastRun, out: &Path) -> Value {
+    let path = |relative: &Path| out.join(relative).to_string_lossy().into_owned();
+    json!({
+        "name": run.name.to_string_lossy(),
+        "path": path(&run.name),
+        "kind": run.kind.name(),
+        "started": run.started,
+        "verdict": run.status(),
+        "summary": run.summary,
+        "report": run.report.as_deref().map(path),
+        "bytes": run.bytes,
+    })
+}

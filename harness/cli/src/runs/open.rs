@@ -1,0 +1,127 @@
+//! `harness open`: shows a report, or an index of all runs, in a browser.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use clap::Args;
+use engine::Folder;
+use frontend::exit::{Exit, Refusal};
+use frontend::past_runs::{self, PastRun};
+use frontend::{overwrite, render};
+use history::printable;
+
+use super::{OutputDirectory, resolve};
+
+pub(super) const INDEX: &str = "index.html";
+
+/// Open the HTML report of a run, or an index of all runs, in a browser.
+///
+/// It uses $BROWSER, or xdg-open on a desktop. It always prints the path of the page.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit code: 0 done, 254 there is no such report, 255 the harness itself failed.
+Example:   harness open latest")]
+pub(crate) struct OpenArgs {
+    /// A run directory, a name from `harness runs`, `latest` or `latest-search` [default: the index]
+    #[arg(value_name = "RUN")]
+    run: Option<PathBuf>,
+
+    #[command(flatten)]
+    directory: OutputDirectory,
+}
+
+/// Runs `harness open`.
+pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
+    let out = &args.directory.out;
+    let page = if let Some(run) = &args.run {
+        report(run.clone(), out)?
+    } else {
+        let runs = args.directory.scan()?;
+        if runs.is_empty() {
+            return Err(Refusal::wrong(format_args!(
+                "there are no runs in {}; `harness run` makes one",
+                out.display()
+            )));
+        }
+        write_index(out, &runs)?
+    };
+
+    // An absolute path can't be mistaken for a flag, and stays valid when `latest` moves on.
+    let page = page.canonicalize().map_err(Refusal::broken)?;
+    render::text(&format!("{}\n", printable(&page.to_string_lossy())))?;
+    if let Some(browser) = browser()
+        && let Err(error) = launch(&browser, &page)
+    {
+        let _ = writeln!(io::stderr(), "note: `{}` could not open the page: {error}", printable(&browser));
+    }
+    Ok(Exit::Valid)
+}
+
+fn report(mut run: PathBuf, out: &Path) -> Result<PathBuf, Refusal> {
+    resolve(&mut run, Some(out));
+    if run.is_file() && run.extension().is_some_and(|extension| extension == "html") {
+        return Ok(run);
+    }
+    if !run.is_dir() {
+        return Err(Refusal::wrong(format_args!(
+            "{} is not a run directory; `harness runs` lists them",
+            run.display()
+        )));
+    }
+    past_runs::report_of(&run).ok_or_else(|| {
+        Refusal::wrong(format_args!(
+            "{} has no report, perhaps because it is still running or was interrupted",
+            run.display()
+        ))
+    })
+}
+
+/// Writes the index into the output directory, and returns its path.
+pub(super) fn write_index(out: &Path, runs: &[PastRun]) -> Result<PathBuf, Refusal> {
+    let path = out.join(INDEX);
+    if path.symlink_metadata().is_ok() && !is_own_index(&path) {
+        return Err(Refusal::wrong(format_args!(
+            "{} was not written by the harness; move it away",
+            path.display()
+        )));
+    }
+    Folder::open(out)?.write(INDEX, past_runs::index(&out.to_string_lossy(), runs))?;
+    Ok(path)
+}
+
+pub(super) fn is_own_index(path: &Path) -> bool {
+    path.is_file() && !path.is_symlink() && overwrite::may_replace(path).unwrap_or(false)
+}
+
+/// Without a desktop, `xdg-open` would start a text browser, which can't show a report.
+fn browser() -> Option<String> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let has_desktop = variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some();
+    variable("BROWSER").or_else(|| has_desktop.then(|| "xdg-open".to_owned()))
+}
+
+/// By convention, `$BROWSER` is a list of commands that is separated by colons, and `%s` stands for the page.
+fn launch(browsers: &str, page: &Path) -> io::Result<()> {
+    let mut result = Ok(());
+    for browser in browsers.split(':') {
+        result = launch_one(browser, page);
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
+}
+
+fn launch_one(browser: &str, page: &Path) -> io::Result<()> {
+    let words = shlex::split(browser).unwrap_or_default();
+    let (program, arguments) =
+        words.split_first().ok_or_else(|| io::Error::other("this is not a command"))?;
+    let mut command = Command::new(program);
+    command.args(arguments.iter().map(|word| word.replace("%s", &page.to_string_lossy())));
+    if !browser.contains("%s") {
+        command.arg(page);
+    }
+    // Standard output has only the path, for scripts.
+    let status = command.stdin(Stdio::null()).stdout(io::stderr()).status()?;
+    if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) }
+}

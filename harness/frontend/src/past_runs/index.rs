@@ -1,0 +1,72 @@
+//! The HTML index of an output directory, for `harness open` and `harness maelstrom serve`.
+
+use std::fmt::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use itertools::Itertools as _;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+
+use super::{PastRun, format_size};
+use crate::flags::count;
+use crate::page::{escape, frame_without_verdict};
+
+/// A summary can quote a whole response of the system under test.
+const MAX_SUMMARY: usize = 300;
+
+const STYLE: &str = "a { color: var(--ok); }
+.runs { list-style: none; margin: 0; padding: 4px 20px; }
+.runs li { display: grid; grid-template-columns: 8em 1fr auto; gap: 2px 16px; padding: 10px 0; align-items: baseline; }
+.runs li + li { border-top: 1px solid color-mix(in srgb, currentColor 15%, transparent); }
+.runs .badge { justify-self: start; font-size: 11px; }
+.runs .interrupted, .runs .running { background: #6b7280; color: #fff; }
+.runs .name, .runs .summary { overflow-wrap: anywhere; min-width: 0; }
+.runs .summary { grid-column: 2 / -1; }
+.runs .facts { white-space: nowrap; font-size: 13px; }
+@media (max-width: 700px) { .runs li { grid-template-columns: 1fr; } .runs .summary { grid-column: auto; } }";
+
+/// Renders a page that lists these runs, newest first. Its links are relative to the output directory.
+pub fn index(title: &str, runs: &[PastRun]) -> String {
+    let mut items = String::new();
+    for run in runs.iter().rev() {
+        let name = escape(&run.name.to_string_lossy());
+        let name = match &run.report {
+            Some(report) => format!("<a href=\"{}\">{name}</a>", url(report)),
+            None => name,
+        };
+        let status = run.status();
+        let _ = write!(
+            items,
+            "<li><span class=\"badge {status}\">{status}</span><span class=\"name\">{name}</span>"
+        );
+        let facts = format!("{} UTC, {}", run.started_minute(), format_size(run.bytes));
+        let _ =
+            write!(items, "<span class=\"facts\">{facts}, <a href=\"{}/\">files</a></span>", url(&run.name));
+        if !run.summary.is_empty() {
+            let mut summary: String = run.summary.chars().take(MAX_SUMMARY).collect();
+            if summary.len() < run.summary.len() {
+                summary.push('…');
+            }
+            let _ = write!(items, "<span class=\"summary\">{}</span>", escape(&summary));
+        }
+        items.push_str("</li>\n");
+    }
+    let body =
+        if runs.is_empty() { String::new() } else { format!("<ul class=\"card runs\">\n{items}</ul>\n") };
+    frame_without_verdict(title, &headline(runs), STYLE, &body)
+}
+
+fn headline(runs: &[PastRun]) -> String {
+    if runs.is_empty() {
+        return "There are no runs yet".to_owned();
+    }
+    let counts = runs.iter().map(PastRun::status).counts();
+    let statuses = ["invalid", "unknown", "interrupted", "running", "valid"].into_iter();
+    let counts = statuses.filter_map(|status| Some(format!("{} {status}", counts.get(status)?))).join(", ");
+    format!("{}: {counts}", count(runs.len() as u64, "run"))
+}
+
+/// Encodes every special character, so that a name such as `javascript:…` stays a relative path.
+fn url(path: &Path) -> String {
+    path.iter().map(|part| percent_encode(part.as_bytes(), NON_ALPHANUMERIC).to_string()).join("/")
+}

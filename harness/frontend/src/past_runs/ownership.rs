@@ -1,0 +1,209 @@
+//! Decides whether a directory contains only files that the harness has created, and no longer needs.
+//!
+//! The harness knows the names of its own files. But nodes and user programs write files with any names, into
+//! directories that are reserved for them. There, a file counts as part of the run if it hasn't changed since the run
+//! ended. In case of doubt, the whole directory is kept.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use engine::Folder;
+
+use super::{PastRun, RunKind, file_name, time_in_name};
+
+/// The files that the engines write. A temporary copy has the suffix `.new`.
+const FILES: &str = "case.json certificate.json history.edn history.jsonl hosts life.json messages.jsonl nodes.log \
+    ops.txt replay.json report.html results.edn results.json run.json schedule.toml script.txt small-history.jsonl \
+    small-schedule.toml small-trace.txt stderr stdout trace.txt traffic.pcapng latest .gitignore";
+/// The directories whose contents are written by nodes or user programs.
+const FOREIGN_CONTENT: &str = "agree data heal node-files node-logs nodes setup systems tries version";
+/// The output of an interrupted run's nodes can be this much newer than its last own file.
+const INTERRUPTION_SLACK: Duration = Duration::from_mins(1);
+
+/// The reason why a directory must not be deleted.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Protection {
+    /// A process is writing to it.
+    #[error("it is still running")]
+    Running,
+    /// A killed run has left faults or data behind, and this directory has the record of them.
+    #[error("it has pending cleanup; run `harness heal {}` first", crate::flags::quote(&.0.to_string_lossy()))]
+    PendingCleanup(PathBuf),
+    /// A part can be resumed or merged.
+    #[error("it is a part, which can be resumed or merged")]
+    Part,
+    /// The user has renamed the directory.
+    #[error("it was renamed")]
+    Renamed,
+    /// It contains this file, which may be the user's.
+    #[error("it contains {}, which the harness didn't create", .0.display())]
+    ForeignFile(PathBuf),
+    /// Its contents can't be checked.
+    #[error("{}: {}", .0.display(), .1)]
+    Unreadable(PathBuf, io::Error),
+}
+
+pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> {
+    if run.is_running || super::activity::is_locked(directory) {
+        return Some(Protection::Running);
+    }
+    if run.kind == RunKind::Part {
+        return Some(Protection::Part);
+    }
+    let entries = match walk(directory) {
+        Ok(entries) => entries,
+        Err(protection) => return Some(protection),
+    };
+    if let Some(entry) =
+        entries.iter().find(|entry| entry.path.ends_with("cleanup.json") && !entry.is_node_data)
+    {
+        return Some(Protection::PendingCleanup(entry.path.with_file_name("")));
+    }
+    if !has_generated_name(directory) {
+        return Some(Protection::Renamed);
+    }
+
+    // A search or a reduction contains several runs, and each has its own end. An interrupted run has no results.
+    let own_files =
+        entries.iter().filter(|entry| entry.origin == Origin::Harness && entry.metadata.is_file());
+    let last_activity = own_files.map(|entry| changed(&entry.metadata) + INTERRUPTION_SLACK).max();
+    let end = |entry: &Entry| {
+        let mut runs = entry.path.ancestors().take_while(|ancestor| ancestor.starts_with(directory));
+        runs.find_map(end_of_run).or(last_activity)
+    };
+    let is_foreign = |entry: &&Entry| match entry.origin {
+        Origin::Harness => false,
+        // The time of a directory changes when the user deletes something in it.
+        Origin::Node if entry.metadata.is_dir() => false,
+        Origin::Node => end(entry).is_none_or(|end| changed(&entry.metadata) > end),
+        Origin::Unknown => true,
+    };
+    let foreign = entries.iter().find(is_foreign)?;
+    Some(Protection::ForeignFile(foreign.path.strip_prefix(directory).unwrap_or(&foreign.path).to_owned()))
+}
+
+/// The time at which a run wrote its results, if this is the directory of a finished run.
+fn end_of_run(directory: &Path) -> Option<Duration> {
+    let results = has_generated_name(directory).then(|| directory.join(Folder::RESULTS))?;
+    fs::symlink_metadata(results).ok().as_ref().map(changed)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Origin {
+    Harness,
+    /// Inside a directory that nodes or user programs write to.
+    Node,
+    Unknown,
+}
+
+struct Entry {
+    path: PathBuf,
+    metadata: Metadata,
+    origin: Origin,
+    /// True below a node's data directory, where a name means nothing to the harness.
+    is_node_data: bool,
+}
+
+/// Lists everything below a directory, without following links or entering other filesystems.
+fn walk(root: &Path) -> Result<Vec<Entry>, Protection> {
+    let unreadable = |path: &Path| {
+        let path = path.to_owned();
+        move |error| Protection::Unreadable(path, error)
+    };
+    let device = fs::symlink_metadata(root).map_err(unreadable(root))?.dev();
+    let mut entries = Vec::new();
+    let mut pending = vec![(root.to_owned(), Origin::Harness, false)];
+    while let Some((directory, inside, is_node_data)) = pending.pop() {
+        for entry in fs::read_dir(&directory).map_err(unreadable(&directory))? {
+            let path = entry.map_err(unreadable(&directory))?.path();
+            let metadata = fs::symlink_metadata(&path).map_err(unreadable(&path))?;
+            let name = file_name(&path);
+            let origin =
+                if metadata.dev() == device { origin(&path, &metadata, inside) } else { Origin::Unknown };
+            if metadata.is_dir() && origin != Origin::Unknown {
+                let contents = if contains(FOREIGN_CONTENT, name) { Origin::Node } else { origin };
+                pending.push((path.clone(), contents, is_node_data || name == "data"));
+            }
+            entries.push(Entry { path, metadata, origin, is_node_data });
+        }
+    }
+    entries.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(entries)
+}
+
+fn origin(path: &Path, metadata: &Metadata, inside: Origin) -> Origin {
+    let name = file_name(path);
+    if inside == Origin::Node {
+        // A node that is killed late may still write a line after the results.
+        return if matches!(name, "stdout" | "stderr") && metadata.is_file() {
+            Origin::Harness
+        } else {
+            Origin::Node
+        };
+    }
+    let parent = path.parent().map_or("", file_name);
+    let is_known = if metadata.is_dir() { is_own_directory(path, parent) } else { is_own_file(name, parent) };
+    if is_known { Origin::Harness } else { Origin::Unknown }
+}
+
+fn is_own_file(name: &str, parent: &str) -> bool {
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    let output_of = name.strip_suffix(".stdout").or(name.strip_suffix(".stderr"));
+    match name {
+        "README.md" => is_bug_report(parent),
+        "output" => is_numbered(parent, "failure-"),
+        _ => {
+            contains(FILES, name)
+                || output_of
+                    .is_some_and(|name| is_numbered(name, "invariant-") || contains(FOREIGN_CONTENT, name))
+        }
+    }
+}
+
+fn is_own_directory(path: &Path, parent: &str) -> bool {
+    let name = file_name(path);
+    // Searches and second runs contain whole output directories, in which a group can have any name.
+    let is_group = is_numbered(parent, "seed-") || parent == "second-run";
+    contains(FOREIGN_CONTENT, name)
+        || matches!(name, "series" | "second-run")
+        || is_bug_report(name)
+        || ["seed-", "failure-"].iter().any(|prefix| is_numbered(name, prefix))
+        || has_generated_name(path)
+        || is_group
+}
+
+fn is_bug_report(name: &str) -> bool {
+    is_numbered(name, "finding-") || name == "reduced" || is_numbered(name, "reduced.")
+}
+
+/// True for `TIME`, `TIME-SEED` and `TIME-FIRST-END`, and for the bare seed of a simulated run. Each can have a suffix
+/// such as `.2`.
+fn has_generated_name(directory: &Path) -> bool {
+    let name = file_name(directory);
+    match time_in_name(directory) {
+        Some(time) => name[time.len()..].bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)),
+        None => {
+            directory.parent().is_some_and(|group| file_name(group).starts_with("sim-"))
+                && is_numbered(name, "")
+        }
+    }
+}
+
+fn is_numbered(name: &str, prefix: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    name.strip_prefix(prefix).is_some_and(|rest| rest.splitn(2, '.').all(is_number))
+}
+
+fn contains(names: &str, name: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+/// The time of a file's last change. Unlike the modification time, it also changes when a file is moved or copied here.
+fn changed(metadata: &Metadata) -> Duration {
+    let seconds = u64::try_from(metadata.ctime()).unwrap_or_default();
+    Duration::new(seconds, u32::try_from(metadata.ctime_nsec()).unwrap_or_default())
+}
