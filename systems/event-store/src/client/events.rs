@@ -37,6 +37,8 @@ use crate::convert;
 const ALL: &str = "$all";
 /// How long to wait before an append is sent again.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The time for which a read is retried if `--url` lists several nodes.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// An append has at most this many events and, about, this many bytes.
 const AT_ONCE: usize = 100;
 const ENOUGH: usize = 256 << 10;
@@ -294,6 +296,7 @@ impl Read {
             None => u64::MAX,
         };
         let mut next = None;
+        let deadline = Instant::now() + FAILOVER_TIMEOUT;
         loop {
             let started = Instant::now();
             let status = match self.print_events(channel, last, &mut next).await {
@@ -307,7 +310,9 @@ impl Read {
             };
             // A subscription moves to another node when its node fails. A broken connection has a source.
             let has_node_failed = is_open(&status) || status.source().is_some();
-            if !(self.follow && has_node_failed && self.node.has_alternatives()) {
+            // Any other read waits for an election, unless it has already printed events.
+            let may_retry = self.follow || (next.is_none() && Instant::now() < deadline);
+            if !(may_retry && has_node_failed && self.node.has_alternatives()) {
                 return Err(why);
             }
             sleep_until(started + PAUSE).await;

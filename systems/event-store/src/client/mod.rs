@@ -54,9 +54,9 @@ pub(crate) enum Command {
     Query(query::Query),
     /// Verify a node's data: event files, events and projection states
     Verify(verify::Verify),
-    /// Copy all events of a running store into a folder, or bring such a backup up to date
+    /// Copy all events of a running store into a directory, or bring such a backup up to date
     Backup(Backup),
-    /// Write the data folder of a node of a new cluster from a backup
+    /// Write the data directory of a node of a new cluster from a backup
     Restore(Restore),
 }
 
