@@ -54,7 +54,8 @@ impl Command {
 impl Status {
     fn run(&self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let status = runtime.block_on(ClusterStatus::query(&self.endpoints, self.certificates.tls()))?;
+        let status = runtime.block_on(ClusterStatus::query(&self.endpoints, self.certificates.tls()));
+        let status = status.map_err(|error| format!("{error}; use --endpoints to ask another node"))?;
         let text = if self.json { status.to_json() } else { status.to_text() };
         writeln!(std::io::stdout(), "{text}")?;
         Ok(if status.is_available() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -9,7 +9,8 @@ use node::local::{Change, Clients, Node, Observation, Server};
 
 use super::client::{Client, ClientError};
 use super::locate;
-use super::snapshot::{Fields, Registration};
+use super::snapshot::{Fields, Registration, last_rebalance};
+use super::status::describe;
 
 const KEY: &str = "greeting";
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -81,6 +82,9 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
     let mut observation = Observation::default();
     observation.term = status.get("term").unwrap_or_default();
     observation.is_leader = status.get("leader") == Some(number);
+    if let Some(rebalance) = last_rebalance(&status) {
+        observation.note = format!("rebalancing moved {}", describe(&rebalance));
+    }
 
     // After a restart, the map describes the node's previous process until the new one has registered.
     let incarnation = info.all("cache_incarnation").next();

@@ -277,7 +277,7 @@ fn summarize(status: &Fields, nodes: &[Node], has_leader: bool) -> Option<Cluste
     })
 }
 
-fn last_rebalance(status: &Fields) -> Option<Rebalance> {
+pub(super) fn last_rebalance(status: &Fields) -> Option<Rebalance> {
     Some(Rebalance {
         shards: status.get("moved_shards")?,
         copies: status.get("moved_copies")?,

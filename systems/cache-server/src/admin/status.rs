@@ -71,12 +71,9 @@ fn summary(cluster: &Cluster) -> Vec<String> {
 
     let paused = if cluster.moves_paused { " (moves are paused)" } else { "" };
     lines.push(format!("placement:   {}{paused}", cluster.placement.escape_debug()));
-    if let Some(Rebalance { shards, copies, total_copies, primaries }) = cluster.last_rebalance {
+    if let Some(rebalance) = &cluster.last_rebalance {
         let verb = if cluster.unplaced_shards == 0 { "moved" } else { "reassigned" };
-        lines.push(format!(
-            "last change: {verb} {shards} of {SHARDS} shards ({copies} of {total_copies} copies) and \
-             {primaries} primaries"
-        ));
+        lines.push(format!("last change: {verb} {}", describe(rebalance)));
     }
     let copies = if cluster.min_copies == 1 { "copy" } else { "copies" };
     lines.push(format!(
@@ -96,4 +93,11 @@ fn summary(cluster: &Cluster) -> Vec<String> {
             .push(format!("lost writes: {} acknowledged writes were lost in failovers", cluster.lost_writes));
     }
     lines
+}
+
+/// The share of the copies comes first, because it is the share of the data that was transferred.
+pub(super) fn describe(rebalance: &Rebalance) -> String {
+    let Rebalance { shards, copies, total_copies, primaries } = rebalance;
+    let percent = copies.saturating_mul(100).checked_div(*total_copies).unwrap_or(0);
+    format!("{copies} of {total_copies} copies ({percent}%) in {shards} shards, and {primaries} primaries")
 }

@@ -22,7 +22,7 @@ impl Status {
     /// Prints the status itself, because it is also needed if the command fails.
     pub(super) async fn run(self) -> Result<String, Failure> {
         let status = ClusterStatus::query(self.node.addresses(), self.node.tls()).await;
-        let status = status.map_err(|error| error.to_string())?;
+        let status = status.map_err(|error| format!("{error}; use --url to ask another node"))?;
         let text = if self.json { status.to_json() } else { status.to_text() };
         print_exactly(&text).map_err(|error| error.to_string())?;
         if status.is_available() {

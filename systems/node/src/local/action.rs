@@ -4,7 +4,7 @@ use super::MAX_NODES;
 use super::error::ClusterError;
 
 pub(super) const HELP: &str =
-    "kill [NODE], restart [NODE], pause [NODE], resume [NODE], add, remove NODE, quit";
+    "kill [NODE], restart [NODE], pause [NODE], resume [NODE], add, remove NODE, wait, quit";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
@@ -32,7 +32,7 @@ pub(super) enum Target {
 /// The reason why an action was not executed. The cluster keeps running.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ActionError {
-    #[error("unknown action `{0}`; the actions are {HELP}")]
+    #[error("`{0}` is not valid; the actions are {HELP}")]
     Unknown(String),
     #[error("`{0}` is not a node; use a name such as n2, or `leader`")]
     BadTarget(String),

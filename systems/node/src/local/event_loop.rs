@@ -100,6 +100,10 @@ impl Session<'_> {
                 result = self.task.changed() => {
                     self.task = Task::None;
                     let result = result.and_then(|change| self.cluster.finish(change));
+                    // Tell a person when the change is complete. A script asks for that with `wait`.
+                    if result.is_ok() && self.view.is_interactive() {
+                        self.task = Task::Wait(Instant::now() + WAIT_TIMEOUT);
+                    }
                     self.report(result)?;
                 }
                 _ = ticks.tick() => {

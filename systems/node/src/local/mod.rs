@@ -50,7 +50,7 @@ Actions, one per line on standard input:
   pause [NODE]    freeze a node with SIGSTOP
   resume [NODE]   let a paused node continue
   add             add a new node to the cluster
-  remove NODE     remove a node from the cluster for good
+  remove NODE     remove a node from the cluster permanently
   wait            wait until the running nodes are ready to serve clients
   quit            stop all nodes, as Ctrl-C does
 NODE is a name such as n2, `leader` or `primary`. By default, kill and pause choose the
@@ -71,8 +71,8 @@ pub struct ClusterCommand {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     nodes: Option<u8>,
 
-    /// Keep the data and logs in this directory, and continue with them next time [default: a temporary
-    /// directory that is deleted on exit]
+    /// Keep the data and logs in this directory, and continue with them next time; the cache keeps only
+    /// its members, not its keys [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 

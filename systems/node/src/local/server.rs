@@ -53,7 +53,7 @@ pub trait Server {
             let summary = match role {
                 // The command announces the leader itself.
                 Role::Leader => String::new(),
-                Role::Leaderless => "knows no leader".to_owned(),
+                Role::Leaderless => "has no leader".to_owned(),
                 Role::Follower | Role::Learner => format!("is a {}", role.name()),
             };
             Some(Observation {
@@ -63,6 +63,7 @@ pub trait Server {
                     status.raft_index.to_string(),
                 ],
                 summary,
+                note: String::new(),
                 term: status.raft_term,
                 is_leader: role == Role::Leader,
                 is_primary: role == Role::Leader,
@@ -122,7 +123,8 @@ impl Node {
 pub struct Clients {
     /// The client addresses of all nodes, separated by commas.
     pub addresses: String,
-    /// The address of a node that is running, if there is one, for clients that take only one address.
+    /// An address for clients that take only one. If possible, its node is running and is not the primary, so the
+    /// address still works after `kill`.
     pub running: SocketAddr,
     /// The command that starts this program from any directory, quoted for a shell.
     pub program: String,
@@ -136,6 +138,8 @@ pub struct Observation {
     pub cells: Vec<String>,
     /// A phrase such as "is a follower", which is logged after the node's name when it changes, unless it is empty.
     pub summary: String,
+    /// A sentence about the whole cluster, which is logged when the cluster becomes ready and the sentence has changed.
+    pub note: String,
     /// The node's Raft term.
     pub term: u64,
     /// True if the node is the Raft leader.

@@ -30,7 +30,7 @@ struct MemberStatus {
 
 /// None of the given nodes has responded.
 #[derive(Debug, thiserror::Error)]
-#[error("no node responds: {0}")]
+#[error("{0}")]
 pub struct StatusError(RemoteError);
 
 impl ClusterStatus {
@@ -80,7 +80,7 @@ impl ClusterStatus {
         let (responding, voters) = self.voters();
         let _ = match self.leader() {
             Some(leader) => write!(text, "{} is the leader.", escape(&leader.name())),
-            None => write!(text, "No leader responds."),
+            None => write!(text, "There is no reachable leader."),
         };
         let _ = write!(text, " Responding voters: {responding} of {voters}.");
         text
@@ -131,7 +131,8 @@ impl MemberStatus {
 
     fn problems(&self) -> Vec<String> {
         match &self.status {
-            Ok(status) => status.errors.clone(),
+            // The prefix is for etcd's clients.
+            Ok(status) => status.errors.iter().map(|error| error.replace("etcdserver: ", "")).collect(),
             Err(error) => vec![error.to_string()],
         }
     }

@@ -166,7 +166,7 @@ async fn nodes_do_not_outlive_sigkill_of_the_command() {
 
     let output = status(&endpoints, &[]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("no node responds"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("--endpoints"));
 }
 
 #[test]
@@ -183,8 +183,8 @@ fn script_with_a_failed_action_exits_with_1_and_cleans_up() {
     let errors: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once("error: ")?.1)).collect();
     let expected = [
         "there is no node n7",
-        "unknown action `fly \\u{1b}[2j`; the actions are kill [NODE], restart [NODE], pause [NODE], resume [NODE], \
-         add, remove NODE, quit",
+        "`fly \\u{1b}[2j` is not valid; the actions are kill [NODE], restart [NODE], pause [NODE], resume [NODE], \
+         add, remove NODE, wait, quit",
         "n1 is running",
         "no other node responds, so the members can't be changed",
     ];

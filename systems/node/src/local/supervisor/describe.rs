@@ -32,6 +32,13 @@ impl Supervisor<'_> {
 
     pub(in crate::local) fn headline(&self) -> String {
         let [leader, primary] = self.roles();
+        let running = self.running().len();
+        if leader.is_none() && 2 * running <= self.slots.len() {
+            let all = self.slots.len();
+            return format!(
+                "There is no quorum, with {running} of {all} nodes running. Type `restart` or `resume`."
+            );
+        }
         let leader = leader.unwrap_or_else(|| "There is no leader".to_owned());
         match (primary, self.server.example_key()) {
             (Some(primary), _) => format!("{leader}. {primary}."),
@@ -50,10 +57,13 @@ impl Supervisor<'_> {
         let all: Vec<SocketAddr> =
             self.layout.members().iter().map(|member| member.node.client_address()).collect();
         let running = self.running();
+        let primary = self.primary().map(|index| self.slots[index].node().client_address());
+        // In a new cluster, the primary isn't known yet, but it is usually the first node.
+        let safest = all.iter().max_by_key(|address| (running.contains(address), Some(**address) != primary));
         let addresses: Vec<String> = all.iter().map(ToString::to_string).collect();
         self.server.examples(&Clients {
             addresses: addresses.join(","),
-            running: *all.iter().find(|address| running.contains(address)).unwrap_or(&all[0]),
+            running: *safest.expect("a cluster has a member"),
             program: invocation(),
         })
     }

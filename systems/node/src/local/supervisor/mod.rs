@@ -33,6 +33,8 @@ pub(super) struct Supervisor<'a> {
     epoch: u64,
     /// The last announcements of the leader and of the primary.
     announced: [Option<String>; 2],
+    /// The last note about the whole cluster that was logged.
+    note: String,
     /// Changes that the user hasn't seen yet.
     events: Vec<String>,
     /// True until the cluster is ready for the first time, or the user interferes.
@@ -54,6 +56,7 @@ impl<'a> Supervisor<'a> {
             layout,
             epoch: 0,
             announced: [None, None],
+            note: String::new(),
             events: Vec::new(),
             is_starting: true,
         };

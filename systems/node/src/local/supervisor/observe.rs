@@ -70,6 +70,13 @@ impl Supervisor<'_> {
 
     /// Logs that the cluster is ready, and ends the startup.
     pub(in crate::local) fn announce_ready(&mut self) {
+        let observation = self.leader().and_then(|index| self.slots[index].observation.as_ref());
+        let note = observation.map(|observation| observation.note.clone()).unwrap_or_default();
+        // At startup, a note would be about an earlier run.
+        if note != self.note && !note.is_empty() && !self.is_starting {
+            self.events.push(note.clone());
+        }
+        self.note = note;
         self.is_starting = false;
         self.events.push("the cluster is ready".to_owned());
     }
