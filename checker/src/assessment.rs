@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::evidence::draw::html::Totals;
 use crate::evidence::isolation::IsolationAnomaly;
+use crate::evidence::names::Names;
 use crate::interface::Caveat;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
@@ -26,6 +27,8 @@ pub struct Assessment {
     pub isolation_anomaly: Option<IsolationAnomaly>,
     /// The weaker properties that hold although the verdict is *unknown*. The `remarks` describe them too.
     pub verified: Vec<Property>,
+    /// The names of the clients and nodes. Checkers leave the default, and a run fills them in.
+    pub names: Names,
 }
 
 impl Assessment {
@@ -39,6 +42,7 @@ impl Assessment {
             totals: None,
             isolation_anomaly: None,
             verified: Vec::new(),
+            names: Names::default(),
         }
     }
 

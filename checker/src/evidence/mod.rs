@@ -6,6 +6,8 @@ pub mod draw;
 pub(crate) mod explain;
 pub(crate) mod explain_states;
 pub(crate) mod isolation;
+pub(crate) mod names;
 pub mod proof;
 pub(crate) mod shrink;
+pub(crate) mod synopsis;
 pub(crate) mod writes;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::path::PathBuf;
 
+use checker::Synopsis;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,9 @@ pub struct Finding {
     /// True if only a missed deadline shows the problem, so that an overloaded machine could explain it.
     #[serde(default)]
     pub is_timeout: bool,
+    /// The account for summaries, if it differs from the signature and the sentence. See [`Finding::synopsis`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synopsis: Option<Synopsis>,
 }
 
 /// The sort of a [`Finding`].
@@ -77,7 +81,19 @@ impl Finding {
             ops: Vec::new(),
             faults: Vec::new(),
             is_timeout: kind == Kind::Liveness,
+            synopsis: None,
         }
+    }
+
+    /// Returns the account that a summary gives of this finding.
+    pub fn synopsis(&self) -> Synopsis {
+        if let Some(synopsis) = &self.synopsis {
+            return synopsis.clone();
+        }
+        let mut synopsis = Synopsis::new(self.signature.strip_prefix("history: ").unwrap_or(&self.signature));
+        synopsis.add_sentence(&self.sentence);
+        synopsis.figure.clone_from(&self.evidence);
+        synopsis
     }
 
     /// True if the signature, or a former one, contains this string. This is how `--ignore` selects findings.

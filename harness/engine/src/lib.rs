@@ -22,6 +22,8 @@ mod totals;
 mod verdict;
 pub mod words;
 
+pub use checker::Synopsis;
+
 pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
 pub use crate::finding::{Finding, Kind, Outcome};

@@ -4,7 +4,8 @@
 //! - [`series`] runs the seeds of an engine, alone or in parts, and sums them up.
 //! - [`Output`] has the flags for results. [`formats`] writes those for build servers, and [`page`] frames pages.
 //! - [`past_runs`] finds the runs in an output directory.
-//! - [`render`] prints results, the [`Board`] shows progress, and [`exit`] ends the program.
+//! - A [`TerminalSummary`] ends the output of every command.
+//! - [`render`] prints other results, the [`Board`] shows progress, and [`exit`] ends the program.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -21,5 +22,6 @@ pub mod signals;
 pub mod threads;
 
 pub use crate::output::board::Board;
+pub use crate::output::summary::TerminalSummary;
 pub use crate::output::{Output, formats, overwrite, page, render};
 pub use crate::scratch::Scratch;

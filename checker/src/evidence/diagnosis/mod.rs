@@ -19,6 +19,7 @@ use crate::assessment::{Assessment, Fates};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::draw::charts::{length, start};
 use crate::evidence::isolation::IsolationAnomaly;
+use crate::evidence::synopsis::Synopsis;
 use crate::verdict::Witness;
 
 /// How many faults a sentence names. JSON has all.
@@ -223,6 +224,13 @@ impl Diagnosis {
     /// When the first fault began that was active in that period.
     pub fn first_fault(&self) -> Option<Duration> {
         self.faults.first().and_then(|fault| Duration::try_from_secs_f64(fault.from_s).ok())
+    }
+
+    /// Returns the account of the main anomaly for a summary.
+    pub fn synopsis(&self) -> Synopsis {
+        let mut synopsis = Synopsis::new(self.anomaly().unwrap_or("contradiction"));
+        self.sentences.iter().for_each(|(_, sentence)| synopsis.add_sentence(sentence));
+        synopsis
     }
 
     /// The lines `anomaly: …`, `leader: …` and `faults: …`, as far as these are known.

@@ -5,3 +5,4 @@ mod commands;
 mod crash;
 mod runs;
 mod tls;
+mod transcripts;

@@ -5,10 +5,12 @@ pub mod formats;
 pub mod overwrite;
 pub mod page;
 pub mod render;
+pub(crate) mod summary;
 
 use clap::Args;
 
 use self::formats::{Reports, TestCase};
+use self::summary::TerminalSummary;
 use crate::exit::{Exit, Refusal};
 
 /// The flags for the results of a command.
@@ -19,6 +21,10 @@ pub struct Output {
     #[arg(long)]
     pub json: bool,
 
+    /// Print all details before the summary, and don't shorten the summary
+    #[arg(long, short)]
+    pub verbose: bool,
+
     /// The files for build servers.
     #[command(flatten)]
     pub reports: Reports,
@@ -28,6 +34,17 @@ impl Output {
     /// Prints text for people, unless the result is JSON.
     pub fn print(&self, text: &str) -> Result<(), Refusal> {
         if self.json { Ok(()) } else { render::text(text) }
+    }
+
+    /// Prints the result of a command, unless it is JSON. The `details` come first, and only with `--verbose`.
+    pub fn print_summary(&self, details: &str, summary: &TerminalSummary) -> Result<(), Refusal> {
+        if self.json {
+            return Ok(());
+        }
+        if self.verbose && !details.is_empty() {
+            render::text(&format!("{details}\n"))?;
+        }
+        summary.print(self.verbose)
     }
 
     /// Writes the files for build servers after a command has printed its result or has failed, and returns how it ends.

@@ -71,7 +71,12 @@ pub fn text(text: &str) -> Result<(), Refusal> {
 /// Prints text that is for a program, and has nothing from outside.
 pub fn verbatim(text: &str) -> Result<(), Refusal> {
     let mut out = io::stdout().lock();
-    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+    ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
+}
+
+/// Converts the result of a write to standard output. A reader that has seen enough, such as `head`, is not an error.
+pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), Refusal> {
+    match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
             Err(Refusal::broken(format_args!("standard output: {error}")))
         }

@@ -1,0 +1,66 @@
+//! The short account of a problem that terminal summaries and HTML reports start with.
+
+use serde::{Deserialize, Serialize};
+
+/// A problem, explained so that a reader can say in ten seconds what went wrong, where, and under which fault.
+///
+/// The code that detects a problem writes its synopsis, because only that code has the data. All fields are plain text,
+/// and may contain strings from the system under test.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Synopsis {
+    /// A few words that name the problem, such as `stale read of k0`.
+    pub headline: String,
+    /// Complete sentences: first what was observed, then the faults and leader changes around it.
+    pub sentences: Vec<String>,
+    /// Preformatted lines, such as a timeline of operations or a stack trace. Lines may be cut from the end.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub figure: String,
+    /// What the user should change or try next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
+}
+
+impl Synopsis {
+    /// Creates a synopsis that has only a headline.
+    pub fn new(headline: impl Into<String>) -> Synopsis {
+        Synopsis { headline: headline.into(), ..Synopsis::default() }
+    }
+
+    /// Adds a message as a sentence: with a period, and with a capital letter unless it starts with a name such as `n1`.
+    pub fn add_sentence(&mut self, message: &str) {
+        if !message.is_empty() {
+            self.sentences.push(as_sentence(message));
+        }
+    }
+}
+
+/// The words that our messages start with. Any other first word may be a name, which must keep its case.
+const OPENING_WORDS: &str = "a after all an at before between both client clients during each every in it its no none not \
+                             of on one only process since some the there these this transaction two until when while with";
+
+fn as_sentence(message: &str) -> String {
+    let mut sentence = message.to_owned();
+    let first_word = message.split(' ').next().unwrap_or_default();
+    if OPENING_WORDS.split(' ').any(|word| word == first_word) {
+        sentence[..1].make_ascii_uppercase();
+    }
+    if !sentence.ends_with(['.', '?', '!', ':', '…']) {
+        sentence.push('.');
+    }
+    sentence
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentence_keeps_the_case_of_names() {
+        assert_eq!(as_sentence("the checker ran out of time"), "The checker ran out of time.");
+        assert_eq!(as_sentence("n1 crashed"), "n1 crashed.");
+        assert_eq!(as_sentence("db (n2) was killed."), "db (n2) was killed.");
+        assert_eq!(as_sentence("élan"), "élan.");
+    }
+}

@@ -1,0 +1,211 @@
+//! Fits a section of a summary into its rows, and colors it.
+//!
+//! What is left out is always decided for 100 columns, so a log and every terminal get the same words. The real width only
+//! decides where lines are wrapped.
+
+use std::fmt::Write as _;
+
+use anstyle::{AnsiColor, Style};
+use engine::Verdict;
+use serde::{Deserialize, Serialize};
+use textwrap::core::display_width;
+use textwrap::{Options, WordSplitter};
+
+const COLUMNS: usize = 100;
+/// A narrower terminal wraps the lines itself.
+const MIN_COLUMNS: usize = 30;
+/// One row of the promised 10 and 16 is left for the line `verdict: …`.
+const MAX_ROWS_IF_VALID: usize = 9;
+const MAX_ROWS: usize = 15;
+/// A figure gets this many rows before any sentence gets its third.
+const MIN_FIGURE_ROWS: usize = 4;
+/// Long paths and commands may exceed the limit, but they never displace the whole explanation.
+const MIN_EXPLANATION_ROWS: usize = 5;
+const INDENT: &str = "  ";
+const HANGING_INDENT: &str = "    ";
+
+const BOLD: Style = Style::new().bold();
+const DIM: Style = Style::new().dimmed();
+
+/// Where a summary is printed.
+#[derive(Clone, Copy)]
+pub(super) struct Screen {
+    pub(super) is_terminal: bool,
+    /// The width of the terminal. Without one, lines are not wrapped, so that `grep` finds whole sentences.
+    pub(super) columns: Option<usize>,
+    /// True if nothing may be left out.
+    pub(super) is_complete: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Section {
+    pub(super) verdict: Verdict,
+    pub(super) headline: String,
+    pub(super) blocks: Vec<Block>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Block {
+    Text {
+        label: Option<String>,
+        text: String,
+    },
+    Figure(Vec<String>),
+    /// A path or a command, which is useless unless it is complete.
+    Pointer {
+        label: String,
+        text: String,
+    },
+}
+
+impl Section {
+    pub(super) fn render(&self, screen: Screen) -> String {
+        let badge = self.verdict.word().to_uppercase();
+        let max_headline = if screen.is_complete { usize::MAX } else { COLUMNS - badge.len() - 2 };
+        let headline = truncated(&self.headline, max_headline);
+        let color = color_of(self.verdict);
+        let mut out = format!("{color}{badge}{color:#}  {BOLD}{headline}{BOLD:#}\n");
+
+        let rows = if screen.is_complete { vec![usize::MAX; self.blocks.len()] } else { self.allot_rows() };
+        let mut pointers = String::new();
+        let mut omitted = 0;
+        for (block, rows) in self.blocks.iter().zip(rows) {
+            match block {
+                Block::Pointer { label, text } => {
+                    let _ = writeln!(pointers, "{BOLD}{label}:{BOLD:#} {text}");
+                }
+                _ if rows == 0 => omitted += 1,
+                Block::Text { label, text } => out += &render_text(label.as_deref(), text, rows, screen),
+                Block::Figure(lines) => out += &render_figure(lines, rows, screen),
+            }
+        }
+        if omitted > 0 {
+            let _ = writeln!(out, "{INDENT}{DIM}… and {omitted} more; --verbose prints everything{DIM:#}");
+        }
+        out + &pointers
+    }
+
+    /// Returns the number of rows for each block that can be shortened.
+    fn allot_rows(&self) -> Vec<usize> {
+        let limit = if self.verdict == Verdict::Valid { MAX_ROWS_IF_VALID } else { MAX_ROWS };
+        let pointers: usize = self.blocks.iter().map(Block::fixed_rows).sum();
+        let mut free = limit.saturating_sub(1 + pointers).max(MIN_EXPLANATION_ROWS);
+        let wanted: Vec<usize> = self.blocks.iter().map(Block::flexible_rows).collect();
+
+        // If not every block gets a row, one row has to say so.
+        if wanted.iter().filter(|rows| **rows > 0).count() > free {
+            free -= 1;
+        }
+        // Raise the limits of texts and figures step by step, so that one long block can't displace the others.
+        let mut rows = vec![0; wanted.len()];
+        let steps =
+            [(1, 1), (2, 2), (2, MIN_FIGURE_ROWS), (3, MIN_FIGURE_ROWS), (3, MAX_ROWS), (MAX_ROWS, MAX_ROWS)];
+        for (text_limit, figure_limit) in steps {
+            for (index, block) in self.blocks.iter().enumerate() {
+                let limit = if matches!(block, Block::Figure(_)) { figure_limit } else { text_limit };
+                let more = (wanted[index].min(limit) - rows[index]).min(free);
+                rows[index] += more;
+                free -= more;
+            }
+        }
+        rows
+    }
+}
+
+impl Block {
+    fn fixed_rows(&self) -> usize {
+        match self {
+            Block::Pointer { label, text } => {
+                (display_width(label) + 2 + display_width(text)).div_ceil(COLUMNS)
+            }
+            Block::Text { .. } | Block::Figure(_) => 0,
+        }
+    }
+
+    fn flexible_rows(&self) -> usize {
+        match self {
+            Block::Text { label, text } => wrap(&labeled(label.as_deref(), text), COLUMNS).len(),
+            Block::Figure(lines) => lines.len(),
+            Block::Pointer { .. } => 0,
+        }
+    }
+}
+
+fn color_of(verdict: Verdict) -> Style {
+    let color = match verdict {
+        Verdict::Valid => AnsiColor::Green,
+        Verdict::Unknown => AnsiColor::Yellow,
+        Verdict::Invalid => AnsiColor::Red,
+    };
+    color.on_default().bold()
+}
+
+fn labeled(label: Option<&str>, text: &str) -> String {
+    label.map_or_else(|| text.to_owned(), |label| format!("{label}: {text}"))
+}
+
+fn wrap(text: &str, columns: usize) -> Vec<String> {
+    // Breaking at hyphens would split flags such as `--time-limit`.
+    let options = Options::new(columns).word_splitter(WordSplitter::NoHyphenation);
+    let options = options.initial_indent(INDENT).subsequent_indent(HANGING_INDENT);
+    textwrap::wrap(text, options).into_iter().map(String::from).collect()
+}
+
+fn render_text(label: Option<&str>, text: &str, max_rows: usize, screen: Screen) -> String {
+    let text = shortened(&labeled(label, text), max_rows);
+    let rows = match screen.columns {
+        Some(columns) if columns >= MIN_COLUMNS => wrap(&text, columns.min(COLUMNS)).join("\n"),
+        _ => format!("{INDENT}{text}"),
+    };
+    match label.and_then(|label| Some((label, rows.strip_prefix(&format!("{INDENT}{label}:"))?))) {
+        Some((label, rest)) => format!("{INDENT}{BOLD}{label}:{BOLD:#}{rest}\n"),
+        None => rows + "\n",
+    }
+}
+
+/// Returns the longest start of the text that fits into this many rows, and marks the cut.
+fn shortened(text: &str, max_rows: usize) -> String {
+    let fits = |text: &str| wrap(text, COLUMNS).len() <= max_rows;
+    if fits(text) {
+        return text.to_owned();
+    }
+    let cut_at = |end: usize| format!("{}…", &text[..end]);
+    let ends: Vec<usize> = text.char_indices().map(|(end, _)| end).collect();
+    let fitting = ends.partition_point(|end| fits(&cut_at(*end)));
+    let end = ends[fitting.saturating_sub(1)];
+    // Half a number or name would be misread, so cut after a word if one ends nearby.
+    let word_end =
+        text[..end].rfind(' ').map(|space| space + 1).filter(|word_end| end - word_end < COLUMNS / 4);
+    cut_at(word_end.unwrap_or(end))
+}
+
+fn render_figure(lines: &[String], max_rows: usize, screen: Screen) -> String {
+    let shown = if lines.len() > max_rows { max_rows - 1 } else { lines.len() };
+    // A wrapped figure can't be read.
+    let columns = screen.columns.unwrap_or(COLUMNS).clamp(MIN_COLUMNS, COLUMNS);
+    let max_width = if screen.is_complete { usize::MAX } else { columns - INDENT.len() };
+    let mut out = String::new();
+    for line in &lines[..shown] {
+        // A timeline marks the operation with the wrong result like this.
+        let style = if line.starts_with('→') { AnsiColor::Red.on_default() } else { Style::new() };
+        let _ = writeln!(out, "{INDENT}{style}{}{style:#}", truncated(line, max_width));
+    }
+    if shown < lines.len() {
+        let _ =
+            writeln!(out, "{INDENT}{DIM}… {} more lines; --verbose prints them{DIM:#}", lines.len() - shown);
+    }
+    out
+}
+
+/// Cuts a line to this many columns, and marks the cut.
+fn truncated(line: &str, columns: usize) -> String {
+    if display_width(line) <= columns {
+        return line.to_owned();
+    }
+    let mut width = 0;
+    let start = line.chars().take_while(|letter| {
+        width += display_width(letter.encode_utf8(&mut [0; 4]));
+        width < columns
+    });
+    start.chain(['…']).collect()
+}

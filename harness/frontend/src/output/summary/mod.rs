@@ -1,0 +1,145 @@
+//! The summary that ends the output of every command with a verdict.
+//!
+//! ```text
+//! INVALID  stale read of k0
+//!   n1 returned 105 at 5.42 s, but n2 had acknowledged a write of 228 at 5.31 s.
+//! report: histories/runs/latest/report.html
+//! repeat: harness run --nemesis partition --bug skip-read-quorum --seed 36374
+//! ```
+//!
+//! A command lists what it has to say, the most important first, and [`layout`] fits that into a few rows. Strings may
+//! come from the system under test. Their control characters are escaped when they are added, so only this module can
+//! start a line or set a color.
+
+mod layout;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Display;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use engine::{Coverage, Folder, Synopsis, Verdict};
+use history::printable;
+
+use self::layout::{Block, Screen, Section};
+use crate::exit::Refusal;
+use crate::flags::quote;
+use crate::render::{self, abridged};
+
+/// The result of a command, as a user reads it in a terminal.
+///
+/// It consists of sections. Each has a verdict and a headline, and at most 16 rows of 100 columns, or 10 if it is valid.
+/// The methods that add text add it to the last section.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct TerminalSummary {
+    verdict: Verdict,
+    sections: Vec<Section>,
+}
+
+impl TerminalSummary {
+    /// Starts the summary of a command with this overall verdict. It needs at least one [section](Self::section).
+    pub fn new(verdict: Verdict) -> TerminalSummary {
+        TerminalSummary { verdict, sections: Vec::new() }
+    }
+
+    /// Starts a section, such as `VALID  no violation in 900 operations`.
+    pub fn section(&mut self, verdict: Verdict, headline: impl Display) {
+        self.sections.push(Section { verdict, headline: one_line(headline), blocks: Vec::new() });
+    }
+
+    /// Starts a section that explains a finding or a doubt.
+    pub fn finding(&mut self, verdict: Verdict, synopsis: &Synopsis) {
+        self.section(verdict, &synopsis.headline);
+        for sentence in &synopsis.sentences {
+            self.sentence(sentence);
+        }
+        self.figure(&synopsis.figure);
+        if let Some(hint) = &synopsis.hint {
+            self.field("hint", hint);
+        }
+    }
+
+    /// Adds a sentence, which is wrapped and may be shortened.
+    pub fn sentence(&mut self, text: impl Display) {
+        self.add(Block::Text { label: None, text: one_line(text) });
+    }
+
+    /// Adds `label: text`, which is wrapped and may be shortened.
+    pub fn field(&mut self, label: &str, text: impl Display) {
+        self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
+    }
+
+    /// Adds preformatted lines. They get the rows that the sentences leave, and may be cut from the end.
+    pub fn figure(&mut self, lines: &str) {
+        let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();
+        if !rows.is_empty() {
+            self.add(Block::Figure(rows));
+        }
+    }
+
+    /// Adds what was and wasn't tested.
+    pub fn coverage(&mut self, coverage: &Coverage) {
+        if let Some(tested) = coverage.tried() {
+            self.field("tested", tested);
+        }
+        if let Some(untested) = coverage.not_tried() {
+            self.field("not tested", untested);
+        }
+    }
+
+    /// Adds a command to paste. It is never wrapped or shortened.
+    pub fn command(&mut self, label: &str, command: &str) {
+        self.add(Block::Pointer { label: one_line(label), text: printable(command).into_owned() });
+    }
+
+    /// Adds a path, relative to the working directory if it is below that.
+    pub fn path(&mut self, label: &str, path: &Path) {
+        let working_directory = std::env::current_dir().unwrap_or_default();
+        let relative = path.strip_prefix(working_directory).ok().filter(|rest| *rest != Path::new(""));
+        self.command(label, &quote(&relative.unwrap_or(path).to_string_lossy()));
+    }
+
+    /// Adds the path of a file in the directory of a run or a search. It goes through `latest` or `latest-search` if
+    /// that link leads there.
+    pub fn file_of_run(&mut self, label: &str, directory: &Path, file: &str) {
+        let link = link_to(directory);
+        self.path(label, &link.as_deref().unwrap_or(directory).join(file));
+    }
+
+    /// Prints the summary on standard output. With `is_complete`, nothing is shortened.
+    ///
+    /// A terminal gets colors, unless `NO_COLOR` is set. Anything else gets a last line `verdict: …` for scripts.
+    pub fn print(&self, is_complete: bool) -> Result<(), Refusal> {
+        let stdout = io::stdout();
+        let columns = terminal_size::terminal_size_of(&stdout).map(|(width, _)| usize::from(width.0));
+        let text = self.render(Screen { is_terminal: stdout.is_terminal(), columns, is_complete });
+        let mut out = anstream::AutoStream::auto(stdout.lock());
+        render::ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
+    }
+
+    fn render(&self, screen: Screen) -> String {
+        let sections: Vec<String> = self.sections.iter().map(|section| section.render(screen)).collect();
+        let text = sections.join("\n");
+        if screen.is_terminal { text } else { format!("{text}verdict: {}\n", self.verdict) }
+    }
+
+    fn add(&mut self, block: Block) {
+        self.sections.last_mut().expect("a summary starts with a section").blocks.push(block);
+    }
+}
+
+/// Returns the text as one printable line of a limited length.
+fn one_line(text: impl Display) -> String {
+    printable(&abridged(&text.to_string())).into_owned()
+}
+
+/// Returns the link in the output directory that points to this run or search, if there is one.
+fn link_to(directory: &Path) -> Option<PathBuf> {
+    let target = directory.canonicalize().ok()?;
+    // A run is two levels below the output directory, and a search is one or two.
+    let parents = directory.ancestors().skip(1).take(2);
+    let mut links =
+        parents.flat_map(|parent| [Folder::LATEST, Folder::LATEST_SEARCH].map(|name| parent.join(name)));
+    links.find(|link| link.canonicalize().is_ok_and(|resolved| resolved == target))
+}
