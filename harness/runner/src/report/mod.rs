@@ -5,6 +5,7 @@ mod conclude;
 mod details;
 pub mod figures;
 mod findings;
+mod invariants;
 mod judgment;
 mod results;
 mod startup;
