@@ -42,7 +42,7 @@ fn cache_is_valid_under_all_faults() {
 
 fn with_ring(plan: Plan) -> AnyPlan {
     let mut plan = AnyPlan::from(plan);
-    plan.set_option("placement", "ring").unwrap();
+    plan.set_option("placement", "ring").expect("the cache has this option");
     plan
 }
 
