@@ -44,11 +44,14 @@ impl Example {
     }
 
     fn exit_code(&self) -> i32 {
-        match self.expected.iter().rev().find_map(|line| line.strip_prefix("verdict: ")) {
-            Some("invalid") => 1,
-            Some("unknown") => 2,
-            _ => 0,
-        }
+        // The last verdict that an example shows is that of the whole command.
+        let code = |line: &String| match line.strip_prefix("verdict: ").or(line.split("  ").next())? {
+            "valid" | "VALID" => Some(0),
+            "invalid" | "INVALID" => Some(1),
+            "unknown" | "UNKNOWN" => Some(2),
+            _ => None,
+        };
+        self.expected.iter().rev().find_map(code).unwrap_or(0)
     }
 }
 
@@ -173,7 +176,9 @@ fn run_example(example: &Example) -> Result<(), String> {
         return Ok(());
     }
 
-    let (mut expected, mut found) = (example.expected.clone(), run.stdout.clone());
+    // A terminal shows the progress before the result.
+    let mut found = format!("{}{}", run.stderr, run.stdout);
+    let mut expected = example.expected.clone();
     if ["README.md", "simulator.md"].iter().any(|page| example.page.ends_with(page)) {
         expected = expected.iter().map(|line| without_figures(line)).collect();
         found = without_figures(&found);

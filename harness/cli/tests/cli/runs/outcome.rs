@@ -44,14 +44,26 @@ impl Run {
     pub(super) fn assert_harmless(&self) {
         assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");
         assert!(self.report["failings"]["ended"] == json!([]), "crash: of a node: {self}");
-        let was_found_online = self.reason().contains("the check during the run found");
-        assert!(self.report["verdict"] != "invalid" && !was_found_online, "false alarm: {self}");
+        assert!(self.report["verdict"] != "invalid" && !self.checks_disagree(), "false alarm: {self}");
         assert_eq!(self.report["failings"]["stuck"], json!([]), "{self}");
     }
 
     /// Whether a node has crashed, or the two checks of the history disagree.
     pub(super) fn has_trouble(&self) -> bool {
-        ["ended by itself", "the check during the run found"].iter().any(|words| self.stdout.contains(words))
+        let has_crashed =
+            |run: &Value| run["failings"]["ended"].as_array().is_some_and(|nodes| !nodes.is_empty());
+        self.runs().any(has_crashed) || self.checks_disagree()
+    }
+
+    /// True if the check during a run found a violation that the final check didn't confirm.
+    fn checks_disagree(&self) -> bool {
+        let mut doubts = self.runs().flat_map(|run| run["doubts"].as_array().into_iter().flatten());
+        doubts.any(|doubt| doubt["name"] == "the final check did not confirm a violation")
+    }
+
+    /// The results of this run, or of each run of this series.
+    fn runs(&self) -> impl Iterator<Item = &Value> {
+        self.report["runs"].as_array().into_iter().flatten().chain([&self.report])
     }
 
     pub(super) fn is_unknown(&self) -> bool {
