@@ -2,13 +2,13 @@
 
 use history::{History, Operation};
 
-use crate::assessment::Fates;
+use crate::assessment::{Assessment, Fates};
 use crate::evidence::diagnosis::{Diagnosis, Leadership};
 use crate::evidence::isolation::IsolationAnomaly;
-use crate::verdict::{By, Witness};
+use crate::verdict::{By, Verdict, Witness};
 
 impl Diagnosis {
-    /// Diagnoses a witness without its [`Assessment`](crate::Assessment). Use [`Diagnosis::from_assessment`] instead.
+    /// Diagnoses a witness without its [`Assessment`]. Use [`Diagnosis::from_assessment`] instead.
     #[doc(hidden)]
     pub fn of<O: Operation>(
         history: &History<O, O::Ret>,
@@ -16,7 +16,11 @@ impl Diagnosis {
         fates: Option<&Fates>,
         leadership: Option<&Leadership>,
     ) -> Diagnosis {
-        Diagnosis::new(history, witness, fates, isolation_anomaly(witness).as_ref(), leadership)
+        let mut assessment =
+            Assessment::new(Verdict::Invalid { witness: Box::new(witness.clone()) }, Vec::new());
+        assessment.fates = fates.cloned();
+        assessment.isolation_anomaly = isolation_anomaly(witness);
+        Diagnosis::new(history, witness, &assessment, leadership)
     }
 }
 

@@ -99,6 +99,8 @@ impl By {
     pub const INVARIANT: &str = "invariant";
     /// The engine that checks isolation levels. Its witnesses [name their transactions](Witness::name_of).
     pub const TRANSACTIONS: &str = "the dependencies of transactions";
+    /// The engine that checks queues and topics.
+    pub const MESSAGES: &str = "the rules for messages";
 }
 
 /// The order of one key's ops.

@@ -8,6 +8,8 @@ use std::fmt::Display;
 
 use history::Process;
 
+use crate::verdict::Witness;
+
 /// Names for the processes and nodes of a history. The default keeps the history's own numbers and IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Names {
@@ -30,6 +32,21 @@ impl Names {
             Some(clients) => format!("client {}", process.0 % clients),
             None => format!("process {process}"),
         }
+    }
+
+    /// Names the clients in a sentence about this witness. Checkers only know process numbers, and write `process 21`.
+    pub fn with_clients(&self, sentence: &str, witness: &Witness) -> String {
+        let mut parts = sentence.split("process ");
+        let mut renamed = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let rest = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
+            let number = part[..part.len() - rest.len()].parse().map(Process);
+            match number.ok().filter(|process| witness.ops.iter().any(|op| op.process == *process)) {
+                Some(process) => renamed.extend([&self.client(process), rest]),
+                None => renamed.extend(["process ", part]),
+            }
+        }
+        renamed
     }
 
     /// Returns `db (n2)`, or `n2` if the node has no role.

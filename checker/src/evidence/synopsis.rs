@@ -37,10 +37,10 @@ impl Synopsis {
 }
 
 /// The words that our messages start with. Any other first word may be a name, which must keep its case.
-const OPENING_WORDS: &str = "a after all an at before between both client clients during each every in it its no none not \
+const OPENING_WORDS: &str = "a after all an at before between both client clients during each every faults from in interrupted it its message no none not \
                              of on one only process since some the there these this transaction two until when while with";
 
-fn as_sentence(message: &str) -> String {
+pub(super) fn as_sentence(message: &str) -> String {
     let mut sentence = message.to_owned();
     let first_word = message.split(' ').next().unwrap_or_default();
     if OPENING_WORDS.split(' ').any(|word| word == first_word) {

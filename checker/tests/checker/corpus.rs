@@ -53,7 +53,7 @@ const SENTENCES: [(&str, &str); 11] = [
     ),
     (
         "cas-from-impossible-value",
-        "process 2's cas from 1 to 3 on n3 (index 5) succeeded, but process 1's write of 2 to n2 (index 3) was acknowledged before that cas began, and no write of 1 was open after it; the only one was process 0's write of 1 to n1 (index 1)",
+        "process 2's cas from 1 to 3 on n3 (index 5) succeeded, but process 1's write of 2 to n2 (index 3) was acknowledged before that cas began, and 1 had already been overwritten; it came from process 0's write of 1 to n1 (index 1)",
     ),
     (
         "cas-should-have-won",
@@ -69,7 +69,7 @@ const SENTENCES: [(&str, &str); 11] = [
     ),
     (
         "lost-write",
-        "process 2 read 1 from n3 (index 10), but process 0's write of 2 to n1 (index 5) was acknowledged before that read began, and no write of 1 was open after it; the only one was process 0's write of 1 to n1 (index 1)",
+        "process 2 read 1 from n3 (index 10), but process 0's write of 2 to n1 (index 5) was acknowledged before that read began, and 1 had already been overwritten; it came from process 0's write of 1 to n1 (index 1)",
     ),
     (
         "never-written",
@@ -89,7 +89,7 @@ const SENTENCES: [(&str, &str); 11] = [
     ),
     (
         "stale-read",
-        "process 0 read 1 from n1 (index 7), but process 1's write of 2 to n2 (index 5) was acknowledged before that read began, and no write of 1 was open after it; the only one was process 0's write of 1 to n1 (index 1)",
+        "process 0 read 1 from n1 (index 7), but process 1's write of 2 to n2 (index 5) was acknowledged before that read began, and 1 had already been overwritten; it came from process 0's write of 1 to n1 (index 1)",
     ),
 ];
 

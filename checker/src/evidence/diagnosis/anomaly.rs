@@ -16,11 +16,13 @@ use history::{Asked, Attempt, History, Moment, Operation};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use super::Clock;
+use super::clock::Clock;
 use super::misses::{self, Fate, Miss};
 use crate::assessment::Fates;
+use crate::evidence::draw::html::Totals;
 use crate::evidence::draw::impact::{Loss, key_of, succeeded};
 use crate::evidence::isolation::IsolationAnomaly;
+use crate::evidence::names::Names;
 use crate::verdict::{By, Witness};
 
 pub(crate) const LOST_WRITE: &str = "lost write";
@@ -40,11 +42,20 @@ pub(super) struct Anomaly {
     pub(super) culprit: Option<Moment>,
     /// When the op began that the culprit contradicts, if one stands out.
     pub(super) contradicted: Option<Moment>,
+    /// The read and the write, if the anomaly is about a missed write.
+    pub(super) miss: Option<Miss>,
 }
 
 impl Anomaly {
     fn named(name: &str) -> Anomaly {
-        Anomaly { name: name.to_owned(), former_name: None, detail: None, culprit: None, contradicted: None }
+        Anomaly {
+            name: name.to_owned(),
+            former_name: None,
+            detail: None,
+            culprit: None,
+            contradicted: None,
+            miss: None,
+        }
     }
 }
 
@@ -58,6 +69,8 @@ pub(super) struct Evidence<'a, O: Operation> {
     pub(super) culprit: Option<&'a Op<O>>,
     pub(super) fates: Option<&'a Fates>,
     pub(super) isolation: Option<&'a IsolationAnomaly>,
+    pub(super) totals: Option<&'a Totals>,
+    pub(super) names: &'a Names,
     pub(super) clock: Clock,
 }
 
@@ -169,7 +182,7 @@ impl<'a, O: Operation> Evidence<'a, O> {
 
     /// The label of the transactions in the witness, if the anomaly with this name is the cause.
     fn former_name(&self, name: &str, misses: &[Miss]) -> Option<String> {
-        let is_cause = misses.iter().any(|miss| name_of(miss.fate) == name && self.is_in_witness(miss));
+        let is_cause = misses.iter().any(|miss| miss.fate.name() == name && self.is_in_witness(miss));
         if is_cause { self.isolation.map(|isolation| isolation.label.clone()) } else { None }
     }
 
@@ -180,9 +193,9 @@ impl<'a, O: Operation> Evidence<'a, O> {
 
         let key = key_of(&miss.place).map_or_else(String::new, |key| format!(" of {key}"));
         let node = read.node.map_or_else(String::new, |node| format!(" from {node}"));
-        let answered = self.clock.at(read.completed.unwrap_or(read.invoked));
+        let answered = self.clock.precise().at(read.completed.unwrap_or(read.invoked));
         let how = if miss.proof == miss.write { "acknowledged" } else { "read" };
-        let known = self.clock.at(proof.completed.unwrap_or(proof.invoked));
+        let known = self.clock.precise().at(proof.completed.unwrap_or(proof.invoked));
         let fate = match miss.fate {
             Fate::Lost => "the final reads don't have that write",
             Fate::Survived => "another read shows that the write survived",
@@ -196,7 +209,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
             )),
             culprit: Some(read.invoked),
             contradicted: Some(write.invoked),
-            ..Anomaly::named(name_of(miss.fate))
+            miss: Some(miss.clone()),
+            ..Anomaly::named(miss.fate.name())
         }
     }
 
@@ -211,11 +225,14 @@ impl<'a, O: Operation> Evidence<'a, O> {
     }
 }
 
-fn name_of(fate: Fate) -> &'static str {
-    match fate {
-        Fate::Lost => LOST_WRITE,
-        Fate::Survived => STALE_READ,
-        Fate::Overwritten | Fate::Unknown => MISSED_WRITE,
+impl Fate {
+    /// The name of the anomaly in which a missed write has this fate.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Fate::Lost => LOST_WRITE,
+            Fate::Survived => STALE_READ,
+            Fate::Overwritten | Fate::Unknown => MISSED_WRITE,
+        }
     }
 }
 

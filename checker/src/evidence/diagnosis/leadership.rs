@@ -8,7 +8,8 @@ use std::time::Duration;
 use history::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{Clock, Period};
+use super::clock::{Clock, Period};
+use crate::evidence::names::Names;
 
 /// A leader that is seen this soon after an answer may have led already, in nanoseconds.
 const MAX_LAG: u64 = 2_000_000_000;
@@ -99,6 +100,27 @@ impl Leadership {
             sentence = format!("{sentence}; {} was seen to lead at {}", next.leader, clock.time(next.from));
         }
         Some(Seen { leader, is_deposed, sentence })
+    }
+
+    /// Describes the last leader change in this period, and counts the others. `None` if there was none.
+    pub(super) fn changes(&self, period: Period, names: &Names, clock: Clock) -> Option<String> {
+        let tenures = self.tenures();
+        let changes: Vec<&[Tenure]> =
+            tenures.windows(2).filter(|pair| pair[0].leader != pair[1].leader).collect();
+        let within =
+            |end: u64| changes.iter().filter(move |pair| (period.from..=end).contains(&pair[1].from));
+        let count = within(period.to).count();
+        // A change is observed late, so one that seems to come just after the period may have been inside it.
+        let last =
+            within(period.to).next_back().or_else(|| within(period.to.saturating_add(MAX_LAG)).next())?;
+
+        let [old, new] = [last[0], last[1]].map(|tenure| names.node(tenure.leader));
+        let change = format!("{new} had replaced {old} as leader by {}", clock.time(last[1].from));
+        Some(if count > 1 {
+            format!("The leader changed {count} times; {change}.")
+        } else {
+            format!("{change}.")
+        })
     }
 
     fn tenures(&self) -> Vec<Tenure> {

@@ -3,22 +3,27 @@
 //! A wrong answer often comes long after its cause: the first read after a restart may fall into the next fault. So a
 //! diagnosis names every fault from the contradicted op to the contradiction, and does not choose among them.
 
+mod account;
 mod anomaly;
+mod circumstances;
+mod clock;
 mod leadership;
 mod misses;
 
 use std::time::Duration;
 
-use history::{Attempt, History, Moment, NodeId, Operation};
-use serde::{Serialize, Serializer};
+use history::{Attempt, History, NodeId, Operation};
+use serde::Serialize;
 
+use self::account::Account;
 use self::anomaly::{Anomaly, Evidence};
 pub(crate) use self::anomaly::{LOST_WRITE, MISSED_WRITE, STALE_READ};
+pub use self::circumstances::Circumstances;
+pub(crate) use self::clock::Period;
+use self::clock::{Clock, seconds};
 pub use self::leadership::Leadership;
-use crate::assessment::{Assessment, Fates};
+use crate::assessment::Assessment;
 use crate::evidence::draw::bands::{Fault, faults};
-use crate::evidence::draw::charts::{length, start};
-use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::synopsis::Synopsis;
 use crate::verdict::Witness;
 
@@ -51,14 +56,9 @@ pub struct Diagnosis {
     /// The same for people, by topic.
     #[serde(skip)]
     pub(super) sentences: Vec<(&'static str, String)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub(super) struct Period {
-    #[serde(rename = "from_s", serialize_with = "as_seconds")]
-    pub(super) from: u64,
-    #[serde(rename = "to_s", serialize_with = "as_seconds")]
-    pub(super) to: u64,
+    /// One for each of the `anomalies`, or else one for the witness.
+    #[serde(skip)]
+    accounts: Vec<Account>,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -66,13 +66,6 @@ struct FaultInPeriod {
     fault: String,
     from_s: f64,
     to_s: Option<f64>,
-}
-
-/// Puts the moments of a history into words.
-#[derive(Clone, Copy)]
-struct Clock {
-    /// The time that is shown as 0; none for a history without times.
-    origin: Option<u64>,
 }
 
 impl Diagnosis {
@@ -85,20 +78,16 @@ impl Diagnosis {
         assessment: &Assessment,
         leadership: Option<&Leadership>,
     ) -> Option<Diagnosis> {
-        let Assessment { fates, isolation_anomaly, .. } = assessment;
-        let witness = assessment.witness()?;
-        Some(Diagnosis::new(history, witness, fates.as_ref(), isolation_anomaly.as_ref(), leadership))
+        Some(Diagnosis::new(history, assessment.witness()?, assessment, leadership))
     }
 
     pub(crate) fn new<O: Operation>(
         history: &History<O, O::Ret>,
         witness: &Witness,
-        fates: Option<&Fates>,
-        isolation: Option<&IsolationAnomaly>,
+        assessment: &Assessment,
         leadership: Option<&Leadership>,
     ) -> Diagnosis {
-        let origin = length(history).map(|_| if leadership.is_some() { 0 } else { start(history) });
-        let clock = Clock { origin };
+        let clock = Clock::new(history, leadership.is_some());
         let is_in_witness = |op: &&Attempt<O, O::Ret>| {
             witness.ops.iter().any(|known| known.invoked == op.invoked.index && (known.needed || known.named))
         };
@@ -111,9 +100,21 @@ impl Diagnosis {
         let culprit = ops.iter().copied().find(ends_prefix).or(last_answer);
         let culprit = culprit.or_else(|| history.attempts.iter().find(ends_prefix));
         let culprit = if witness.lacks_culprit() { None } else { culprit };
-        let anomalies =
-            Evidence { history, witness, ops: &ops, culprit, fates, isolation, clock }.anomalies();
+        let evidence = Evidence {
+            history,
+            witness,
+            ops: &ops,
+            culprit,
+            fates: assessment.fates.as_ref(),
+            totals: assessment.totals.as_deref(),
+            isolation: assessment.isolation_anomaly.as_ref(),
+            names: &assessment.names,
+            clock,
+        };
+        let anomalies = evidence.anomalies();
         let mut diagnosis = Diagnosis::default();
+        diagnosis.accounts.push(evidence.account(anomalies.first()));
+        diagnosis.accounts.extend(anomalies.iter().skip(1).map(|anomaly| evidence.account(Some(anomaly))));
         for anomaly in &anomalies {
             diagnosis.add_anomaly(anomaly);
         }
@@ -127,7 +128,7 @@ impl Diagnosis {
             return diagnosis;
         };
         diagnosis.node = culprit.node;
-        if origin.is_none() {
+        if !clock.has_times() {
             return diagnosis;
         }
 
@@ -140,6 +141,10 @@ impl Diagnosis {
         let period = Period { from: contradicted.unwrap_or(earliest).time, to };
         diagnosis.period = Some(period);
 
+        let circumstances = Circumstances::new(history, leadership, &assessment.names);
+        diagnosis.accounts[0].synopsis.sentences.extend(circumstances.describe_period(period));
+
+        let clock = clock.precise();
         let answering = Period { from: culprit.invoked.time, to: answered.time };
         if let Some(seen) = leadership.and_then(|all| all.during(answering, culprit.node, clock)) {
             (diagnosis.leader, diagnosis.deposed) = (seen.leader, seen.is_deposed);
@@ -226,40 +231,25 @@ impl Diagnosis {
         self.faults.first().and_then(|fault| Duration::try_from_secs_f64(fault.from_s).ok())
     }
 
-    /// Returns the account of the main anomaly for a summary.
+    /// Returns the synopsis of the main anomaly, with the faults and leader changes around it.
     pub fn synopsis(&self) -> Synopsis {
-        let mut synopsis = Synopsis::new(self.anomaly().unwrap_or("contradiction"));
-        self.sentences.iter().for_each(|(_, sentence)| synopsis.add_sentence(sentence));
-        synopsis
+        self.synopses().next().cloned().unwrap_or_default()
+    }
+
+    /// Returns a synopsis for each of the [anomalies](Diagnosis::anomalies), or a single one if none has a name.
+    pub fn synopses(&self) -> impl Iterator<Item = &Synopsis> {
+        self.accounts.iter().map(|account| &account.synopsis)
+    }
+
+    /// The operations that the [synopsis](Diagnosis::synopsis) describes. They may not be those of the checker's witness.
+    pub fn described_ops(&self) -> Option<&Witness> {
+        self.accounts.first().map(|account| &account.ops)
     }
 
     /// The lines `anomaly: …`, `leader: …` and `faults: …`, as far as these are known.
     pub fn lines(&self) -> Vec<String> {
         self.sentences.iter().map(|(topic, sentence)| format!("{topic}: {sentence}")).collect()
     }
-}
-
-impl Clock {
-    fn time(self, time: u64) -> String {
-        format!("{:.3} s", seconds(time.saturating_sub(self.origin.unwrap_or_default())))
-    }
-
-    /// Such as `at 4.012 s`, or without times `at index 41`.
-    fn at(self, moment: Moment) -> String {
-        match self.origin {
-            Some(_) => format!("at {}", self.time(moment.time)),
-            None => format!("at index {}", moment.index),
-        }
-    }
-}
-
-fn seconds(nanoseconds: u64) -> f64 {
-    Duration::from_nanos(nanoseconds).as_secs_f64()
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn as_seconds<S: Serializer>(nanoseconds: &u64, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_f64(seconds(*nanoseconds))
 }
 
 #[cfg(test)]

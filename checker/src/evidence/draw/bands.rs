@@ -24,6 +24,14 @@ pub(crate) struct Fault {
     pub(crate) ended: Option<u64>,
     /// Whether the nemesis only waited.
     pub(crate) awaits: bool,
+    /// The `f` and the value of its first line.
+    #[serde(skip)]
+    pub(crate) kind: String,
+    #[serde(skip)]
+    pub(crate) on: Value,
+    /// When its heal began. A killed node is restarted then, but the fault only ends when the node responds.
+    #[serde(skip)]
+    pub(crate) healing: Option<u64>,
 }
 
 /// The lines of one fault.
@@ -35,6 +43,7 @@ pub(super) struct Band<'a> {
     began: u64,
     lines: u32,
     to: Option<u64>,
+    healing: Option<u64>,
     ended: Option<u64>,
     pub(super) error: Option<&'a str>,
 }
@@ -43,11 +52,22 @@ impl<'a> Band<'a> {
     /// Creates a fault that begins with this line.
     pub(super) fn new(line: &'a NemesisOp, on: Value) -> Band<'a> {
         let error = line.error.as_deref();
-        Band { f: &line.f, on, from: line.index, began: line.time, lines: 1, to: None, ended: None, error }
+        Band {
+            f: &line.f,
+            on,
+            from: line.index,
+            began: line.time,
+            lines: 1,
+            to: None,
+            healing: None,
+            ended: None,
+            error,
+        }
     }
 
     pub(super) fn end_at(&mut self, line: &NemesisOp) {
         self.to = Some(line.index);
+        self.healing.get_or_insert(line.time);
         self.ended = Some(line.time);
     }
 }
@@ -106,6 +126,9 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
             began: band.began,
             ended: band.ended,
             awaits: band.f.starts_with("await"),
+            kind: band.f.to_owned(),
+            on: band.on.clone(),
+            healing: band.healing,
         }
     });
     drawn.collect()

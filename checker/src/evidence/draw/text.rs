@@ -16,6 +16,7 @@ use history::printable;
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
+use crate::evidence::names::Names;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
 /// The greatest width of a picture.
@@ -23,6 +24,10 @@ const WIDTH: usize = 100;
 
 /// The greatest number of rows. If there are more ops, those that ended last are drawn.
 const ROWS: usize = 16;
+
+/// The same limits for a summary, which indents the picture and needs rows for its sentences.
+const SUMMARY_WIDTH: usize = 98;
+const SUMMARY_ROWS: usize = 5;
 
 /// How many characters of a value are shown inside a bar, of a transaction, and beside a bar.
 const IN_BAR: usize = 24;
@@ -40,23 +45,47 @@ const SENTENCE_END: usize = 500;
 /// Draws the ops of a witness. Marks the op whose answer cannot be explained (`→`), and the others that are
 /// needed to contradict it (`•`).
 pub fn draw(witness: &Witness) -> String {
+    let style = Style { names: &Names::default(), note: &lines_of, max_rows: ROWS, width: WIDTH };
+    draw_with(witness, &style)
+}
+
+/// Draws the timeline of a summary. `note` is the text at the end of an op's row.
+pub(crate) fn small_timeline(
+    witness: &Witness,
+    names: &Names,
+    note: &dyn Fn(&WitnessOp) -> String,
+) -> String {
+    // The mark for this line would need a caption.
+    let witness = Witness { since: None, ..witness.clone() };
+    draw_with(&witness, &Style { names, note, max_rows: SUMMARY_ROWS, width: SUMMARY_WIDTH })
+}
+
+/// The labels and the size of a picture.
+struct Style<'a> {
+    names: &'a Names,
+    note: &'a dyn Fn(&WitnessOp) -> String,
+    max_rows: usize,
+    width: usize,
+}
+
+fn draw_with(witness: &Witness, style: &Style<'_>) -> String {
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
-    let left_out = ops.len().saturating_sub(ROWS);
+    let left_out = ops.len().saturating_sub(style.max_rows);
     if left_out > 0 {
         ops.sort_by_key(|op| (op.needed, mark(witness, op) == '→', ends(op)));
         ops.drain(..left_out);
         ops.sort_by_key(|op| op.invoked);
     }
     let ways = [(Labels::InBars, 2), (Labels::Beside, 3), (Labels::Beside, 2), (Labels::Beside, 1)];
-    let mut ways = ways.into_iter().map(|(labels, gap)| Rows::new(witness, &ops, labels, gap));
-    let narrow = ways.find(|rows| rows.width() <= WIDTH);
-    let rows = narrow.unwrap_or_else(|| Rows::new(witness, &ops, Labels::Beside, 1));
+    let mut ways = ways.into_iter().map(|(labels, gap)| Rows::new(witness, &ops, style, labels, gap));
+    let narrow = ways.find(|rows| rows.width() <= style.width);
+    let rows = narrow.unwrap_or_else(|| Rows::new(witness, &ops, style, Labels::Beside, 1));
     let mut out = String::new();
     if left_out > 0 {
         let _ = writeln!(out, "  … and {left_out} more, which ended earlier");
     }
     for op in &ops {
-        out.push_str(&rows.row(witness, op));
+        out.push_str(&rows.row(witness, op, style));
         out.push('\n');
     }
     out
@@ -70,16 +99,16 @@ pub fn caption(witness: &Witness) -> String {
     let marks = if has_culprit { "→ and •" } else { "•" };
     match needed {
         0 if has_culprit => {
-            "the answer marked → cannot be explained; the checker did not determine all ops that contradict it".to_owned()
+            "the result marked → cannot be explained; the checker did not determine all ops that contradict it".to_owned()
         }
         0 => {
             let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
             format!("these are the last ops{key}; the checker did not determine which of them contradict each other")
         }
-        1 if has_culprit => format!("the answer marked → cannot be explained{irrelevant}"),
-        1 => format!("the answer marked • cannot be explained{irrelevant}"),
-        2..=ROWS => format!("the {needed} answers marked {marks} contradict each other{irrelevant}"),
-        _ => format!("the {ROWS} answers marked {marks} and {} more contradict each other{irrelevant}", needed - ROWS),
+        1 if has_culprit => format!("the result marked → cannot be explained{irrelevant}"),
+        1 => format!("the result marked • cannot be explained{irrelevant}"),
+        2..=ROWS => format!("the {needed} results marked {marks} contradict each other{irrelevant}"),
+        _ => format!("the {ROWS} results marked {marks} and {} more contradict each other{irrelevant}", needed - ROWS),
     }
 }
 
@@ -115,7 +144,7 @@ struct Rows {
 }
 
 impl Rows {
-    fn new(witness: &Witness, ops: &[&WitnessOp], labels: Labels, gap: usize) -> Rows {
+    fn new(witness: &Witness, ops: &[&WitnessOp], style: &Style<'_>, labels: Labels, gap: usize) -> Rows {
         let length =
             |op: &WitnessOp| if labels == Labels::InBars { in_bar(op).chars().count() + 3 } else { 1 };
         let ended = |op: &&&WitnessOp| ends(op) != u64::MAX;
@@ -140,15 +169,15 @@ impl Rows {
         let widest = |text: &dyn Fn(&WitnessOp) -> String| {
             ops.iter().map(|op| text(op).chars().count()).max().unwrap_or(0)
         };
-        let before = widest(&|op| process_of(witness, op, labels));
-        Rows { labels, before, after: widest(&lines_of), columns, bars }
+        let before = widest(&|op| process_of(witness, op, labels, style.names));
+        Rows { labels, before, after: widest(style.note), columns, bars }
     }
 
     fn width(&self) -> usize {
         self.before + self.bars + self.after + 6
     }
 
-    fn row(&self, witness: &Witness, op: &WitnessOp) -> String {
+    fn row(&self, witness: &Witness, op: &WitnessOp, style: &Style<'_>) -> String {
         let mut cells = vec![' '; self.bars];
         if let Some(line) = witness.since {
             cells[self.columns[&(line, false)]] = '┆';
@@ -172,8 +201,9 @@ impl Rows {
             cells[start + 2..start + 2 + label.len()].copy_from_slice(&label);
         }
         let bar: String = cells.into_iter().collect();
-        let (process, lines) = (process_of(witness, op, self.labels), lines_of(op));
-        format!("{} {process:<before$}  {bar}  {lines}", mark(witness, op), before = self.before)
+        let process = process_of(witness, op, self.labels, style.names);
+        let note = (style.note)(op);
+        format!("{} {process:<before$}  {bar}  {note}", mark(witness, op), before = self.before)
     }
 }
 
@@ -186,13 +216,14 @@ fn mark(witness: &Witness, op: &WitnessOp) -> char {
     }
 }
 
-fn process_of(witness: &Witness, op: &WitnessOp, labels: Labels) -> String {
+fn process_of(witness: &Witness, op: &WitnessOp, labels: Labels, names: &Names) -> String {
     let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
-    let at = op.node.map_or_else(String::new, |node| format!(" at {}", shortened(&node.to_string(), NAME)));
-    match labels {
-        Labels::InBars => format!("{name}process {}{at}", op.process),
-        Labels::Beside if !name.is_empty() => format!("{name}process {}{at}", op.process),
-        Labels::Beside => format!("process {}{at}: {}", op.process, label(op, BESIDE)),
+    let at = op.node.map_or_else(String::new, |node| format!(" at {}", shortened(&names.node(node), NAME)));
+    let client = names.client(op.process);
+    if labels == Labels::Beside && name.is_empty() {
+        format!("{client}{at}: {}", label(op, BESIDE))
+    } else {
+        format!("{name}{client}{at}")
     }
 }
 
@@ -332,21 +363,21 @@ mod tests {
             |count| (0..count).map(|at| op(at, "read", json!(at), 2 * at, Some(2 * at + 1))).collect();
         let three = witness(reads(3), None);
         assert_eq!(marks(&three), "••→");
-        assert_eq!(caption(&three), "the 3 answers marked → and • contradict each other");
+        assert_eq!(caption(&three), "the 3 results marked → and • contradict each other");
 
         let mut last_is_not_needed = three.clone();
         last_is_not_needed.ops[2].needed = false;
         assert_eq!(marks(&last_is_not_needed), "••");
-        assert_eq!(caption(&last_is_not_needed), "the 2 answers marked • contradict each other");
+        assert_eq!(caption(&last_is_not_needed), "the 2 results marked • contradict each other");
 
         let mut without_culprit = Witness { shortest: false, minimal: false, ..three };
         without_culprit.ops.iter_mut().for_each(|op| op.named = false);
         assert_eq!(marks(&without_culprit), "•••");
-        assert_eq!(caption(&without_culprit), "the 3 answers marked • contradict each other");
+        assert_eq!(caption(&without_culprit), "the 3 results marked • contradict each other");
 
         let too_many = witness(reads(20), None);
         assert_eq!(marks(&too_many).chars().count(), 16);
-        assert_eq!(caption(&too_many), "the 16 answers marked → and • and 4 more contradict each other");
+        assert_eq!(caption(&too_many), "the 16 results marked → and • and 4 more contradict each other");
     }
 
     #[test]

@@ -212,7 +212,7 @@ fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let last_start = if plain { newer.first_end } else { newer.last_start };
     let why = if plain {
         let only = op_name(&spans[own.producer]);
-        format!("no write of {value} was open after it; the only one was {only}")
+        format!("{value} had already been overwritten; it came from {only}")
     } else {
         let (first, after) = (statement(&spans[own.first_end]), op_name(&spans[last_start]));
         let by = if own.producer == own.first_end {

@@ -65,7 +65,7 @@ fn lost(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     };
     Some(Explanation {
         sentence: format!(
-            "{}, without {value}, but {was_present} before that read began, and elements are never removed",
+            "{}; {value} is missing, but {was_present} before that read began, and elements are never removed",
             statement(refuted.culprit())
         ),
         named: vec![refuted.culprit, other],
@@ -85,7 +85,7 @@ fn unordered(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanati
     let (lacked, had) = both(span).map(|(lacked, had)| (Shown(lacked), Shown(had)))?;
     Some(Explanation {
         sentence: format!(
-            "{}, without {lacked}, but {} showed {lacked} and not {had}; since a set only grows, one of two reads must show all that the other shows",
+            "{}; {lacked} is missing, but {} showed {lacked} and not {had}; since a set only grows, one of two reads must show all that the other shows",
             statement(refuted.culprit()),
             op_name(span)
         ),
@@ -107,7 +107,7 @@ fn skipped(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation
     let value = Shown(missing(&spans[older], shown)?);
     Some(Explanation {
         sentence: format!(
-            "{}, without {value}, but {} before {} began, and elements are never removed",
+            "{}; {value} is missing, but {} before {} began, and elements are never removed",
             statement(refuted.culprit()),
             statement(&spans[older]),
             op_name(&spans[younger])
@@ -156,7 +156,7 @@ const SHOWN: usize = 8;
 /// The content as text for people: its greatest values, since those were most often added last.
 pub(crate) fn shown(elements: &BTreeSet<u64>) -> String {
     if elements.is_empty() {
-        return "nothing".to_owned();
+        return "an empty set".to_owned();
     }
     let hidden = elements.len().saturating_sub(SHOWN);
     let last: Vec<String> =

@@ -399,7 +399,7 @@ mod tests {
         let apart = "0 add 1\n1 add 2\n2 read\n3 read\n2 ! [1]\n3 ! [2]\n0 ! 1\n1 ! 2";
         assert_eq!(
             check_lines(apart),
-            "process 3 read {2} (index 5), without 1, but process 2's read (index 4) showed 1 and not 2; \
+            "process 3 read {2} (index 5); 1 is missing, but process 2's read (index 4) showed 1 and not 2; \
              since a set only grows, one of two reads must show all that the other shows"
         );
         assert_eq!(check_lines(&apart.replace("! [2]", "! [1,2]")), "valid");
@@ -409,12 +409,12 @@ mod tests {
     fn acknowledged_or_shown_values_are_not_lost() {
         assert_eq!(
             check_lines("0 add 1\n0 ! 1\n1 read\n1 ! []"),
-            "process 1 read nothing (index 3), without 1, but process 0's add of 1 (index 1) was \
+            "process 1 read an empty set (index 3); 1 is missing, but process 0's add of 1 (index 1) was \
              acknowledged before that read began, and elements are never removed"
         );
         assert_eq!(
             check_lines("0 add 1\n0 ?\n1 read\n1 ! [1]\n1 read\n1 ! []"),
-            "process 1 read nothing (index 5), without 1, but process 1's read (index 3) showed 1 \
+            "process 1 read an empty set (index 5); 1 is missing, but process 1's read (index 3) showed 1 \
              before that read began, and elements are never removed"
         );
     }
@@ -442,7 +442,7 @@ mod tests {
     fn values_are_not_shown_without_older_ones() {
         assert_eq!(
             check_lines("2 read\n0 add 1\n0 ! 1\n1 add 2\n1 ! 2\n2 ! [2]"),
-            "process 2 read {2} (index 5), without 1, but process 0's add of 1 (index 2) was acknowledged \
+            "process 2 read {2} (index 5); 1 is missing, but process 0's add of 1 (index 2) was acknowledged \
              before process 1's add of 2 (index 4) began, and elements are never removed"
         );
     }

@@ -102,10 +102,7 @@ impl Findings {
 
             match (ruling, &assessment.verdict) {
                 (Ruling::Invalid, Verdict::Valid { .. }) => {
-                    let by = By {
-                        engine: "the rules for messages".into(),
-                        since: "every message is sent once".into(),
-                    };
+                    let by = By { engine: By::MESSAGES.into(), since: "every message is sent once".into() };
                     let ops: Vec<_> = ops.iter().map(|op| &attempts[*op]).collect();
                     let witness = Witness::of_rule(by, format!("{anomaly}: {sentence}"), &ops);
                     assessment.verdict = Verdict::Invalid { witness: Box::new(witness) };

@@ -32,6 +32,8 @@ pub(super) struct Miss {
     pub(super) place: Place,
     pub(super) read: usize,
     pub(super) write: usize,
+    /// The value that the write assigns or adds.
+    pub(super) value: Value,
     /// The op which proves that the write had taken effect: the write itself, or a read that showed it.
     pub(super) proof: usize,
     pub(super) fate: Fate,
@@ -215,7 +217,14 @@ impl KeyHistory<'_> {
         sight: &dyn Fn(usize) -> Sight,
     ) -> Miss {
         let fate = self.fate(reads, position, write, sight);
-        Miss { place: self.place.clone(), read: reads.all[position].op, write: write.op, proof, fate }
+        Miss {
+            place: self.place.clone(),
+            read: reads.all[position].op,
+            write: write.op,
+            value: write.value.clone(),
+            proof,
+            fate,
+        }
     }
 
     fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {

@@ -13,7 +13,7 @@ use history::{Attempt, Moment, Operation};
 
 pub(crate) use accesses::{Change, Place, changes, contents_read, element, key_of, places_read};
 pub(crate) use final_reads::{MAX_UNNAMED_FINAL_READS, final_reads_start};
-pub(super) use holds::{Hold, Holds};
+pub(crate) use holds::{Hold, Holds};
 pub(crate) use loss::{Loss, unsettled_keys};
 pub(crate) use outage::Outage;
 

@@ -1,0 +1,150 @@
+//! Describes the faults and leader changes around a problem.
+//!
+//! A fault is named because of when it happened. That doesn't prove that it was the cause, so no sentence says so.
+
+use std::time::Duration;
+
+use history::{History, Operation};
+use serde_json::Value;
+
+use super::Leadership;
+use super::clock::{Clock, Period};
+use crate::evidence::draw::bands::{Fault, faults};
+use crate::evidence::names::Names;
+
+/// The faults and leaders of one history.
+pub struct Circumstances {
+    faults: Vec<Fault>,
+    /// `None` unless one of our runs recorded the history.
+    leadership: Option<Leadership>,
+    names: Names,
+    clock: Clock,
+}
+
+impl Circumstances {
+    /// Collects the faults of a history. A run passes its `leadership`, which may be empty.
+    pub fn new<O: Operation>(
+        history: &History<O, O::Ret>,
+        leadership: Option<&Leadership>,
+        names: &Names,
+    ) -> Circumstances {
+        let mut faults = faults(&history.nemesis);
+        faults.retain(|fault| !fault.awaits);
+        let clock = Clock::new(history, leadership.is_some());
+        Circumstances { faults, leadership: leadership.cloned(), names: names.clone(), clock }
+    }
+
+    /// Returns a few sentences about a problem that showed at `to`, and that anything since `from` may have caused.
+    pub fn describe(&self, from: Duration, to: Duration) -> Vec<String> {
+        let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        self.describe_period(Period { from: nanoseconds(from), to: nanoseconds(to) })
+    }
+
+    pub(super) fn describe_period(&self, period: Period) -> Vec<String> {
+        // An imported history may simply not record its faults.
+        if self.faults.is_empty() && self.leadership.is_none() {
+            return Vec::new();
+        }
+        let begun = self.faults.iter().filter(|fault| fault.began <= period.to);
+        let (over, active): (Vec<&Fault>, Vec<&Fault>) =
+            begun.partition(|fault| fault.ended.is_some_and(|end| end < period.from));
+        let previous = over.into_iter().max_by_key(|fault| fault.ended);
+
+        let mut sentences = match (&active[..], previous) {
+            ([], Some(previous)) => vec![format!("No fault was active. Earlier, {}.", self.clause(previous))],
+            ([], None) if self.faults.is_empty() => vec!["No faults were injected.".to_owned()],
+            ([], None) => vec!["No fault had been injected yet.".to_owned()],
+            ([first, between @ .., last], _) if !between.is_empty() => {
+                let count = active.len();
+                let first = format!("The first of {count} faults in that time: {}.", self.clause(first));
+                vec![first, format!("The last one: {}.", self.clause(last))]
+            }
+            (few, _) => {
+                few.iter().map(|fault| crate::evidence::synopsis::as_sentence(&self.clause(fault))).collect()
+            }
+        };
+        let since = active.first().copied().or(previous).map_or(period.from, |fault| fault.began);
+        let changes = Period { from: since.min(period.from), to: period.to };
+        sentences
+            .extend(self.leadership.iter().filter_map(|all| all.changes(changes, &self.names, self.clock)));
+        sentences
+    }
+
+    /// Describes a fault and its times, for example `n1 was paused from 2.00 s to 7.00 s`.
+    fn clause(&self, fault: &Fault) -> String {
+        let began = self.clock.time(fault.began);
+        let span = match fault.healing {
+            Some(end) => format!("from {began} to {}", self.clock.time(end)),
+            None => format!("from {began} on"),
+        };
+        let restart = fault.healing.map(|time| format!(" and restarted at {}", self.clock.time(time)));
+        let restart = restart.unwrap_or_default();
+
+        let ids = &fault.on["nodes"];
+        let nodes = self.list(ids);
+        let is_one = ids.as_array().is_some_and(|ids| ids.len() == 1);
+        let were = if is_one { "was" } else { "were" };
+        match fault.kind.as_str() {
+            "partition" if fault.on["blocks"].is_array() => {
+                format!("{span}, {}", self.split(&fault.on["blocks"]))
+            }
+            "partition" if fault.on["links"].is_array() => {
+                format!("{span}, a partition cut {}", links(&fault.on["links"]))
+            }
+            "packets" if fault.on["links"].is_array() => {
+                format!("{span}, traffic was delayed or disturbed on {}", links(&fault.on["links"]))
+            }
+            "restart-all" => format!("all nodes were killed at {began} and restarted"),
+            _ if nodes.is_empty() => format!("the fault `{}` was active {span}", fault.label),
+            "kill" => format!("{nodes} {were} killed at {began}{restart}"),
+            "restart" => format!("{nodes} {were} shut down at {began}{restart}"),
+            "power" => format!("{nodes} lost power at {began}{restart}"),
+            "wipe" => format!("{nodes} {were} killed and wiped at {began}{restart}"),
+            "bit-flip" => format!("{nodes} {were} killed at {began}{restart} with a flipped bit on disk"),
+            "pause" => format!("{nodes} {were} paused {span}"),
+            "clock" => format!("{nodes} had a wrong clock {span}"),
+            "slow-disk" => format!("{nodes} had a slow disk {span}"),
+            "full-disk" => format!("{nodes} had a full disk {span}"),
+            "failed-sync" => format!("{span}, syncs were made to fail on {nodes}"),
+            "transfer" => format!("{nodes} {were} asked to transfer the leadership at {began}"),
+            kind => format!("the fault `{kind}` was active on {nodes} {span}"),
+        }
+    }
+
+    fn split(&self, blocks: &Value) -> String {
+        let mut blocks: Vec<&Value> = blocks.as_array().into_iter().flatten().collect();
+        blocks.sort_by_key(|block| block.as_array().map(Vec::len));
+        if let [smaller, larger] = blocks[..] {
+            return format!("a partition cut {} off from {}", self.list(smaller), self.list(larger));
+        }
+        let groups: Vec<String> = blocks.iter().map(|block| format!("[{}]", self.list(block))).collect();
+        format!("a partition split the nodes into {}", enumerate(&groups))
+    }
+
+    /// Names the nodes in a JSON array.
+    fn list(&self, ids: &Value) -> String {
+        let ids = ids.as_array().into_iter().flatten().filter_map(Value::as_str);
+        enumerate(&ids.map(|id| self.names.node(id)).collect::<Vec<_>>())
+    }
+}
+
+/// More links than this are only counted.
+const MAX_LINKS: usize = 4;
+
+fn links(links: &Value) -> String {
+    let names = links.as_array().into_iter().flatten().filter_map(Value::as_str);
+    let names: Vec<String> = names.map(str::to_owned).collect();
+    match names.len() {
+        1 => format!("the link {}", names[0]),
+        2..=MAX_LINKS => format!("the links {}", enumerate(&names)),
+        count => format!("{count} links"),
+    }
+}
+
+/// For example, `a, b and c`.
+fn enumerate(items: &[String]) -> String {
+    match items {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => items.concat(),
+    }
+}

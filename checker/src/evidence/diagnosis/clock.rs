@@ -1,0 +1,78 @@
+//! Puts the moments of a history into words.
+
+use std::time::Duration;
+
+use history::{History, Moment, Operation};
+use serde::Serialize;
+
+use crate::evidence::draw::charts::{length, start};
+
+/// Times are shown with this many decimals, unless two of them would then look the same.
+const DECIMALS: usize = 2;
+const MAX_DECIMALS: usize = 9;
+
+/// Formats the times of one history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Clock {
+    /// The time that is shown as 0. `None` for a history without times.
+    origin: Option<u64>,
+    decimals: usize,
+}
+
+/// A span of time in a history, in nanoseconds. JSON has seconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+pub(crate) struct Period {
+    #[serde(rename = "from_s", serialize_with = "as_seconds")]
+    pub(crate) from: u64,
+    #[serde(rename = "to_s", serialize_with = "as_seconds")]
+    pub(crate) to: u64,
+}
+
+impl Clock {
+    /// A clock for evidence without a history. It gives line indexes instead of times.
+    pub(super) const UNTIMED: Clock = Clock { origin: None, decimals: DECIMALS };
+
+    /// Times of our own runs start at 0, like those in their logs. Other histories count from their first operation.
+    pub(super) fn new<O: Operation>(history: &History<O, O::Ret>, is_own_run: bool) -> Clock {
+        let origin = length(history).map(|_| if is_own_run { 0 } else { start(history) });
+        Clock { origin, decimals: DECIMALS }
+    }
+
+    pub(super) fn has_times(self) -> bool {
+        self.origin.is_some()
+    }
+
+    /// Returns a clock with enough decimals to tell these moments apart.
+    pub(super) fn distinguishing(self, earlier: Moment, later: Moment) -> Clock {
+        let mut clocks = (DECIMALS..=MAX_DECIMALS).map(|decimals| Clock { decimals, ..self });
+        clocks.find(|clock| clock.time(earlier.time) != clock.time(later.time)).unwrap_or(self)
+    }
+
+    /// Returns a clock that shows milliseconds.
+    pub(super) fn precise(self) -> Clock {
+        Clock { decimals: 3, ..self }
+    }
+
+    /// For example, `4.01 s`.
+    pub(super) fn time(self, time: u64) -> String {
+        let seconds = seconds(time.saturating_sub(self.origin.unwrap_or_default()));
+        format!("{seconds:.*} s", self.decimals)
+    }
+
+    /// For example, `at 4.01 s`, or `at index 41` without times.
+    pub(super) fn at(self, moment: Moment) -> String {
+        match self.origin {
+            Some(_) => format!("at {}", self.time(moment.time)),
+            None => format!("at index {}", moment.index),
+        }
+    }
+}
+
+pub(super) fn seconds(nanoseconds: u64) -> f64 {
+    Duration::from_nanos(nanoseconds).as_secs_f64()
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn as_seconds<S: serde::Serializer>(nanoseconds: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(seconds(*nanoseconds))
+}
