@@ -65,9 +65,8 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
         let (mut case, exit) = match check_files(files, args, &budget) {
             Ok(checked) => {
                 objects.push(report::object(&name, &checked));
-                if !args.output.json {
-                    render::text(&report::text(&name, &checked))?;
-                }
+                args.output
+                    .print_summary(&report::details(&checked), &report::terminal_summary(&name, &checked))?;
                 let reason = checked.reason().filter(|_| checked.verdict() != engine::Verdict::Valid);
                 let mut case = TestCase::new(&name, checked.verdict(), &reason.unwrap_or_default());
                 case.page.clone_from(&args.html);

@@ -23,7 +23,7 @@ use crate::heal::HealArgs;
 use crate::init::InitArgs;
 use crate::list::ListArgs;
 use crate::quick_build::Threshold;
-use crate::runs::{self, CleanArgs, OpenArgs, RunsArgs};
+use crate::runs::{self, CleanArgs, OpenArgs, RunsArgs, ShowArgs};
 use crate::script::ScriptArgs;
 use crate::toxiproxy::ToxiproxyArgs;
 
@@ -83,6 +83,7 @@ pub(crate) enum Command {
     Reduce(ReduceArgs),
     Heal(HealArgs),
     Runs(RunsArgs),
+    Show(ShowArgs),
     Open(OpenArgs),
     Clean(CleanArgs),
     Init(InitArgs),

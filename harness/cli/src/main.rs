@@ -33,6 +33,7 @@ mod passwords;
 mod plan;
 mod quick_build;
 mod run;
+mod run_summary;
 mod runs;
 mod script;
 mod search;
@@ -111,6 +112,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Reduce(args) => search::reduce::reduce(&args, password),
         Command::Heal(args) => heal::heal(&args),
         Command::Runs(args) => runs::list(&args),
+        Command::Show(args) => runs::show(&args),
         Command::Open(args) => runs::open(&args),
         Command::Clean(args) => runs::clean(&args),
         Command::Check(args) => check::check(&args),

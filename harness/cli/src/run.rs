@@ -9,17 +9,18 @@ pub(crate) mod virtual_time;
 
 use std::io::{self, IsTerminal as _};
 
-use frontend::Output;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::series::seeds;
+use frontend::{Board, Output};
 use runner::{Password, Plan};
 
 pub(crate) use self::executor::{Executor, Job};
 pub(crate) use self::finished::{Failure, Finished};
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;
+use crate::run_summary::RunResults;
 
 /// Runs `harness run`. `argv` is its command line, which the run records.
 pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
@@ -47,7 +48,15 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
 }
 
 fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, Refusal> {
-    output.print(&describe::announce(plan, &executor.settings))?;
+    let board = Board::new();
+    if !output.json {
+        describe::announce(plan, &executor.settings, output.verbose)
+            .lines()
+            .for_each(|line| board.line(line));
+    }
+    for warning in describe::warnings(plan, &executor.settings) {
+        board.line(&format!("warning: {warning}"));
+    }
     let title = describe::title(plan, &executor.settings);
     match executor.execute_with_progress(plan) {
         Ok(finished) => output.report(&title, vec![finished.test_case()], print(&finished, output)),
@@ -63,7 +72,7 @@ fn print(finished: &Finished, output: &Output) -> Result<Exit, Refusal> {
     if output.json {
         render::json(&finished.object)?;
     } else {
-        render::text(&finished.text)?;
+        output.print_summary(&finished.text, &RunResults::from_object(&finished.object)?.summary())?;
     }
     Ok(finished.check_cleanup().map_or_else(Refusal::tell, |()| finished.verdict().into()))
 }

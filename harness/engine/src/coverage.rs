@@ -208,7 +208,7 @@ impl Coverage {
         let mut missing: Vec<String> = self.fault_phrases().into_iter().filter_map(if_missing).collect();
         if missing.len() > MAX_KINDS {
             let rest = missing.split_off(FIRST_KINDS);
-            missing.push(format!("{} more kinds of fault (see --json)", rest.len()));
+            missing.push(format!("{} more kinds of fault", rest.len()));
         }
         missing.extend(self.fact_phrases().into_iter().filter_map(if_missing));
 
@@ -223,10 +223,10 @@ impl Coverage {
         (!missing.is_empty()).then(|| missing.join(", "))
     }
 
-    /// The lines `tried: …` and `not tried: …`, which stand before a verdict.
+    /// The lines `tested: …` and `not tested: …`, which stand before a verdict.
     pub fn lines(&self) -> Vec<String> {
-        let tried = self.tried().map(|tried| format!("tried: {tried}"));
-        let not_tried = self.not_tried().map(|missing| format!("not tried: {missing}"));
+        let tried = self.tried().map(|tried| format!("tested: {tried}"));
+        let not_tried = self.not_tried().map(|missing| format!("not tested: {missing}"));
         tried.into_iter().chain(not_tried).collect()
     }
 
@@ -285,8 +285,8 @@ mod tests {
         assert_eq!(
             coverage.lines(),
             [
-                "tried: 1 kill; 2 × `switchover`; 3 failovers",
-                "not tried: power failures, `drain`, overlapping faults"
+                "tested: 1 kill; 2 × `switchover`; 3 failovers",
+                "not tested: power failures, `drain`, overlapping faults"
             ]
         );
     }
@@ -300,7 +300,7 @@ mod tests {
         }
         assert_eq!(
             coverage.not_tried().unwrap(),
-            "partitions, kills, pauses, power failures, 6 more kinds of fault (see --json), `node fenced`"
+            "partitions, kills, pauses, power failures, 6 more kinds of fault, `node fenced`"
         );
 
         FAULTS[..10].iter().for_each(|fact| coverage.add_faults(fact.name, 2));

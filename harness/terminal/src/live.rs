@@ -26,12 +26,12 @@ impl Screen {
     }
 
     fn summary(&self, live: &Live) -> String {
-        let leader =
-            live.leader.map_or_else(|| "leader not known".to_owned(), |leader| format!("{leader} leads"));
-        let faults = if live.faults.is_empty() { "calm".to_owned() } else { live.faults.join(", ") };
+        // Many systems have no leader.
+        let leader = live.leader.map_or_else(String::new, |leader| format!("{leader} leads  "));
+        let faults = if live.faults.is_empty() { "no fault".to_owned() } else { live.faults.join(", ") };
         let overtime = *self.overtime.lock().unwrap_or_else(PoisonError::into_inner);
         format!(
-            "{:5.1}/{:.0} s  ok {}  fail {}  info {}  {leader}  {faults}",
+            "{:5.1}/{:.0} s  ok {}  fail {}  info {}  {leader}{faults}",
             live.time.as_secs_f64(),
             (self.limit + overtime).as_secs_f64(),
             live.counts.ok,
@@ -43,7 +43,9 @@ impl Screen {
 
 impl Progress for Screen {
     fn begun(&self, _seed: u64, folder: &Path) {
-        self.board.line(&format!("folder: {}", folder.display()));
+        let working_directory = std::env::current_dir().unwrap_or_default();
+        let path = folder.strip_prefix(working_directory).unwrap_or(folder);
+        self.board.line(&format!("directory: {}", path.display()));
     }
 
     fn phase(&self, phase: Phase) {

@@ -7,13 +7,14 @@ mod remarks;
 mod together;
 mod untimed;
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use checker::draw::html::{RunDetails, RunSummary};
-use checker::{Diagnosis, Leadership};
+use checker::{Diagnosis, Leadership, Names};
 use engine::{Coverage, Verdict};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
 use nemesis::Nodes;
@@ -142,6 +143,8 @@ pub struct RunRecord {
     /// Everything that the HTML page shows.
     pub summary: RunSummary,
     folder: PathBuf,
+    /// The number of clients, or 0 if it is not known.
+    clients: u64,
     observed: Observed,
 }
 
@@ -153,12 +156,26 @@ struct Observed {
     leadership: Leadership,
     logs: LogReport,
     nodes_without_service: Nodes,
+    roles: BTreeMap<String, Nodes>,
 }
 
 impl RunRecord {
     /// Which node was seen to lead from which time on.
     pub fn leadership(&self) -> &Leadership {
         &self.observed.leadership
+    }
+
+    /// The directory of the run.
+    pub fn directory(&self) -> &Path {
+        &self.folder
+    }
+
+    /// The names of the run's clients and nodes.
+    pub fn names(&self) -> Names {
+        let roles = &self.observed.roles;
+        let of_nodes =
+            roles.iter().flat_map(|(role, nodes)| nodes.iter().map(|node| (node.to_string(), role.clone())));
+        Names::new(self.clients, of_nodes.filter(|_| roles.len() > 1))
     }
 
     /// Names the nodes whose data the run has not tested, if there are any.
@@ -363,6 +380,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         return Ok(None); // a folder of the user's own
     }
     let folder = history.with_file_name("");
+    let clients = run.as_ref().and_then(|run| run["concurrency"].as_u64()).unwrap_or_default();
     let Some(results) = results else {
         return Ok(names_folder.then(|| RunRecord {
             verdict: Verdict::Unknown.to_string(),
@@ -375,6 +393,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             names_folder,
             summary: RunSummary::default(),
             folder,
+            clients,
             observed: Observed::default(),
         }));
     };
@@ -411,6 +430,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
             RunSummary::deserialize(&results).unwrap_or_default()
         },
         folder,
+        clients,
         observed: if small {
             Observed::default()
         } else {

@@ -8,7 +8,7 @@ use crate::fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, Evidence, Joining, Loss, PacketCounts, ProcessExit,
     ProcessState, Removal,
 };
-use crate::fault::{Fault, Skew};
+use crate::fault::{Fault, Grudge, Skew};
 use crate::ids::NodeId;
 
 /// What clients experienced during a fault: from the moment it had taken effect until its heal was requested.
@@ -50,7 +50,7 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
         return Effect::NotObserved("no client was active while it lasted".to_owned());
     }
     match fault {
-        Fault::Partition { .. } => partition_effect(healed),
+        Fault::Partition { grudge, .. } => partition_effect(grudge, healed),
         Fault::Packets { .. } => packets_effect(healed),
         Fault::Kill { .. } => kill_effect(injected, healed),
         Fault::Restart { .. } => restart_effect(injected, healed),
@@ -88,7 +88,7 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
     }
 }
 
-fn partition_effect(healed: &Evidence) -> Effect {
+fn partition_effect(grudge: &Grudge, healed: &Evidence) -> Effect {
     let strangers = healed.links.values().map(|counts| counts.strangers).max().unwrap_or(0);
     if strangers > 0 {
         return Effect::NotObserved(format!(
@@ -100,10 +100,28 @@ fn partition_effect(healed: &Evidence) -> Effect {
         (links + 1, refused + counts.refused, bytes + counts.bytes)
     });
     if links == 0 {
-        return Effect::NotObserved("nothing was refused or held on a cut link".to_owned());
+        return Effect::NotObserved("no traffic tried to cross the partition".to_owned());
     }
-    let links = if links == 1 { "1 cut link".to_owned() } else { format!("{links} cut links") };
-    Effect::Observed(format!("{refused} connections refused and {bytes} bytes held on {links}"))
+    let smallest_side = match grudge {
+        Grudge::Blocks(blocks) if blocks.len() == 2 => blocks.iter().min_by_key(|block| block.len()),
+        Grudge::Blocks(_) | Grudge::Links(_) => None,
+    };
+    let mut facts = vec![match smallest_side {
+        Some(nodes) if nodes.len() == 1 => format!("{} was cut off", nodes.iter().join("")),
+        Some(nodes) => format!("{} were cut off", nodes.iter().join(" and ")),
+        None if links == 1 => "1 link in use was cut".to_owned(),
+        None => format!("{links} links in use were cut"),
+    }];
+    if refused > 0 {
+        facts.push(format!(
+            "{refused} {} refused",
+            if refused == 1 { "connection was" } else { "connections were" }
+        ));
+    }
+    if bytes > 0 {
+        facts.push(format!("{bytes} {} held back", if bytes == 1 { "byte was" } else { "bytes were" }));
+    }
+    Effect::Observed(facts.join("; "))
 }
 
 fn packets_effect(healed: &Evidence) -> Effect {

@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 /// The commands, by what a user wants.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Test a system", &["run", "search", "reduce", "init", "crash", "heal"]),
-    ("Look at past runs", &["runs", "open", "clean"]),
+    ("Look at past runs", &["runs", "show", "open", "clean"]),
     ("Check what you have recorded", &["check", "convert", "merge"]),
     ("Learn by writing a node", &["course", "challenge", "maelstrom"]),
     ("Test our own servers", &["sim", "model", "script", "suite", "bench"]),

@@ -159,6 +159,7 @@ pub(super) fn at_once<O: Operation>(
     }
     of_checker.extend(run.and_then(RunRecord::note_on_service));
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
+    assessment.names = run.map(RunRecord::names).unwrap_or_default();
     let verdict = &assessment.verdict;
     let ignored_field = guesses::ignored_field(checker.name(), args, verdict, &remarks);
 
@@ -172,7 +173,7 @@ pub(super) fn at_once<O: Operation>(
         if times != TimeUse::None && unchecked.is_some() {
             notes.push(format!("times could decide this, but {doubt}"));
         } else if args.html.is_some() {
-            notes.push(format!("the page shows times, and {doubt}"));
+            notes.push(format!("the report shows times, and {doubt}"));
         }
     }
     notes.extend(of_checker.iter().cloned());
@@ -219,7 +220,7 @@ fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
     let by = By { engine: "the reader".into(), since: "no op writes null".into() };
     let index = op.completed.unwrap_or(op.invoked).index;
     let sentence =
-        format!("the answer to process {}'s {} (index {index}) contains null", op.process, op.op.0.f);
+        format!("the response to process {}'s {} (index {index}) contains null", op.process, op.op.0.f);
     // The model has not seen that answer, and may miss what it has returned.
     Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) }
 }
@@ -229,7 +230,7 @@ fn unanswered_writes_note<O: Operation>(history: &History<O, O::Ret>) -> Option<
     let mut writes = history.attempts.iter().filter(|attempt| attempt.op.is_write());
     let is_unanswered = writes.clone().all(|write| write.ret().is_none()) && writes.any(Attempt::is_open);
     let has_answers = history.attempts.iter().any(|attempt| attempt.ret().is_some());
-    let note = "the answers contradict nothing, but a write that timed out may be lost without a violation: \
+    let note = "the results contradict nothing, but a write that timed out may be lost without a violation: \
         valid needs at least one write that ends with `ok`";
     (is_unanswered && has_answers).then(|| note.to_owned())
 }

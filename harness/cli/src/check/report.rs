@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use checker::{By, Diagnosis, Verdict};
-use frontend::flags::{count, quote};
+use checker::{By, Synopsis, Verdict, Why};
+use frontend::TerminalSummary;
+use frontend::flags::count;
 use frontend::render::Lines;
 use history::{Format, Reading};
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use terminal::source::RunRecord;
 use transactions::Level;
 
 use super::found::Findings;
+use crate::run_summary::RunResults;
 
 /// The engine that takes every history. Its name, and that no faster rule applies, mean nothing to a user.
 const SEARCH: &str = "frontier";
@@ -78,9 +80,73 @@ fn run_note(run: &RunRecord, history: engine::Verdict) -> Option<String> {
     Some(format!("the run itself was {verdict}{why}; its history alone is {history}"))
 }
 
-/// The text output.
-pub(super) fn text(name: &str, checked: &Checked) -> String {
-    let mut out = Lines::default();
+/// The summary for one history.
+pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary {
+    let verdict = checked.verdict();
+    let Findings { diagnosis, unproven, notes, ops, .. } = &checked.found;
+    let mut summary = TerminalSummary::new(verdict);
+    let history = checked.found.earned();
+    match (&checked.found.verdict, unproven) {
+        _ if history != engine::Verdict::Invalid && has_own_verdict(checked) => {
+            explain_run(&mut summary, checked);
+        }
+        (_, Some(why)) => {
+            let mut synopsis = Synopsis::new("this history can't decide the question");
+            synopsis.add_sentence(why);
+            summary.finding(verdict, &synopsis);
+        }
+        (Verdict::Invalid { witness }, None) => match diagnosis {
+            Some(diagnosis) => {
+                summary.finding(verdict, &diagnosis.synopsis());
+                diagnosis.synopses().skip(1).for_each(|other| summary.also(other));
+            }
+            None => summary.finding(verdict, &witness.synopsis()),
+        },
+        (Verdict::Unknown { why }, None) => {
+            let (limit, flag) =
+                if *why == Why::OutOfTime { ("time", "--time-limit") } else { ("memory", "--max-memory") };
+            summary.section(verdict, format_args!("the checker ran out of {limit}"));
+            summary.field(
+                "hint",
+                format_args!("raise {flag}, or record a history with fewer concurrent operations"),
+            );
+        }
+        (Verdict::Valid { .. }, None) => {
+            summary.section(verdict, format_args!("no violation in {}", count(*ops as u64, "operation")));
+        }
+    }
+    summary.field("history", source(name, checked));
+    let of_run = checked.run.as_ref().and_then(|run| run_note(run, history));
+    for note in notes.iter().chain(of_run.iter().filter(|_| !has_own_verdict(checked))) {
+        summary.field("note", note);
+    }
+    if let Some(page) = &checked.page {
+        summary.path("report", page);
+    }
+    summary
+}
+
+/// True if the user named a run directory, and that run failed for a reason outside its history.
+fn has_own_verdict(checked: &Checked) -> bool {
+    checked.run.as_ref().is_some_and(|run| run.names_folder && run.own_verdict().is_some())
+}
+
+fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
+    let verdict = checked.verdict();
+    // Other engines store their results in other formats, and an interrupted run has none.
+    let results = checked.run.as_ref().and_then(|run| RunResults::read(run.directory()).ok());
+    if let Some(results) = results.filter(|results| results.verdict() == verdict) {
+        results.explain_problems(summary);
+    } else {
+        let mut synopsis = Synopsis::new(format!("the run itself was {verdict}"));
+        synopsis.add_sentence(&checked.reason().unwrap_or_default());
+        summary.finding(verdict, &synopsis);
+    }
+    summary.sentence(format_args!("The history alone is {}.", checked.found.earned()));
+}
+
+/// Says what was read, and how it was checked.
+fn source(name: &str, checked: &Checked) -> String {
     let torn = if checked.found.torn { ", the last one incomplete" } else { "" };
     // An unusual interpretation changes what the verdict means, so it is printed.
     let reading = if checked.reading == checked.format.reading() {
@@ -89,13 +155,17 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
         format!(" read as {}", checked.reading.name())
     };
     let level = checked.level.map_or_else(String::new, |level| format!(" ({level})"));
-    let Findings { verdict, ops, lines, took, lag, .. } = &checked.found;
+    let lines = count(checked.found.lines, "line");
+    format!("{name}, {lines} of {}{reading}{torn}, checked as {}{level}", checked.format_name, checked.model)
+}
+
+/// The details that `--verbose` prints before the summary.
+pub(super) fn details(checked: &Checked) -> String {
+    let Findings { verdict, ops, took, lag, .. } = &checked.found;
+    let mut out = Lines::default();
     out.add(format_args!(
-        "{name}: {} in {} of {}{reading}{torn}, checked as {}{level} in {:.1} ms",
-        count(*ops as u64, "op"),
-        count(*lines, "line"),
-        checked.format_name,
-        checked.model,
+        "checked {} in {:.1} ms",
+        count(*ops as u64, "operation"),
         took.as_secs_f64() * 1e3
     ));
     if let Some(lag) = lag {
@@ -113,17 +183,9 @@ pub(super) fn text(name: &str, checked: &Checked) -> String {
             out.add(format_args!("checked by {engine}{keys}, since {since}"));
         }
     }
-    out.add_evidence(verdict);
-    for line in checked.found.diagnosis.iter().flat_map(Diagnosis::lines) {
-        out.add(line);
+    if matches!(verdict, Verdict::Invalid { .. }) {
+        out.add_evidence_after("first contradiction: ", verdict);
     }
-    for note in checked.notes() {
-        out.add(note);
-    }
-    if let Some(page) = &checked.page {
-        out.add(format_args!("page: {}", quote(&page.to_string_lossy())));
-    }
-    out.add(format_args!("verdict: {}", checked.verdict()));
     out.to_string()
 }
 
@@ -167,6 +229,7 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     });
     if let Some(diagnosis) = &checked.found.diagnosis {
         object["diagnosis"] = json!(diagnosis);
+        object["synopsis"] = json!(diagnosis.synopsis());
     }
     if let Verdict::Unknown { .. } = verdict {
         object["verified"] = json!(checked.found.verified);

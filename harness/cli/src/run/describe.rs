@@ -1,8 +1,8 @@
-//! The text that a run prints: first its plan, at the end the report.
+//! The text that a run prints besides its summary: its plan, and the details for `--verbose`.
 
 use std::ops::Range;
 
-use checker::{Diagnosis, Verdict, Writes};
+use checker::{Verdict, Writes};
 use frontend::flags::{count, quote};
 use frontend::render::Lines;
 use runner::recorder::Counts;
@@ -25,14 +25,48 @@ pub(super) fn title(plan: &Plan, settings: &Settings) -> String {
     format!("{}, {}, faults: {}", plan.system, settings.workload, settings.overrides.faults_of(plan))
 }
 
-/// What is about to run.
-pub(super) fn announce(plan: &Plan, settings: &Settings) -> String {
-    format!("seed: {}\n{}", plan.seed, conditions(plan, settings))
+/// Describes the run that is about to start.
+pub(super) fn announce(plan: &Plan, settings: &Settings, is_verbose: bool) -> String {
+    let failover = if is_verbose { failover_wait(plan, settings) } else { String::new() };
+    format!("seed: {}\n{}{failover}", plan.seed, conditions(plan, settings))
+}
+
+/// Warns about a run that is too short for its faults, before the user has waited for it.
+pub(super) fn warnings(plan: &Plan, settings: &Settings) -> Vec<String> {
+    let requested = settings.overrides.requested_faults(plan);
+    if !requested.are_drawn() {
+        return Vec::new();
+    }
+    let rhythm = &plan.rhythm;
+    let kinds = requested.kinds().as_slice().len() + requested.own().len();
+    let earlier_faults = u32::try_from(kinds.saturating_sub(1)).unwrap_or(u32::MAX);
+    let first_ends = rhythm.calm + rhythm.on;
+    let last_ends = first_ends.saturating_add((rhythm.on + rhythm.off).saturating_mul(earlier_faults));
+    let (problem, needed) = match plan.time_limit {
+        limit if limit < first_ends => ("no fault fits into this run".to_owned(), last_ends),
+        limit if limit < last_ends => {
+            (format!("not all {kinds} kinds of fault fit into this run"), last_ends)
+        }
+        _ => return Vec::new(),
+    };
+    vec![format!("{problem}; use --time-limit {} or more, or a shorter --interval", needed.as_secs_f64())]
+}
+
+fn failover_wait(plan: &Plan, Settings { layout, overrides, .. }: &Settings) -> String {
+    let are_drawn = overrides.requested_faults(plan).are_drawn();
+    let waits = layout.can_show_failover() && are_drawn && !overrides.keeps_fault_durations;
+    match overrides.timeouts.failover.or(layout.failover_timeout()) {
+        Some(limit) if waits => {
+            format!("the first fault of each kind at the leader waits up to {limit:?} for a failover\n")
+        }
+        _ => String::new(),
+    }
 }
 
 /// The same for a series of seeds.
 pub(super) fn announce_many(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> String {
-    format!("seeds: {}..{}\n{}", seeds.start, seeds.end, conditions(plan, settings))
+    let warnings = warnings(plan, settings).into_iter().map(|warning| format!("warning: {warning}\n"));
+    format!("seeds: {seeds:?}\n{}{}", conditions(plan, settings), itertools::join(warnings, ""))
 }
 
 /// One run of a series: one line, and for a run that is not valid the reason, the page and the command that
@@ -61,16 +95,6 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     let reads = if plan.reads == Reads::Local { ", local reads" } else { "" };
     let network = if plan.is_private() { " in a private network" } else { "" };
     let network = if settings.place.has_own_clock() { " in virtual time" } else { network };
-    let first_ends = plan.rhythm.calm + plan.rhythm.on;
-    let are_drawn = settings.overrides.requested_faults(plan).are_drawn();
-    let too_short = if are_drawn && plan.time_limit < first_ends {
-        format!(
-            "no fault fits: the first would end after {} s; choose a longer --time-limit, or a shorter --interval\n",
-            first_ends.as_secs_f64()
-        )
-    } else {
-        String::new()
-    };
     let level = if runner::system::find(&plan.system).is_ok_and(|system| system.protocol().isolates()) {
         format!(" at {}", plan.isolation)
     } else {
@@ -88,15 +112,8 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     } else {
         String::new()
     };
-    let waits = layout.can_show_failover() && are_drawn && !overrides.keeps_fault_durations;
-    let failover = match overrides.timeouts.failover.or(layout.failover_timeout()) {
-        Some(limit) if waits => {
-            format!("the first fault of each kind at the leader waits up to {limit:?} for a failover\n")
-        }
-        _ => String::new(),
-    };
     format!(
-        "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{failover}{}{too_short}",
+        "{} on {}{network}{disk}{reads}{bugs}; {}{level}{expected} with {} for {} s; faults: {}\n{roles}{}",
         plan.system,
         count(layout.roles().nodes().len() as u64, "node"),
         settings.workload,
@@ -107,21 +124,24 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
     )
 }
 
-/// The report. Its last lines are the reason and the verdict.
-pub(super) fn results(results: &Results) -> String {
-    let Results { report, leader, writes, coverage, diagnosis, logs, coverage_notes, .. } = results;
-    // A finding in the logs may be the reason, which is printed anyway.
-    let mut last_lines = logs.lines();
-    last_lines.retain(|line| report.reason.as_ref() != Some(line));
-    last_lines.extend(diagnosis.iter().flat_map(Diagnosis::lines));
-    last_lines.extend(coverage.lines());
-    // The lines above explain each finding. Its name is what `search --ignore` and `reduce --finding` take.
+/// The details of a run, which `--verbose` prints before the summary.
+pub(super) fn details(results: &Results) -> String {
+    let Results { report, leader, writes, logs, coverage_notes, .. } = results;
+    let mut last_lines = Vec::new();
+    // The summary of any other run has the logs and the coverage.
+    if !results.findings.is_empty() {
+        last_lines.extend(logs.lines());
+        last_lines.extend(results.coverage.lines());
+        last_lines.extend(report.untested.iter().map(|fault| format!("not tested: {fault}")));
+        last_lines.extend(coverage_notes.iter().cloned());
+    }
+    // These are the names that `search --ignore` and `reduce --finding` take.
     last_lines.extend(results.findings.iter().map(|finding| format!("finding: {}", finding.signature)));
-    report_with(report, &results.fault_lines(), *leader, writes, coverage_notes, &last_lines)
+    details_with(report, &results.fault_lines(), *leader, writes, coverage_notes, &last_lines)
 }
 
-/// The `coverage_notes` are printed near the verdict, since they limit it. The `last_lines` come right before the reason.
-fn report_with(
+/// Leaves out the `coverage_notes` among the notes of the report, and ends with the `last_lines`.
+fn details_with(
     report: &Report,
     faults: &[String],
     leader: LeaderSource,
@@ -130,7 +150,7 @@ fn report_with(
     last_lines: &[String],
 ) -> String {
     let mut out = Lines::default();
-    out.add(format_args!("tested: {}", report.program));
+    out.add(format_args!("program: {}", report.program));
     let figures = &report.figures;
     for (f, counts) in &figures.by_f {
         out.add(format_args!("{f}: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info));
@@ -145,12 +165,10 @@ fn report_with(
     if let (Some(median), Some(high)) = (figures.p50_ms, figures.p99_ms) {
         out.add(format_args!("latency: {median:.1} ms (median), {high:.1} ms (p99)"));
     }
-    let changes = match leader {
-        LeaderSource::Assumed(node) => format!("leader not known ({node} assumed)"),
-        _ => count(figures.leader_changes, "leader change"),
-    };
-    let took = figures.check_seconds;
-    out.add(format_args!("{changes}, checked in {took:.2} s"));
+    if !matches!(leader, LeaderSource::Assumed(_)) {
+        out.add(count(figures.leader_changes, "leader change"));
+    }
+    out.add(format_args!("checked in {:.2} s", figures.check_seconds));
     for fault in faults {
         out.add(fault);
     }
@@ -182,8 +200,6 @@ fn report_with(
         let (path, megabytes) = (data.path.display(), data.bytes.div_ceil(1 << 20));
         out.add(format_args!("data of the nodes: {megabytes} MiB in {path} (`--keep never` deletes it)"));
     }
-    let page = report.folder.join("report.html");
-    out.add(format_args!("page: {}", quote(&page.to_string_lossy())));
     let commands = &report.commands;
     if !report.checks.is_empty() {
         out.add_whole(format_args!("check again: {}", commands.check));
@@ -191,24 +207,13 @@ fn report_with(
     if let Some(same) = commands.same_faults.as_ref().filter(|_| !faults.is_empty()) {
         out.add_whole(format_args!("same faults again: {same}"));
     }
-    out.add_whole(format_args!("repeat: {}", commands.repeat));
-    if let Some(outage) = writes.longest_outage() {
-        out.add(format_args!("longest time without a successful write: {:.2} s", outage.as_secs_f64()));
-    }
     if let Some(lost) = writes.lost() {
         let at_least = if writes.is_exact() { "" } else { "at least " };
         out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
     }
-    for fault in &report.untested {
-        out.add(format_args!("not tested: {fault}"));
+    for line in last_lines {
+        out.add(line);
     }
-    for note in coverage_notes.iter().chain(last_lines) {
-        out.add(note);
-    }
-    if let Some(reason) = &report.reason {
-        out.add(format_args!("reason: {reason}"));
-    }
-    out.add(format_args!("verdict: {}", report.verdict));
     out.to_string()
 }
 
@@ -234,10 +239,9 @@ mod tests {
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
         let text =
-            report_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()])
+            details_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()])
                 + &summary_line(&run);
-        let verdicts: Vec<&str> = text.lines().filter(|line| line.starts_with("verdict:")).collect();
-        assert_eq!(verdicts, ["verdict: invalid"]);
+        assert!(text.lines().all(|line| !line.starts_with("verdict:")), "{text}");
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");
     }
 }

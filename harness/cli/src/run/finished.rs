@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use engine::{Finding, Folder, Kind, Outcome, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::quote;
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use runner::{Error, Plan, Results};
@@ -23,7 +22,7 @@ pub(crate) struct Finished {
     pub(super) has_found_bug: bool,
     /// Why the run is not valid.
     pub(super) reason: String,
-    /// Its report: for `--json`, as a text, and as a part of a series.
+    /// Its results for `--json` and the summary, its details for `--verbose`, and its line in a series.
     pub(super) object: Value,
     pub(super) text: String,
     pub(super) line: String,
@@ -51,7 +50,7 @@ impl Finished {
             let (text, exit) = trial::report(plan, &executor.settings.workload, results);
             (text, exit == Exit::Valid)
         } else {
-            (describe::results(results), false)
+            (describe::details(results), false)
         };
         let mut outcome = series::outcome(&executor.settings, plan, results);
         outcome.set_findings(findings(results));
@@ -72,19 +71,16 @@ impl Finished {
     pub(super) fn without_history(seed: u64, finding: Finding) -> Finished {
         let verdict = finding.verdict();
         let Finding { signature, kind, sentence, nodes, .. } = &finding;
-        let entry = json!({ "name": signature, "kind": kind, "sentence": sentence, "nodes": nodes });
+        let entry = json!({ "name": signature, "kind": kind, "sentence": sentence, "nodes": nodes, "synopsis": finding.synopsis() });
         let mut object =
             json!({ "verdict": verdict, "reason": sentence, "seed": seed, "findings": [], "doubts": [] });
         let mut text = Lines::default();
         if verdict == Verdict::Invalid {
             object["findings"] = json!([entry]);
-            finding.evidence.lines().for_each(|line| text.add(line));
             text.add(format_args!("finding: {signature}"));
         } else {
             object["doubts"] = json!([entry]);
         }
-        text.add(format_args!("reason: {sentence}"));
-        text.add(format_args!("verdict: {verdict}"));
         let mut line = Lines::default();
         line.add(format_args!("seed {seed}: {verdict}"));
         line.add(format_args!("  reason: {sentence}"));
@@ -101,10 +97,7 @@ impl Finished {
     pub(super) fn save_in(&mut self, folder: &Path) -> Result<(), Failure> {
         self.object["folder"] = json!(folder.to_string_lossy());
         self.outcome.folder = Some(folder.to_owned());
-        self.text.insert_str(
-            0,
-            &format!("output of the nodes: {}\n", quote(&folder.join("nodes").to_string_lossy())),
-        );
+        self.object["commands"] = json!({ "repeat": self.outcome.repeat });
         let written =
             Folder::open(folder).and_then(|folder| folder.write_json(Folder::RESULTS, &self.object));
         written.map_err(|error| Failure::new(error, false))

@@ -205,24 +205,25 @@ fn describe(
     let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
     let mut lines = Lines::default();
-    lines.add(format_args!("virtual time: {summary}"));
+    let mut notes = Vec::new();
     if executor.job.is_trial {
-        let notes = finished.object["notes"].as_array().into_iter().flatten();
-        notes.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
+        lines.add(format_args!("virtual time: {summary}"));
+        let of_run = finished.object["notes"].as_array().into_iter().flatten();
+        of_run.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
         if executor.job.case.ops.is_some() && !finished.has_found_bug {
-            lines.add(format_args!(
-                "note: this case has only a few ops, so it proves no fix; for that, search again"
-            ));
+            notes.push(
+                "this case has only a few operations, so it proves no fix; search again for that".to_owned(),
+            );
         }
         if let Some(recorded) = recorded.filter(|recorded| **recorded != checksum) {
-            lines.add(format_args!(
-                "note: this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"
+            notes.push(format!(
+                "this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"
             ));
         }
-        lines.add_whole(format_args!("replay: {replay}"));
+        lines.add(format_args!("virtual time: checksum {checksum}"));
         finished.text.insert_str(0, &lines.to_string());
     }
     let first_line = finished.line.find('\n').unwrap_or_default();
@@ -238,6 +239,7 @@ fn describe(
         "repeated": repetition.map(Result::is_ok),
         "difference": repetition.and_then(|repetition| repetition.as_ref().err()),
         "replay": replay,
+        "notes": notes,
         "is_recorded_run": recorded.map(|recorded| *recorded == checksum),
     });
     folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)

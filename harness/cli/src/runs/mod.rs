@@ -1,7 +1,8 @@
-//! `harness runs`, `harness open` and `harness clean`: the commands for past runs.
+//! `harness runs`, `harness show`, `harness open` and `harness clean`: the commands for past runs.
 
 mod clean;
 mod open;
+mod show;
 
 use std::path::{Path, PathBuf};
 
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::clean::{CleanArgs, clean};
 pub(crate) use self::open::{OpenArgs, open};
+pub(crate) use self::show::{ShowArgs, show};
 
 const DEFAULT_OUT: &str = "histories/runs";
 /// The table shortens a summary to this many characters.

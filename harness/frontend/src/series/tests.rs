@@ -101,7 +101,7 @@ fn coverage_and_notes_are_summed_over_parts() {
             .unwrap();
     }
     let merged = merge::summarize(&[out.path().to_owned()]).unwrap();
-    assert_eq!(merged.last_lines(), "tried: 4 kills\nnot tried: pauses\nverdict: valid\n");
+    assert_eq!(merged.last_lines(), "tested: 4 kills\nnot tested: pauses\nverdict: valid\n");
     assert_eq!(
         merged.notes(),
         ["note on seed 3 and 1 more: <idle 3>", "first inconclusive run, seed 1: <sentence>"]

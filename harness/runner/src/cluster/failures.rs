@@ -29,6 +29,10 @@ const FORMER_SIGNATURE_WORDS: usize = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct NodeFailure {
     pub(crate) finding: Finding,
+    /// The state of the node when the failure was noticed, such as `had exited unexpectedly (exit 3)`.
+    pub(crate) state: String,
+    /// The name of the failure, such as `panic at log.rs:40:9`, if the process has exited.
+    pub(crate) cause: Option<String>,
     /// When the process started.
     pub(crate) started: Instant,
     /// When the process printed its trace, or else when the harness noticed the failure.
@@ -117,14 +121,19 @@ impl Cluster {
         let mut finding = Finding::new(Kind::Restart, "failed restart: the node doesn't respond", sentence);
         finding.former_signatures.push("the cluster did not recover".to_owned());
         finding.is_timeout = true;
-        Some(self.failure_of(node, finding))
+        finding.evidence = self.last_words(node).to_string();
+        Some(self.failure_of(
+            node,
+            finding,
+            "was running again, but had not responded since its restart".to_owned(),
+        ))
     }
 
     pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
         let is_restart = self.members[&node].incarnation.is_restarting();
         let how = format!("({}); {}", describe(status), self.last_words(node));
         let when = if is_restart { " while restarting" } else { "" };
-        let sentence = format!("{node} ended by itself{when} {how}");
+        let sentence = format!("{node} exited unexpectedly{when} {how}");
         let mut failure = self.identified_failure(node, status, is_restart, sentence);
         failure.finding.former_signatures.push(former_signature(&how));
         failure
@@ -143,7 +152,10 @@ impl Cluster {
         let stderr = output_since(&member.launch.stderr, stderr_offset);
         let stdout = output_since(&member.launch.stdout, stdout_offset);
         let crash = Crash::identify(&[&stderr, &stdout], status);
-        let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence));
+        let how = if is_restart { "during its restart" } else { "unexpectedly" };
+        let state = format!("had exited {how} ({})", describe(status));
+        let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
+        failure.cause = Some(self.layout.secrets.concealed(&crash.signature()));
 
         // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
@@ -156,13 +168,14 @@ impl Cluster {
         failure
     }
 
-    fn failure_of(&self, node: NodeId, mut finding: Finding) -> NodeFailure {
+    fn failure_of(&self, node: NodeId, mut finding: Finding, state: String) -> NodeFailure {
         // A stack trace can quote arguments, and so can the line that names a crash without one.
         for text in [&mut finding.signature, &mut finding.evidence] {
             *text = self.layout.secrets.concealed(text);
         }
         finding.nodes.push(node.to_string());
-        NodeFailure { finding, started: self.members[&node].incarnation.started, noticed: Instant::now() }
+        let started = self.members[&node].incarnation.started;
+        NodeFailure { finding, state, cause: None, started, noticed: Instant::now() }
     }
 }
 

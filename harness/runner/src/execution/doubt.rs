@@ -94,11 +94,54 @@ impl Reason {
             Reason::HarnessFailed => (Undecided, "the harness has failed"),
         }
     }
+
+    /// Says what the user can change to get a verdict.
+    fn hint(self) -> &'static str {
+        match self {
+            Reason::Interrupted => "let the run finish, or choose a shorter --time-limit",
+            Reason::FaultUntested => {
+                "a fault needs time and traffic: raise --time-limit, or change its timing with --interval"
+            }
+            Reason::TooFewOps => {
+                "raise --time-limit or --rate; `harness run --check` shows which operations work"
+            }
+            Reason::LossAllowed => {
+                "add nodes, or choose faults that leave a copy of the data, such as partition"
+            }
+            Reason::NoFailover => "if the system needs longer to elect a leader, raise --failover-timeout",
+            Reason::MembershipStuck | Reason::NodeKeepsFailing | Reason::NoAgreement => {
+                "look for the cause in nodes.log, next to the report"
+            }
+            Reason::NoRecovery | Reason::FinalReadsMissing => {
+                "look for the cause in nodes.log; if the system is only slow, raise --start-timeout"
+            }
+            Reason::OnlyRejections => "check whether a fault broke this operation, or its test data ran out",
+            Reason::OpNeverSucceeded => {
+                "`harness run --check` tries each operation without faults, and shows its errors"
+            }
+            Reason::ClientSilent | Reason::ClientCheckFailed => {
+                "`harness run --check` tries the client program without faults"
+            }
+            Reason::InvariantUndecided => "`harness run --check` tries each invariant without faults",
+            Reason::OutputUnsearched => {
+                "make the node log less, and append to its output instead of reopening it"
+            }
+            Reason::ResultsUnchecked => "--verbose prints what the checker could verify",
+            Reason::CheckUndecided | Reason::ChecksDisagree => {
+                "run `harness check latest` with a higher --time-limit and --max-memory, or lower --concurrency"
+            }
+            Reason::HarnessFailed => "this is not a problem of the system under test; run it again",
+        }
+    }
 }
 
 impl From<Doubt> for Finding {
     fn from(doubt: Doubt) -> Finding {
         let (kind, signature) = doubt.reason.classify();
-        Finding::new(kind, signature, doubt.sentence)
+        let mut finding = Finding::new(kind, signature, doubt.sentence);
+        let mut synopsis = finding.synopsis();
+        synopsis.hint = Some(doubt.reason.hint().to_owned());
+        finding.synopsis = Some(synopsis);
+        finding
     }
 }

@@ -121,6 +121,11 @@ impl Played {
         if self.aftermath.is_empty() { until } else { until.min(Instant::now() + aftermath::POLL) }
     }
 
+    /// The kinds of the faults that were still active when the run was interrupted.
+    pub(crate) fn interrupted_kinds(&self) -> impl Iterator<Item = Kind> {
+        self.active.iter().map(|active| active.fault.kind())
+    }
+
     /// When the first fault began, and when the last one was healed.
     pub(super) fn span(&self) -> Option<(Time, Time)> {
         let built_in = self.faults.iter().map(|fault| (fault.began, fault.heal_effective));

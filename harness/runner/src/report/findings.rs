@@ -3,10 +3,10 @@
 use std::iter;
 use std::time::{Duration, Instant};
 
-use checker::{Diagnosis, Witness};
-use engine::{Finding, Kind};
+use checker::{Circumstances, Diagnosis, Names, Witness};
+use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
-use nemesis::Time;
+use nemesis::{Fault, Time};
 
 use crate::cluster::failures::NodeFailure;
 use crate::execution::findings::Check;
@@ -24,11 +24,35 @@ pub(super) struct Timeline<'a> {
     pub(super) played: &'a Played,
     /// The time 0 of the history.
     pub(super) origin: Instant,
+    pub(super) names: Names,
+    pub(super) circumstances: Circumstances,
 }
 
 impl Timeline<'_> {
     /// Records that the problem showed at `to`, and that faults since `from` may have caused it.
     fn place(&self, finding: &mut Finding, from: Duration, to: Duration) {
+        self.list_faults(finding, from, to);
+        let mut synopsis = finding.synopsis();
+        synopsis.sentences.extend(self.circumstances.describe(from, to));
+        self.add_damage(&mut synopsis, from, to);
+        finding.synopsis = Some(synopsis);
+    }
+
+    /// Says which data the last fault in this period has destroyed, if any. That is often the cause of the problem.
+    fn add_damage(&self, synopsis: &mut Synopsis, from: Duration, to: Duration) {
+        let (from, to) = (Time::default().after(from), Time::default().after(to));
+        let mut active =
+            self.played.faults.iter().filter(|fault| fault.began <= to && fault.heal_effective >= from);
+        let destructive = active.rfind(|report| {
+            report.took_effect && matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
+        });
+        if let Some(report) = destructive {
+            synopsis.add_sentence(&report.because);
+        }
+    }
+
+    /// Sets the time and the faults of a finding, which scripts read.
+    fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
         let Played { faults, own, .. } = self.played;
         let built_in =
             faults.iter().map(|fault| (fault.began, fault.heal_effective, fault.fault.to_string()));
@@ -49,9 +73,19 @@ impl Timeline<'_> {
         finding
     }
 
-    pub(super) fn of_node(&self, NodeFailure { mut finding, started, noticed }: NodeFailure) -> Finding {
-        let since_origin = |instant: Instant| instant.saturating_duration_since(self.origin);
-        self.place(&mut finding, since_origin(started), since_origin(noticed));
+    pub(super) fn of_node(&self, failure: NodeFailure) -> Finding {
+        let NodeFailure { mut finding, state, cause, started, noticed } = failure;
+        let [started, noticed] =
+            [started, noticed].map(|instant| instant.saturating_duration_since(self.origin));
+        let node = finding.nodes.iter().map(|node| self.names.node(node)).join(" and ");
+        let event = if finding.kind == Kind::Crash { "crashed" } else { "failed to restart" };
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+
+        let mut synopsis = Synopsis::new(format!("{node} {event}{cause}"));
+        synopsis.add_sentence(&format!("By {:.2} s, {node} {state}", noticed.as_secs_f64()));
+        synopsis.figure.clone_from(&finding.evidence);
+        finding.synopsis = Some(synopsis);
+        self.place(&mut finding, started, noticed);
         finding
     }
 
@@ -86,9 +120,18 @@ impl Timeline<'_> {
         main.ops = witness.ops.iter().map(|op| op.invoked).collect();
         main.nodes =
             witness.ops.iter().filter_map(|op| op.node).unique().map(|node| node.to_string()).collect();
+        let mut synopsis = diagnosis.synopsis();
         if let Some((from, to)) = diagnosis.period() {
-            self.place(&mut main, from, to);
+            self.list_faults(&mut main, from, to);
+            self.add_damage(&mut synopsis, from, to);
         }
-        iter::once(main).chain(diagnosis.anomalies().skip(1).map(named)).collect()
+        main.synopsis = Some(synopsis);
+
+        let others = diagnosis.anomalies().zip(diagnosis.synopses()).skip(1).map(|(name, synopsis)| {
+            let mut finding = named(name);
+            finding.synopsis = Some(synopsis.clone());
+            finding
+        });
+        iter::once(main).chain(others).collect()
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use checker::{Diagnosis, Leadership, Verdict, Why};
+use checker::{Circumstances, Diagnosis, Leadership, Verdict, Why};
 use engine::Verdict::{Invalid, Unknown, Valid};
 use engine::{Finding, Kind};
 use history::{History, Operation};
@@ -24,6 +24,8 @@ use crate::execution::recorder::{Recorder, Tally};
 use crate::logs::LogReport;
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
+
+const FAILURE_HINT: &str = "this alone doesn't make a run invalid; add --fail-on-crash if it should";
 
 /// Everything that a run has observed.
 pub(super) struct Facts<'a> {
@@ -54,7 +56,13 @@ pub(super) struct Judgment {
 impl Facts<'_> {
     pub(super) fn judge<O: Operation>(&self, history: &History<O, O::Ret>) -> Judgment {
         let Facts { ending, checked, .. } = *self;
-        let timeline = Timeline { played: &ending.played, origin: self.recorder.instant(Time::default()) };
+        let names = self.settings.names();
+        let timeline = Timeline {
+            played: &ending.played,
+            origin: self.recorder.instant(Time::default()),
+            circumstances: Circumstances::new(history, Some(self.leadership), &names),
+            names,
+        };
         let (mut contradictions, diagnosis) = self.contradictions(history, &timeline);
         let untested = self.untested();
         let mut doubts = self.doubts(&untested, !contradictions.is_empty());
@@ -100,7 +108,7 @@ impl Facts<'_> {
             };
         }
 
-        let failures = self.failures_of_nodes(&timeline);
+        let mut failures = self.failures_of_nodes(&timeline);
         let decisive = match findings.first() {
             Some(violation) => Some(self.reason_for(violation)),
             None if self.settings.overrides.fails_on_crash => {
@@ -121,6 +129,11 @@ impl Facts<'_> {
         // so that ignoring the crash doesn't hide them.
         if !failures.is_empty() || ending.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
+        }
+        if verdict == Unknown {
+            for synopsis in failures.iter_mut().filter_map(|failure| failure.synopsis.as_mut()) {
+                synopsis.hint = Some(FAILURE_HINT.to_owned());
+            }
         }
         findings.extend(failures.into_iter().map(|finding| (finding, None)));
         Judgment {
@@ -154,8 +167,9 @@ impl Facts<'_> {
         let mut first_diagnosis = None;
         for (index, check) in checks.iter().enumerate() {
             let Verdict::Invalid { witness } = &check.verdict else { continue };
-            let diagnosis =
-                Diagnosis::from_assessment(history, &self.checked.assessment(index), Some(self.leadership));
+            let mut assessment = self.checked.assessment(index);
+            assessment.names = timeline.names.clone();
+            let diagnosis = Diagnosis::from_assessment(history, &assessment, Some(self.leadership));
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
                 findings.extend(timeline.of_invariants(invariants, index, history));
@@ -287,5 +301,6 @@ pub(super) fn never_acknowledged(tally: &Tally) -> Option<String> {
         .by_f
         .iter()
         .find(|(_, counts)| counts.ok == 0 && counts.fail + counts.info >= ATTEMPTS_WITHOUT_SUCCESS);
-    never.map(|(f, counts)| format!("of {} ops `{f}`, none was acknowledged", counts.fail + counts.info))
+    never
+        .map(|(f, counts)| format!("none of {} `{f}` operations was acknowledged", counts.fail + counts.info))
 }

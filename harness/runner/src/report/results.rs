@@ -57,7 +57,7 @@ pub struct Results {
     pub doubts: Vec<Finding>,
     /// The index of the check whose witness shows a finding, by the finding's signature.
     pub(super) checks_of_findings: BTreeMap<String, usize>,
-    /// The notes of the report that say what the run has not tested. In JSON, they are only among the `notes`.
+    /// The notes of the report that say what the run has not tested.
     pub coverage_notes: Vec<String>,
 }
 
@@ -132,7 +132,7 @@ impl Serialize for Results {
             findings,
             doubts,
             checks_of_findings: _,
-            coverage_notes: _,
+            coverage_notes,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
@@ -148,6 +148,7 @@ impl Serialize for Results {
         all["invariants"] = json!(invariants);
         all["left"] = json!(left);
         all["coverage"] = json!(coverage);
+        all["coverage_notes"] = json!(coverage_notes);
         all["diagnosis"] = json!(diagnosis);
         all["leadership"] = json!(leadership);
         all["logs"] = json!(logs);
@@ -164,9 +165,18 @@ impl Serialize for Results {
 fn finding_object(finding: &Finding) -> Value {
     let Finding { signature, kind, sentence, at_millis, nodes, ops, faults, .. } = finding;
     let at = at_millis.map(|millis| Duration::from_millis(millis).as_secs_f64());
-    json!({ "name": signature, "kind": kind, "sentence": sentence, "at_s": at, "nodes": nodes, "ops": ops, "faults": faults })
+    json!({
+        "name": signature,
+        "kind": kind,
+        "sentence": sentence,
+        "at_s": at,
+        "nodes": nodes,
+        "ops": ops,
+        "faults": faults,
+        "synopsis": finding.synopsis(),
+    })
 }
 
-fn doubt_object(Finding { signature, kind, sentence, .. }: &Finding) -> Value {
-    json!({ "name": signature, "kind": kind, "sentence": sentence })
+fn doubt_object(doubt: &Finding) -> Value {
+    json!({ "name": doubt.signature, "kind": doubt.kind, "sentence": doubt.sentence, "synopsis": doubt.synopsis() })
 }

@@ -25,6 +25,11 @@ impl Error {
             for text in [&mut finding.signature, &mut finding.evidence] {
                 *text = layout.secrets.concealed(text);
             }
+            let mut synopsis = finding.synopsis();
+            synopsis.headline = format!("{node} crashed: {}", layout.secrets.concealed(&crash.signature()));
+            synopsis.sentences =
+                vec![format!("{node} crashed during its first startup, before any fault or operation.")];
+            finding.synopsis = Some(synopsis);
             return crash.is_signal_or_panic().then_some(finding);
         }
         // The built-in systems start without any help, so it is their fault if they don't.

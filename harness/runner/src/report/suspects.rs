@@ -11,7 +11,7 @@ use super::findings::CheckFinding;
 use crate::execution::findings::Untested;
 use crate::execution::play::Played;
 
-/// Counts each fault as tried that a finding names as a possible cause.
+/// Counts each fault as tested that a finding names as a possible cause, or that an interruption has cut short.
 pub(super) fn count_as_tried(
     findings: &[CheckFinding],
     played: &mut Played,
@@ -32,6 +32,10 @@ pub(super) fn count_as_tried(
         untested.retain(|untested| untested.fault != kind);
     };
 
+    // The evidence of an effect is collected during the heal, which these faults never got.
+    for kind in played.interrupted_kinds() {
+        count(kind.name());
+    }
     for report in played.faults.iter_mut().filter(|report| !report.took_effect) {
         if !is_suspect(&report.fault.to_string(), report.began) {
             continue;

@@ -429,7 +429,7 @@ async fn assert_end_is_noticed(nemesis: Kinds) {
     let report = run(plan, Arc::new(EndNode(out.path().to_owned())), CancellationToken::new()).await.unwrap();
     assert_ne!(report.verdict, "valid");
     let said = reasons_and_notes(&report);
-    assert!(said.contains("n1 ended by itself (exit 3)"), "{said}");
+    assert!(said.contains("n1 exited unexpectedly (exit 3)"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,6 +60,12 @@ impl TerminalSummary {
         }
     }
 
+    /// Names a further finding or doubt in one sentence.
+    pub fn also(&mut self, synopsis: &Synopsis) {
+        let sentence = synopsis.sentences.first().map_or("", String::as_str);
+        self.field("also", format_args!("{}. {sentence}", synopsis.headline));
+    }
+
     /// Adds a sentence, which is wrapped and may be shortened.
     pub fn sentence(&mut self, text: impl Display) {
         self.add(Block::Text { label: None, text: one_line(text) });

@@ -383,9 +383,9 @@ fn leader_is_deposed_once_its_successor_has_taken_a_write() {
     assert_eq!(
         coverage.lines(),
         [
-            "tried: 1 partition; 1 failover; 4 ops at a deposed leader; 1 successful op during a fault; \
+            "tested: 1 partition; 1 failover; 4 ops at a deposed leader; 1 successful op during a fault; \
              5 successful writes after the last fault",
-            "not tried: kills, restarts of a majority, overlapping faults"
+            "not tested: kills, restarts of a majority, overlapping faults"
         ]
     );
 }

@@ -114,6 +114,8 @@ fn contradict(scenario: &mut Scenario) {
 fn node_failure(kind: engine::Kind, signature: &str) -> NodeFailure {
     NodeFailure {
         finding: Finding::new(kind, signature, "the failure"),
+        state: "had failed".to_owned(),
+        cause: None,
         started: Instant::now(),
         noticed: Instant::now(),
     }
@@ -307,7 +309,7 @@ fn frequent_op_must_succeed_once() {
         let by_f = [("write".to_owned(), Counts { ok, fail, info })].into();
         never_acknowledged(&Tally { by_f, ..Tally::default() })
     };
-    assert_eq!(doubt(0, 6, 4).unwrap(), "of 10 ops `write`, none was acknowledged");
+    assert_eq!(doubt(0, 6, 4).unwrap(), "none of 10 `write` operations was acknowledged");
     assert_eq!((doubt(0, 5, 4), doubt(1, 60, 40)), (None, None));
 }
 
