@@ -155,7 +155,7 @@ fn list(
 /// Such as "process 1's write 9 on n2 (index 37) was answered 9".
 fn answered_op<O: Operation>(span: &Span<'_, O>, show: impl Fn(&O, &O::Ret) -> String) -> String {
     let answer = span.ret().map_or_else(String::new, |ret| show(&span.attempt.op, ret));
-    format!("{} was answered {answer}", op_name(span))
+    format!("{} returned {answer}", op_name(span))
 }
 
 /// Such as "process 1's write 9 on n2 (index 37)".

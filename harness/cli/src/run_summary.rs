@@ -180,12 +180,16 @@ impl OptionalKeys {
             }
         }
         for note in &self.coverage_notes {
-            summary.field("note", note);
+            summary.sentence(note);
         }
         for line in self.logs.lines() {
             summary.field("log", line);
         }
-        if let Some(seconds) = self.writes.longest_outage_s.filter(|seconds| *seconds >= MIN_OUTAGE) {
+        // This figure must not take a row from the notes, which limit the verdict.
+        let has_notes = !self.coverage_notes.is_empty() || !self.untested.is_empty();
+        if let Some(seconds @ MIN_OUTAGE..) = self.writes.longest_outage_s
+            && !has_notes
+        {
             summary.field("longest time without a successful write", format_args!("{seconds:.1} s"));
         }
     }

@@ -60,11 +60,11 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
         Fault::Power { .. } => loss_effect(
             injected,
             healed,
-            "lost power",
+            "in the power failure",
             "no data was lost: every write was synced, or happened to reach the disk",
         ),
         Fault::Wipe { .. } => {
-            loss_effect(injected, healed, "was wiped", "the disks were empty: no data was lost")
+            loss_effect(injected, healed, "when its disk was wiped", "the disks were empty: no data was lost")
         }
         Fault::BitFlip { .. } => bit_flip_effect(injected, healed),
         Fault::Clock { skew, .. } => clock_effect(*skew, injected, healed, met),
@@ -257,10 +257,12 @@ fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str)
         None => Effect::NotObserved(nothing.to_owned()),
         Some((node, Loss { bytes, names })) => {
             let after = refused_start(healed, *node);
-            let plural = if *names == 1 { "" } else { "s" };
-            Effect::Observed(format!(
-                "{node} {how}: {bytes} bytes and {names} file name{plural} were lost{after}"
-            ))
+            let amounts =
+                [(*bytes, "byte"), (*names, "file name")].into_iter().filter(|(count, _)| *count > 0);
+            let lost = amounts
+                .map(|(count, unit)| format!("{count} {unit}{}", if count == 1 { "" } else { "s" }))
+                .join(" and ");
+            Effect::Observed(format!("{node} lost {lost} {how}{after}"))
         }
     }
 }

@@ -197,7 +197,7 @@ fn membership_needs_a_removal_and_a_new_voter() {
 fn power_needs_lost_data() {
     let power = Fault::Power { nodes: n1() };
     let dark = |bytes, names| Evidence { lost: [(NodeId(1), Loss { bytes, names })].into(), ..died() };
-    assert_eq!(bit(&power, &dark(120, 0), &born()), "n1 lost power: 120 bytes and 0 file names were lost");
+    assert_eq!(bit(&power, &dark(120, 0), &born()), "n1 lost 120 bytes in the power failure");
     bit(&power, &dark(0, 1), &born());
     bit(&power, &dark(1, 0), &refused());
     let message = missed(&power, &dark(0, 0), &born());

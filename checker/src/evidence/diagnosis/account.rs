@@ -20,6 +20,7 @@ use crate::verdict::{By, Standing, Witness, WitnessOp};
 
 /// Keys and values are shortened to this many characters.
 const MAX_VALUE: usize = 40;
+const COMPARED_OPS: usize = 3;
 
 /// The synopsis of an anomaly, and the operations that it describes.
 #[derive(Clone, PartialEq, Debug)]
@@ -97,12 +98,16 @@ impl<O: Operation> Evidence<'_, O> {
             );
         }
 
-        // The last two results are usually the ones that a reader compares.
-        let mut ends: Vec<_> = witness.ops.iter().filter_map(|op| self.attempt_of(op)?.completed).collect();
+        Account { synopsis, ops: witness.clone(), clock: self.clock_for(witness) }
+    }
+
+    /// Returns a clock that tells apart the ends of the last few operations, which a reader compares.
+    fn clock_for(&self, witness: &Witness) -> Clock {
+        let answered = witness.ops.iter().filter(|op| op.standing == Standing::Acknowledged);
+        let mut ends: Vec<u64> =
+            answered.filter_map(|op| Some(self.attempt_of(op)?.completed?.time)).collect();
         ends.sort_unstable();
-        let clock =
-            ends.last_chunk().map_or(self.clock, |[one, last]| self.clock.distinguishing(*one, *last));
-        Account { synopsis, ops: witness.clone(), clock }
+        self.clock.distinguishing(ends.split_off(ends.len().saturating_sub(COMPARED_OPS)))
     }
 
     fn is_lock_held_twice(&self) -> bool {
@@ -112,24 +117,58 @@ impl<O: Operation> Evidence<'_, O> {
     }
 
     fn account_of_miss(&self, miss: &Miss) -> Account {
-        let [read, write, proof] = [miss.read, miss.write, miss.proof].map(|op| &self.history.attempts[op]);
-        let [answered, proven] = [read, proof].map(|op| op.completed.unwrap_or(op.invoked));
-        let clock = self.clock.distinguishing(proven, answered);
+        let read = &self.history.attempts[miss.read];
         let mut reads = places_read(read).into_iter().zip(contents_read(read));
         let content =
             reads.find(|(place, _)| *place == miss.place).map(|(_, content)| content).unwrap_or_default();
+        let mut ops = self.ops_of_miss(miss, &content);
+        let clock = self.clock_for(&ops);
 
+        let key = key_of(&miss.place).map(|key| shortened(key.as_str(), MAX_VALUE));
+        let preposition = if miss.fate == Fate::Survived { "of" } else { "to" };
+        let of_key = key.map(|key| format!(" {preposition} {key}")).unwrap_or_default();
+        let mut synopsis = Synopsis::new(format!("{}{of_key}", miss.fate.name()));
+        ops.sentence = self.sentence_of_miss(miss, &content, clock);
+        synopsis.add_sentence(&ops.sentence);
+        // A miss alone is no violation of such a model, so say which rule was broken.
+        if self.witness.by.allows_stale_reads() {
+            synopsis.add_sentence(&self.names.with_clients(&self.witness.sentence, self.witness));
+        }
+        if matches!(miss.fate, Fate::Overwritten | Fate::Unknown) {
+            synopsis.add_sentence("The history can't tell whether the write was lost or the read was stale.");
+        }
+        Account { synopsis, ops, clock }
+    }
+
+    /// Returns the operations that show a miss. `content` is the result of its read.
+    fn ops_of_miss(&self, miss: &Miss, content: &Value) -> Witness {
+        let [read, write, proof] = [miss.read, miss.write, miss.proof].map(|op| &self.history.attempts[op]);
+        let answered = read.completed.unwrap_or(read.invoked);
+
+        // The write of a register's old value lets the reader see which value came first.
+        let mut earlier = self.history.attempts.iter().filter(|op| op.invoked < answered && !op.failed());
+        let is_register = self.assigned_by(write, miss).is_some();
+        let is_source = |op: &&Attempt<O, O::Ret>| self.assigned_by(op, miss).as_ref() == Some(content);
+        let source = if is_register && !content.is_null() { earlier.rfind(is_source) } else { None };
+
+        let ops: Vec<_> = source.into_iter().chain([write, proof, read]).collect();
+        let witness = Witness::of_rule(self.witness.by.clone(), String::new(), &ops);
+        Witness { prefix_ends: answered.index, minimal: false, ..witness }
+    }
+
+    fn sentence_of_miss(&self, miss: &Miss, content: &Value, clock: Clock) -> String {
+        let [read, write, proof] = [miss.read, miss.write, miss.proof].map(|op| &self.history.attempts[op]);
+        let [answered, proven] = [read, proof].map(|op| clock.at(op.completed.unwrap_or(op.invoked)));
         let reader = read.node.map_or_else(|| "a read".to_owned(), |node| self.names.node(node));
         let prover = proof.node.map_or_else(|| "the system".to_owned(), |node| self.names.node(node));
-        let [answered, proven] = [answered, proven].map(|moment| clock.at(moment));
         let is_acknowledged = miss.proof == miss.write;
         let written = show(&miss.value);
-        let is_register = self.assigned_by(write, miss).is_some();
-        let sentence = if is_register {
+
+        if self.assigned_by(write, miss).is_some() {
             let known = if is_acknowledged { "acknowledged a write of" } else { "already returned" };
             format!(
                 "{reader} returned {} {answered}, but {prover} had {known} {written} {proven}",
-                show(&content)
+                show(content)
             )
         } else if content.is_number() {
             format!(
@@ -138,32 +177,11 @@ impl<O: Operation> Evidence<'_, O> {
             )
         } else {
             let known = if is_acknowledged { "acknowledged adding it" } else { "already returned it" };
-            let collection = collection(&content, write.op.ask().f == "add");
+            let collection = collection(content, write.op.ask().f == "add");
             format!(
-                "{reader} returned {collection} {answered}; {written} is missing, but {prover} had {known} {proven}"
+                "{reader} returned {collection} {answered}; the element {written} is missing, but {prover} had {known} {proven}"
             )
-        };
-
-        let key = key_of(&miss.place).map(|key| shortened(key.as_str(), MAX_VALUE));
-        let preposition = if miss.fate == Fate::Survived { "of" } else { "to" };
-        let of_key = key.map(|key| format!(" {preposition} {key}")).unwrap_or_default();
-        let mut synopsis = Synopsis::new(format!("{}{of_key}", miss.fate.name()));
-        synopsis.add_sentence(&sentence);
-        if matches!(miss.fate, Fate::Overwritten | Fate::Unknown) {
-            synopsis.add_sentence("The history can't tell whether the write was lost or the read was stale.");
         }
-
-        // Showing the write of the old value lets the reader see that it came first.
-        let mut earlier =
-            self.history.attempts.iter().filter(|op| op.invoked < read.completed.unwrap_or(read.invoked));
-        let is_source =
-            |op: &&Attempt<O, O::Ret>| !op.failed() && self.assigned_by(op, miss).as_ref() == Some(&content);
-        let source = if is_register && !content.is_null() { earlier.rfind(is_source) } else { None };
-        let ops: Vec<_> = source.into_iter().chain([write, proof, read]).collect();
-        let mut ops = Witness::of_rule(self.witness.by.clone(), synopsis.sentences[0].clone(), &ops);
-        ops.prefix_ends = read.completed.unwrap_or(read.invoked).index;
-        ops.minimal = false;
-        Account { synopsis, ops, clock }
     }
 
     /// The value that an operation assigns to the key of a miss, if that key is a register.

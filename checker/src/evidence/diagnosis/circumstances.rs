@@ -11,6 +11,7 @@ use super::Leadership;
 use super::clock::{Clock, Period};
 use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::names::Names;
+use crate::evidence::synopsis::as_sentence;
 
 /// The faults and leaders of one history.
 pub struct Circumstances {
@@ -30,6 +31,8 @@ impl Circumstances {
     ) -> Circumstances {
         let mut faults = faults(&history.nemesis);
         faults.retain(|fault| !fault.awaits);
+        // Other tools log a fault twice: when it is requested, and when it has taken effect.
+        faults.dedup_by(|later, earlier| later.name == earlier.name && later.ended == earlier.ended);
         let clock = Clock::new(history, leadership.is_some());
         Circumstances { faults, leadership: leadership.cloned(), names: names.clone(), clock }
     }
@@ -38,6 +41,10 @@ impl Circumstances {
     pub fn describe(&self, from: Duration, to: Duration) -> Vec<String> {
         let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.describe_period(Period { from: nanoseconds(from), to: nanoseconds(to) })
+    }
+
+    pub(super) fn with_clock(self, clock: Clock) -> Circumstances {
+        Circumstances { clock, ..self }
     }
 
     pub(super) fn describe_period(&self, period: Period) -> Vec<String> {
@@ -59,9 +66,7 @@ impl Circumstances {
                 let first = format!("The first of {count} faults in that time: {}.", self.clause(first));
                 vec![first, format!("The last one: {}.", self.clause(last))]
             }
-            (few, _) => {
-                few.iter().map(|fault| crate::evidence::synopsis::as_sentence(&self.clause(fault))).collect()
-            }
+            (few, _) => few.iter().map(|fault| as_sentence(&self.clause(fault))).collect(),
         };
         let since = active.first().copied().or(previous).map_or(period.from, |fault| fault.began);
         let changes = Period { from: since.min(period.from), to: period.to };
@@ -80,25 +85,25 @@ impl Circumstances {
         let restart = fault.healing.map(|time| format!(" and restarted at {}", self.clock.time(time)));
         let restart = restart.unwrap_or_default();
 
-        let ids = &fault.on["nodes"];
+        let ids = if fault.on.is_array() { &fault.on } else { &fault.on["nodes"] };
         let nodes = self.list(ids);
         let is_one = ids.as_array().is_some_and(|ids| ids.len() == 1);
         let were = if is_one { "was" } else { "were" };
         match fault.kind.as_str() {
-            "partition" if fault.on["blocks"].is_array() => {
+            "partition" if !self.list(&fault.on["blocks"][1]).is_empty() => {
                 format!("{span}, {}", self.split(&fault.on["blocks"]))
             }
-            "partition" if fault.on["links"].is_array() => {
+            "partition" if fault.on["links"][0].is_string() => {
                 format!("{span}, a partition cut {}", links(&fault.on["links"]))
             }
-            "packets" if fault.on["links"].is_array() => {
+            "packets" if fault.on["links"][0].is_string() => {
                 format!("{span}, traffic was delayed or disturbed on {}", links(&fault.on["links"]))
             }
             "restart-all" => format!("all nodes were killed at {began} and restarted"),
             _ if nodes.is_empty() => format!("the fault `{}` was active {span}", fault.label),
             "kill" => format!("{nodes} {were} killed at {began}{restart}"),
             "restart" => format!("{nodes} {were} shut down at {began}{restart}"),
-            "power" => format!("{nodes} lost power at {began}{restart}"),
+            "power" => format!("{nodes} lost power at {}{restart}", self.clock.time(fault.confirmed)),
             "wipe" => format!("{nodes} {were} killed and wiped at {began}{restart}"),
             "bit-flip" => format!("{nodes} {were} killed at {began}{restart} with a flipped bit on disk"),
             "pause" => format!("{nodes} {were} paused {span}"),
@@ -123,8 +128,12 @@ impl Circumstances {
 
     /// Names the nodes in a JSON array.
     fn list(&self, ids: &Value) -> String {
-        let ids = ids.as_array().into_iter().flatten().filter_map(Value::as_str);
-        enumerate(&ids.map(|id| self.names.node(id)).collect::<Vec<_>>())
+        let name = |id: &Value| match id {
+            Value::String(id) => Some(self.names.node(id)),
+            Value::Number(number) => Some(format!("node {number}")),
+            _ => None,
+        };
+        enumerate(&ids.as_array().into_iter().flatten().filter_map(name).collect::<Vec<_>>())
     }
 }
 

@@ -9,7 +9,7 @@ use crate::evidence::draw::charts::{length, start};
 
 /// Times are shown with this many decimals, unless two of them would then look the same.
 const DECIMALS: usize = 2;
-const MAX_DECIMALS: usize = 9;
+const MAX_DECIMALS: usize = 6;
 
 /// Formats the times of one history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,10 +42,14 @@ impl Clock {
         self.origin.is_some()
     }
 
-    /// Returns a clock with enough decimals to tell these moments apart.
-    pub(super) fn distinguishing(self, earlier: Moment, later: Moment) -> Clock {
+    /// Returns a clock with enough decimals to tell these times apart.
+    pub(super) fn distinguishing(self, mut times: Vec<u64>) -> Clock {
+        times.sort_unstable();
+        times.dedup();
         let mut clocks = (DECIMALS..=MAX_DECIMALS).map(|decimals| Clock { decimals, ..self });
-        clocks.find(|clock| clock.time(earlier.time) != clock.time(later.time)).unwrap_or(self)
+        let is_enough =
+            |clock: &Clock| times.windows(2).all(|pair| clock.time(pair[0]) != clock.time(pair[1]));
+        clocks.find(is_enough).unwrap_or(Clock { decimals: MAX_DECIMALS, ..self })
     }
 
     /// Returns a clock that shows milliseconds.

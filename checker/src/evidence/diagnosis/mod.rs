@@ -141,8 +141,9 @@ impl Diagnosis {
         let period = Period { from: contradicted.unwrap_or(earliest).time, to };
         diagnosis.period = Some(period);
 
-        let circumstances = Circumstances::new(history, leadership, &assessment.names);
-        diagnosis.accounts[0].synopsis.sentences.extend(circumstances.describe_period(period));
+        let main = &mut diagnosis.accounts[0];
+        let circumstances = Circumstances::new(history, leadership, &assessment.names).with_clock(main.clock);
+        main.synopsis.sentences.extend(circumstances.describe_period(period));
 
         let clock = clock.precise();
         let answering = Period { from: culprit.invoked.time, to: answered.time };

@@ -4,7 +4,7 @@ use super::*;
 use crate::evidence::draw::testing::Script;
 use crate::interface::{Budget, Checker};
 use crate::proof::INTERRUPTED;
-use crate::{Writes, counter, register, set};
+use crate::{Names, Writes, counter, register, set};
 
 fn diagnosis<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
@@ -214,4 +214,64 @@ fn leader_is_described_as_it_was_observed() {
         assert_eq!(found.lines()[1], format!("leader: {sentence}"));
         assert_eq!(found.deposed, sentence.contains("deposed"));
     }
+}
+
+fn synopsis_of<O: Operation>(checker: &dyn Checker<O, O::Ret>, script: &Script, names: Names) -> String {
+    let history = script.history();
+    let mut assessment = checker.assess(&history, &Budget::default());
+    assessment.names = names;
+    let synopsis = Diagnosis::from_assessment(&history, &assessment, None).unwrap().synopsis();
+    format!("{}\n{}\n{}", synopsis.headline, synopsis.sentences.join("\n"), synopsis.figure)
+}
+
+#[test]
+fn sentence_and_timeline_describe_the_same_write() {
+    // The first contradiction is the stale read of `a`, but the loss on `b` matters more.
+    let steps =
+        script("on a, at n1, write 1, read null, read 1, on b, write 2, at n2, write 3, recover, read 2");
+    let text =
+        synopsis_of(&register::register(), &steps, Names::new(6, [("n2".to_owned(), "db".to_owned())]));
+    let lines: Vec<&str> = text.lines().collect();
+    assert_eq!(lines[0], "lost write to b");
+    assert_eq!(
+        lines[1],
+        "db (n2) returned 2 at 81.00 s, but db (n2) had acknowledged a write of 3 at 61.00 s."
+    );
+    assert!(lines.iter().any(|line| line.contains("write 3") && line.ends_with("done at 61.00 s")), "{text}");
+    assert!(!text.contains("write 1") && !text.contains("process"), "{text}");
+}
+
+#[test]
+fn missing_element_is_named() {
+    let text = synopsis_of(&set::set(), &script("at n1, add 12, read [], read [12]"), Names::default());
+    let sentence = "n1 returned an empty set at 11.00 s; the element 12 is missing, but n1 had acknowledged adding it at 1.00 s.";
+    assert_eq!(text.lines().take(2).collect::<Vec<_>>(), ["stale read", sentence]);
+}
+
+#[test]
+fn circumstances_name_only_the_faults_and_leaders_of_the_period() {
+    let mut steps = script("write 1");
+    steps.fault([2, 4], "clock").fault([12, 14], "kill").fault([18, 25], "pause").fault([30, 31], "power");
+    let leaders =
+        [(0, 1), (13, 2), (40, 3)].map(|(time, node)| (Duration::from_secs(time), Some(NodeId(node))));
+    let all = Circumstances::new(
+        &steps.history::<register::Op>(),
+        Some(&leaders.into_iter().collect()),
+        &Names::default(),
+    );
+    let describe = |from, to| all.describe(Duration::from_secs(from), Duration::from_secs(to)).join(" ");
+
+    assert_eq!(describe(0, 1), "No fault had been injected yet.");
+    assert_eq!(describe(5, 6), "No fault was active. Earlier, n1 had a wrong clock from 2.00 s to 4.00 s.");
+    assert_eq!(
+        describe(13, 20),
+        "n1 was killed at 12.00 s and restarted at 14.00 s. n1 was paused from 18.00 s to 25.00 s. \
+         n2 had replaced n1 as leader by 13.00 s."
+    );
+    assert_eq!(
+        describe(0, 50),
+        "The first of 4 faults in that time: n1 had a wrong clock from 2.00 s to 4.00 s. \
+         The last one: n1 lost power at 30.00 s and restarted at 31.00 s. \
+         The leader changed 2 times; n3 had replaced n2 as leader by 40.00 s."
+    );
 }

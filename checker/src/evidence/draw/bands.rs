@@ -29,6 +29,9 @@ pub(crate) struct Fault {
     pub(crate) kind: String,
     #[serde(skip)]
     pub(crate) on: Value,
+    /// When it was in effect. A power failure lets syncs hang for a while before it kills the node.
+    #[serde(skip)]
+    pub(crate) confirmed: u64,
     /// When its heal began. A killed node is restarted then, but the fault only ends when the node responds.
     #[serde(skip)]
     pub(crate) healing: Option<u64>,
@@ -41,7 +44,7 @@ pub(super) struct Band<'a> {
     on: Value,
     from: u64,
     began: u64,
-    lines: u32,
+    confirmed: Option<u64>,
     to: Option<u64>,
     healing: Option<u64>,
     ended: Option<u64>,
@@ -57,7 +60,7 @@ impl<'a> Band<'a> {
             on,
             from: line.index,
             began: line.time,
-            lines: 1,
+            confirmed: None,
             to: None,
             healing: None,
             ended: None,
@@ -96,8 +99,8 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
         let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
         match known {
             Some(band) if heals || waits => band.end_at(op),
-            Some(band) if band.lines == 1 && band.to.is_none() => {
-                band.lines = 2;
+            Some(band) if band.confirmed.is_none() && band.to.is_none() => {
+                band.confirmed = Some(op.time);
                 band.error = op.error.as_deref();
             }
             _ if heals => {}
@@ -128,6 +131,7 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
             awaits: band.f.starts_with("await"),
             kind: band.f.to_owned(),
             on: band.on.clone(),
+            confirmed: band.confirmed.unwrap_or(band.began),
             healing: band.healing,
         }
     });

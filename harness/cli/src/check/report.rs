@@ -91,7 +91,7 @@ pub(super) fn terminal_summary(name: &str, checked: &Checked) -> TerminalSummary
             explain_run(&mut summary, checked);
         }
         (_, Some(why)) => {
-            let mut synopsis = Synopsis::new("this history can't decide the question");
+            let mut synopsis = Synopsis::new("the history proves too little");
             synopsis.add_sentence(why);
             summary.finding(verdict, &synopsis);
         }

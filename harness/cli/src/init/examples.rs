@@ -112,6 +112,12 @@ pub(super) static EXAMPLES: &[Example] = &[
         commands: &["./torn-checkpoint.py    # after `pip install duckdb`"],
     },
     Example {
+        name: "systemd",
+        about: "a systemd unit for each of the three servers",
+        files: files!("docs/examples/systemd": "cache-server.service", "event-store.service", "raft-node.service"),
+        commands: &["systemd-analyze verify ./raft-node.service    # after you have installed raft-node"],
+    },
+    Example {
         name: "slurm",
         about: "a search on many machines, as a job array of Slurm",
         files: files!("docs/examples": "slurm.sh"),

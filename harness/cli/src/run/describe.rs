@@ -43,9 +43,9 @@ pub(super) fn warnings(plan: &Plan, settings: &Settings) -> Vec<String> {
     let first_ends = rhythm.calm + rhythm.on;
     let last_ends = first_ends.saturating_add((rhythm.on + rhythm.off).saturating_mul(earlier_faults));
     let (problem, needed) = match plan.time_limit {
-        limit if limit < first_ends => ("no fault fits into this run".to_owned(), last_ends),
+        limit if limit < first_ends => ("this run is too short for any fault".to_owned(), last_ends),
         limit if limit < last_ends => {
-            (format!("not all {kinds} kinds of fault fit into this run"), last_ends)
+            ("this run is too short for one fault of each kind".to_owned(), last_ends)
         }
         _ => return Vec::new(),
     };
@@ -206,6 +206,9 @@ fn details_with(
     }
     if let Some(same) = commands.same_faults.as_ref().filter(|_| !faults.is_empty()) {
         out.add_whole(format_args!("same faults again: {same}"));
+    }
+    if let Some(outage) = writes.longest_outage() {
+        out.add(format_args!("longest time without a successful write: {:.2} s", outage.as_secs_f64()));
     }
     if let Some(lost) = writes.lost() {
         let at_least = if writes.is_exact() { "" } else { "at least " };

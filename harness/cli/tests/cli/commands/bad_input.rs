@@ -82,7 +82,7 @@ fn format_and_model_are_inferred_and_printed() {
         let output = harness(&["check", &file]);
         assert_eq!(output.status.code(), Some(code), "{file}");
         let said = String::from_utf8_lossy(&output.stdout);
-        let expected = format!("lines of {format}, checked as {model} in ");
+        let expected = format!("lines of {format}, checked as {model}\n");
         assert!(said.contains(&expected), "{said}");
         let json = harness(&["check", &file, "--json"]);
         let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
@@ -99,8 +99,8 @@ fn empty_file_is_an_empty_history() {
         let output = harness(&["check", "/dev/null", "--format", format]);
         assert_eq!(output.status.code(), Some(2), "{format}");
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let expected = "nothing to check: the history has no op of any client\nverdict: unknown\n";
-        assert!(said.ends_with(expected), "{said}");
+        let expected = "Nothing to check: the history has no op of any client.";
+        assert!(said.contains(expected), "{said}");
     }
 }
 
@@ -277,7 +277,7 @@ fn every_checked_workload_has_a_model() {
         let output = harness(&["check", "--model", model, file]);
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(code), "{model}: {said}");
-        assert!(said.contains(&format!("checked as {model} in")), "{said}");
+        assert!(said.contains(&format!("checked as {model}\n")), "{said}");
     }
     // Specific ops need no flag.
     history(&[("generate", "null", "1")]);
@@ -304,7 +304,7 @@ fn model_of_an_interrupted_run_comes_from_its_run_json() {
     let output = harness(&["check", path]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(said.contains("checked as bank in") && said.contains("there is no results.json"), "{said}");
+    assert!(said.contains("checked as bank") && said.contains("there is no results.json"), "{said}");
     write("run.json", "{");
     refused(&["check", path], &["run.json"]);
 }

@@ -92,7 +92,7 @@ fn sessions_allow_stale_reads_but_not_going_back() {
     ];
     assert_checks(&edn(&ops), "", 1, "verdict: invalid");
     assert_checks(&edn(&ops), "--expect monotonic-reads", 0, "not linearizability");
-    assert_checks(&edn(&ops), "--expect read-your-writes", 2, "nothing to check");
+    assert_checks(&edn(&ops), "--expect read-your-writes", 2, "Nothing to check");
     ops.push((1, "read", "nil", "1"));
     assert_checks(
         &edn(&ops),

@@ -35,7 +35,7 @@ fn final_reads_make_a_set_or_a_counter_eventual() {
         };
         for field in [":final? true", ":final true"] {
             assert_checks(&ending_with(whole, field), "", 0, &format!("checked as eventual-{strict}"));
-            assert_checks(&ending_with(stale, field), "", 1, "a final read");
+            assert_checks(&ending_with(stale, field), "", 1, "A final read");
             assert_checks(&ending_with(whole, field), &format!("--model {strict}"), 1, "verdict: invalid");
             assert_checks(&ending_with(whole, field), "--online", 0, "it has final reads");
             assert_checks(&ending_with(whole, field), &format!("--initial {stale}"), 2, "it has final reads");
@@ -145,7 +145,7 @@ fn error_of_several_lines_hides_no_op() {
         let rest = "1\t:invoke\t:write\t2\n1\t:ok\t:write\t2\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t2\n";
         format!("0\t:invoke\t:write\t1\n0\t:info\t:write\t1\tbad answer:\n\n{line}\n{rest}").into_bytes()
     };
-    assert_checks(&with("{:type \"error\"}\n  3 more lines"), "", 0, "3 ops");
+    assert_checks(&with("{:type \"error\"}\n  3 more lines"), "", 0, "3 operations");
     assert_checks(&with("2\t:okay\t:read\t7"), "", 254, "line 4");
 }
 
@@ -231,5 +231,5 @@ fn lease_says_what_it_needs() {
 fn unknown_verdict_says_what_was_not_counted() {
     assert_checks(&edn(&["0 write 1 -> 1", "1 read nil -> nil"]), "", 2, "add --semantics literal");
     let history = String::from_utf8(edn(&["0 write 1 -> 1", "1 read nil -> 1"])).unwrap();
-    assert_checks(history.replacen(":ok", ":info", 1).as_bytes(), "", 2, "the answers contradict nothing");
+    assert_checks(history.replacen(":ok", ":info", 1).as_bytes(), "", 2, "the results contradict nothing");
 }

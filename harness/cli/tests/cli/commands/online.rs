@@ -9,7 +9,7 @@ use super::{BAD, GOOD, harness};
 #[test]
 fn online_check_gives_the_same_verdict() {
     for (history, exit) in [(BAD, 1), (GOOD, 0)] {
-        let output = harness(&["check", "--online", history]);
+        let output = harness(&["check", "--online", "--verbose", history]);
         let text = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(exit), "{text}");
         assert!(text.contains("checked line by line; a line waited"), "{text}");

@@ -91,10 +91,7 @@ fn transactions_are_checked_for_an_isolation_level() {
     let txn = "{:type :invoke :value [[:append 8 1]]}\n{:type :ok :value [[:append 8 1]]}\n";
     fs::write(path, txn).unwrap();
     let (code, out, _) = output(&["check", path]);
-    assert!(
-        code == 0 && out.contains("1 op in 2 lines of edn, checked as transactions (serializable)"),
-        "{out}"
-    );
+    assert!(code == 0 && out.contains("2 lines of edn, checked as transactions (serializable)"), "{out}");
     let (code, _, err) = output(&["check", path, "--isolation", "serialisable"]);
     assert!(code == 254 && err.contains("read-committed, repeatable-read"), "{err}");
     fs::write(path, txn.replace(":ok :value [[:append 8 1]]", ":ok :value [[:append 8 2]]")).unwrap();
@@ -135,7 +132,7 @@ fn files_without_real_time_keep_only_their_sessions() {
         for level in
             ["strong-session-snapshot-isolation", "strong-session-serializable", "strict-serializable"]
         {
-            assert_says(with_file(&format!("check --isolation {level}"), &same), 1, "2 ops in 2 lines");
+            assert_says(with_file(&format!("check --isolation {level}"), &same), 1, "2 lines of");
         }
         assert_says(with_file("check --online", &other), 0, "--online had no effect");
         for command in ["convert --to jsonl", "check --together", "check --model set"] {
@@ -148,7 +145,7 @@ fn files_without_real_time_keep_only_their_sessions() {
 fn texts_in_transactions_are_shown_as_written() {
     let text = r#"{:process 0 :type :fail :value [[:w :x "draft"]]} {:process 1 :type :ok :value [[:r :x "draft"] [:w :y 1]]}"#;
     let (code, said) = with_file("check", text);
-    let sentence = said.lines().find(|line| line.starts_with("G1a"));
+    let sentence = said.lines().find(|line| line.starts_with("  T2 "));
     assert!(code == 1 && sentence.is_some_and(|sentence| sentence.contains("\"draft\"")), "{said}");
 }
 
@@ -241,9 +238,7 @@ fn unknown_run_stays_unknown_when_checked_again() {
     let run = folder.path().to_str().unwrap();
     let (code, text, _) = output(&["check", run]);
     assert_eq!(code, 2);
-    let expected =
-        "the run itself was unknown: no fault had an effect; its history alone is valid\nverdict: unknown\n";
-    assert!(text.ends_with(expected), "{text}");
+    assert!(text.contains("No fault had an effect.\n  The history alone is valid.\n"), "{text}");
     let (code, object) = checked(&[run]);
     assert_eq!((code, &object["verdict"], &object["history"]), (2, &"unknown".into(), &"valid".into()));
 

@@ -65,7 +65,7 @@ fn verdict_and_reason_are_the_same_line_by_line() {
                 reads_both(json!([["r", "x", [1]], ["r", "y", []]])),
             ],
             1,
-            "\nanomalies: ",
+            "note: anomalies: ",
         ),
     ] {
         for flags in [&[][..], &["--online"]] {

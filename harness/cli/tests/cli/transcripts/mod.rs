@@ -4,6 +4,8 @@
 //! any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite` and review the difference.
 //! No transcript starts a cluster: summaries of real runs are rendered from the results in `stored/`.
 
+mod summaries;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
