@@ -162,7 +162,7 @@ impl Client {
     async fn send(&mut self, kind: &HttpRequest, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
         let limit = exchange.limit;
         let deadline = Instant::now() + limit;
-        let late = || AnyError::from(format!("no answer within {limit:?}"));
+        let late = || AnyError::from(format!("no response within {limit:?}"));
         let not_sent = |error: AnyError| Cause::NoEffect.because(format_args!("not sent: {error}"));
 
         // Until the request is handed to the connection, it has had no effect.
@@ -209,6 +209,10 @@ impl Client {
                 let hint = "which is the login page; if it is not, set `page` in [login]";
                 return Err(Cause::Unknown.because(format_args!("{}, {hint}", describe())));
             }
+            Some(Cause::Unknown) => {
+                let why = response::describe_unexpected(response, &kind.ok, has_credentials, secrets);
+                return Err(Cause::Unknown.because(why));
+            }
             Some(cause) => return Err(cause.because(describe())),
             None => {}
         }
@@ -216,7 +220,8 @@ impl Client {
             return Err(Cause::Unknown.because(format_args!("{}, but {why}", response.status())));
         }
         for (name, part) in &kind.take {
-            let missing = || Cause::Unknown.because(format_args!("no `{name}` in {}", describe()));
+            let missing =
+                || Cause::Unknown.because(format_args!("the response has no `{name}`: {}", describe()));
             exchange.taken.insert(name.clone(), response::take(part, response).ok_or_else(missing)?);
         }
         self.service.latest_pages.update(exchange.f, || response::pagination(response));

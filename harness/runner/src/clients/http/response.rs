@@ -2,6 +2,7 @@
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LINK, LOCATION, SET_COOKIE, TRANSFER_ENCODING};
 use http::{HeaderValue, Method, StatusCode};
+use itertools::Itertools as _;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use system_file::{HttpRequest, Take};
@@ -11,6 +12,9 @@ use crate::cluster::interface::pagination::Pagination;
 use crate::settings::secrets::{Secrets, for_each_scalar, is_credential_name};
 
 pub(super) type Response = http::Response<String>;
+
+/// A longer word in the title of a page may be a token.
+const MAX_WORD: usize = 14;
 
 /// The fields in which services explain an error.
 const MESSAGE_FIELDS: [&str; 6] = ["detail", "error", "error_description", "errors", "message", "reason"];
@@ -119,32 +123,78 @@ fn is_error(response: &Response) -> bool {
     response.status().is_client_error() || response.status().is_server_error()
 }
 
-/// Describes a response for the error of an op.
+/// Describes a response for the error of an op, for example `409 Conflict; the body is {"error":"taken"}`.
+pub(super) fn describe(response: &Response, has_credentials: bool, secrets: &Secrets) -> String {
+    format!("{}{}", response.status(), describe_content(response, has_credentials, secrets))
+}
+
+/// Describes a response whose status is not one of the `expected` ones.
+pub(super) fn describe_unexpected(
+    response: &Response,
+    expected: &[u16],
+    has_credentials: bool,
+    secrets: &Secrets,
+) -> String {
+    let content = describe_content(response, has_credentials, secrets);
+    format!("got {}, expected {}{content}", response.status().as_u16(), expected.iter().join(" or "))
+}
+
+/// Returns the part of a description that follows the status. It is empty if the response has no body.
 ///
 /// If a login succeeds at the service but not for the harness, as after a typo in `take`, its response has a live token.
 /// That token may look like anything, so only the structure of such a response is shown.
-pub(super) fn describe(response: &Response, has_credentials: bool, secrets: &Secrets) -> String {
+fn describe_content(response: &Response, has_credentials: bool, secrets: &Secrets) -> String {
     let hides_values = has_credentials && !is_error(response);
-    let text = match location(response) {
-        Some(target) if hides_values => format!("to {}", target.split(['?', '#']).next().unwrap_or_default()),
-        Some(target) => format!("to {target}"),
-        None if hides_values => outline(response),
-        None => response.body().trim().to_owned(),
-    };
-    // A secret that is cut off would not be recognized. An outline has no values that `secrets` could name.
-    let text = if hides_values { secrets.concealed(&text) } else { secrets.concealed_body(&text) };
-    format!("{} {text:.200}", response.status()).trim_end().to_owned()
-}
-
-fn outline(response: &Response) -> String {
+    // Secrets are replaced first, because one that is cut off would not be recognized.
+    if let Some(target) = location(response) {
+        let target = if hides_values { target.split(['?', '#']).next().unwrap_or_default() } else { &target };
+        return format!("; it redirects to {:.200}", secrets.concealed(target));
+    }
+    if is_html(response) {
+        return match page_title(&secrets.concealed(response.body())) {
+            Some(title) if !hides_values || has_only_words(&title) => {
+                format!("; the page title is \"{title:.200}\"")
+            }
+            _ => "; the body is an HTML page".to_owned(),
+        };
+    }
     match body_of(response) {
         Value::Null => String::new(),
-        Value::String(_) => "(the body is not shown, since it may contain credentials)".to_owned(),
-        mut body => {
-            hide_values(&mut body, false);
-            body.to_string()
+        Value::String(_) if hides_values => {
+            "; the body is not shown, since it may contain credentials".to_owned()
         }
+        mut body if hides_values => {
+            hide_values(&mut body, false);
+            format!("; the body is {:.200}", secrets.concealed(&body.to_string()))
+        }
+        _ => format!("; the body is {:.200}", secrets.concealed_body(response.body().trim())),
     }
+}
+
+/// Many services label any plain message as HTML, so the body decides.
+fn is_html(response: &Response) -> bool {
+    let text = body_text(response).trim_start();
+    let start = text[..text.floor_char_boundary(512)].to_ascii_lowercase();
+    start.starts_with('<') && ["<!doctype html", "<html"].iter().any(|tag| start.contains(tag))
+}
+
+fn page_title(page: &str) -> Option<String> {
+    // ASCII lowercase keeps all offsets.
+    let lowercase = page.to_ascii_lowercase();
+    let tag = lowercase.find("<title")?;
+    let start = tag + lowercase[tag..].find('>')? + 1;
+    let end = start + lowercase[start..].find("</title")?;
+    Some(page[start..end].split_whitespace().join(" ")).filter(|title| !title.is_empty())
+}
+
+/// True for a title such as `Sign In - Gitea`, and false for one that may have a token, such as `Success code=4/P7q`.
+fn has_only_words(title: &str) -> bool {
+    let is_word = |word: &str| {
+        let mut letters = word.trim_matches(|letter: char| !letter.is_alphanumeric()).chars();
+        let starts_with_letter = letters.next().is_none_or(char::is_alphabetic);
+        starts_with_letter && word.chars().count() <= MAX_WORD && letters.all(char::is_lowercase)
+    };
+    title.split(' ').all(is_word)
 }
 
 /// Replaces each string and number with `…`, except for error messages.

@@ -109,6 +109,23 @@ async fn truncated_json_is_not_a_success() {
 }
 
 #[tokio::test]
+async fn unexpected_status_is_described_without_raw_html() {
+    let keys = "op.get.request = 'GET /'\nlogin = { request = 'POST /', ok = [303] }";
+    for (response, expected) in [
+        (
+            "200 OK\r\n\r\n<!DOCTYPE html>\n<TITLE lang=en>\n Sign\n In</TITLE>",
+            r#"; the page title is "Sign In""#,
+        ),
+        ("200 OK\r\n\r\n<html><title>Success code=4/P7q</title>", "; the body is an HTML page"),
+        ("200 OK\r\n\r\n<html><title>", "; the body is an HTML page"),
+        ("200 OK\r\n\r\n", ""),
+    ] {
+        let error = Session::new(keys, &[response.as_bytes()]).await.execute("login").await;
+        assert_eq!(error, format!("Unknown: got 200, expected 303{expected}"));
+    }
+}
+
+#[tokio::test]
 async fn failed_login_reveals_no_token() {
     let keys = "op.get.request = 'GET /'\nlogin = { request = 'POST /', take.token = 'token' }";
     for (response, token, shown) in [
