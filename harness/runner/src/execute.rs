@@ -34,12 +34,14 @@ use crate::execution::outcome::Outcome;
 use crate::execution::progress::Progress;
 use crate::folder::Folder;
 use crate::logs::{Follower, Growth};
+use crate::paths::is_file;
 use crate::registry;
 use crate::report::again::Commands;
-use crate::report::{Report, Results, conclude};
+use crate::report::{Report, Results, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
+use crate::systems::saved_file;
 
 /// Carries out a plan. Cancelling ends it early. In any case, no process outlives the call.
 ///
@@ -91,6 +93,7 @@ async fn start(
         if let Some(case) = &settings.overrides.case_file {
             folder.write("case.json", case)?;
         }
+        save_system_file(&settings, &folder)?;
         progress.begun(settings.plan.seed, folder.path());
     }
     let run = Run::new(system, settings.clone(), folder.clone(), cleanup.clone(), progress, cancel);
@@ -99,7 +102,9 @@ async fn start(
         let outcome = Box::pin(run.carry_out()).await;
         let output = follower.finish();
         let (outcome, folder) = if is_in_machine {
-            leave_machine(outcome, &folder, create_folder)?
+            let (outcome, lasting) = leave_machine(outcome, &folder, create_folder)?;
+            save_system_file(&settings, &lasting)?;
+            (outcome, lasting)
         } else {
             (outcome?, folder.clone())
         };
@@ -108,6 +113,12 @@ async fn start(
         conclude(outcome, &output, &settings, &folder, Commands::of_run(&requested, &settings, folder.path()))
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
+    let ended = ended.map(|result| match result {
+        Err(error) if settings.overrides.fails_on_crash => {
+            write_for_startup_crash(&error, &name, &settings).and(Err(error))
+        }
+        other => other,
+    });
 
     // A run that has ended in order has cleaned up already.
     let had_faults = cleanup.has_faults();
@@ -126,6 +137,13 @@ async fn start(
             resume_unwind(panic)
         }
     }
+}
+
+fn save_system_file(settings: &Settings, folder: &Folder) -> Result<(), Error> {
+    if !is_file(&settings.plan.system) {
+        return Ok(());
+    }
+    saved_file::save(Path::new(&settings.plan.system), &settings.layout.secrets, folder)
 }
 
 /// Returns the folder for a run in virtual time.

@@ -3,10 +3,11 @@
 //! `OUT/<system>-<workload>-<nemesis>/<time>-<seed>/` holds
 //!
 //! * `run.json`: the settings, the builds and the machine;
+//! * `system.toml`: the user's system file, without secrets;
 //! * `history.jsonl`: all ops and faults;
 //! * `schedule.toml`: every fault as it was injected, to repeat it;
 //! * `results.json`: the verdict, its evidence, and figures;
-//! * `report.html`: the same as a page for a browser;
+//! * `report.html`: the HTML report;
 //! * `certificate.json`: an order of the ops that explains a valid history;
 //! * `cleanup.json`: what must still be healed or removed, while there is any;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
@@ -151,10 +152,19 @@ impl Folder {
 
     /// Deletes the data of all nodes.
     pub fn drop_data(&self) -> Result<(), Error> {
+        self.drop_from_nodes(&["data", "tmp", AFTER_POWER])
+    }
+
+    /// Deletes the data of all nodes, but not the record of their power failures. Notes on a finding refer to that record.
+    pub(crate) fn drop_data_except_power_failures(&self) -> Result<(), Error> {
+        self.drop_from_nodes(&["data", "tmp"])
+    }
+
+    fn drop_from_nodes(&self, names: &[&str]) -> Result<(), Error> {
         let nodes = self.file(NODES);
         for node in fs::read_dir(&nodes).map_err(Error::file(&nodes))? {
             let node = node.map_err(Error::file(&nodes))?.path();
-            for data in ["data", "tmp", AFTER_POWER].map(|name| node.join(name)) {
+            for data in names.iter().map(|name| node.join(name)) {
                 match fs::remove_dir_all(&data) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     other => other.map_err(Error::file(&data))?,

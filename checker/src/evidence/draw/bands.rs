@@ -33,7 +33,6 @@ pub(crate) struct Fault {
     #[serde(skip)]
     pub(crate) confirmed: u64,
     /// When its heal began. A killed node is restarted then, but the fault only ends when the node responds.
-    #[serde(skip)]
     pub(crate) healing: Option<u64>,
 }
 

@@ -57,7 +57,6 @@ pub(super) fn charts<O: Operation>(history: &History<O, O::Ret>, answers: &Answe
         "columns": columns,
         "lost": { "count": answers.loss.moments.len(), "times": lost },
         "outage": answers.outage.map(|outage| json!({ "from": outage.from, "to": outage.to })),
-        "violation": answers.violation.map(|(_, answered)| answered),
     })
 }
 

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use crate::assessment::Assessment;
 use crate::evidence::draw::text::shortened;
+use crate::evidence::draw::words::client_at;
 use crate::evidence::isolation::{Dependency, DependencyKind};
+use crate::evidence::names::Names;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
 /// How many cases of a proof are drawn.
@@ -69,8 +71,11 @@ impl Figure {
         let witness = assessment.witness()?;
         let anomaly = assessment.isolation_anomaly.as_ref()?;
         let is_by_cases = anomaly.premise.is_some();
-        let mut cycles: Vec<Vec<Node>> =
-            anomaly.cycles.iter().filter_map(|edges| nodes(witness, edges, is_by_cases)).collect();
+        let mut cycles: Vec<Vec<Node>> = anomaly
+            .cycles
+            .iter()
+            .filter_map(|edges| nodes(witness, edges, is_by_cases, &assessment.names))
+            .collect();
         if cycles.is_empty() {
             return None;
         }
@@ -78,30 +83,10 @@ impl Figure {
         cycles.truncate(MAX_CASES);
         Some(Figure { kind: anomaly.label.clone(), premise: anomaly.premise.clone(), cycles, omitted })
     }
-
-    /// What the figure shows, in one line.
-    pub(super) fn headline(&self) -> String {
-        let cycle = &self.cycles[0];
-        if cycle[0].is_assumed {
-            return "Every possible order of these transactions leads to a cycle".to_owned();
-        }
-        let has = |why| cycle.iter().any(|node| node.why == why);
-        let name = match (self.kind.as_str(), cycle.len()) {
-            ("G2-item", 2) => "Write skew",
-            ("G-single", 2) if has(Why::Read) => "Read skew",
-            ("lost update", _) => "Lost update",
-            (kind, _) => kind,
-        };
-        match cycle.len() {
-            _ if has(Why::Omitted) => format!("{name}: a long cycle of transactions has no valid order"),
-            2 => format!("{name}: each of two transactions must come before the other"),
-            count => format!("{name}: each of {count} transactions must come before the next, in a cycle"),
-        }
-    }
 }
 
 /// The transactions of a cycle; `None` if the edges form none.
-fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool) -> Option<Vec<Node>> {
+fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool, names: &Names) -> Option<Vec<Node>> {
     let count = edges.len();
     let is_closed = (0..count).all(|place| edges[place].to == edges[(place + 1) % count].from);
     if count < 2 || !is_closed {
@@ -122,7 +107,7 @@ fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool) -> Option<Vec<N
         let (name, op) = transactions[place];
         Node {
             name: name.to_owned(),
-            client: client(op),
+            client: client(op, names),
             steps: shown_steps(op, marked),
             why: causes[place].why,
             because: causes[place].text.clone(),
@@ -212,14 +197,13 @@ fn wrote(step: &Value) -> String {
     format!("{} {}", if step[0] == "append" { "appended" } else { "wrote" }, short(&step[2]))
 }
 
-fn client(op: &WitnessOp) -> String {
-    let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
+fn client(op: &WitnessOp, names: &Names) -> String {
     let outcome = match op.standing {
         Standing::Acknowledged => "committed",
         Standing::Open => "outcome unknown",
         Standing::Failed => "failed",
     };
-    format!("process {}{node}, {outcome}", op.process)
+    format!("{}, {outcome}", client_at(names, op.process, op.node))
 }
 
 /// The steps of a transaction. Those that are `marked` with the number of an arrow are never left out.

@@ -1,12 +1,17 @@
-//! What the page of a run shows beside its [summary](super::run::RunSummary): coverage, leaders and the nodes' logs.
+//! The parts of a run's report that its [summary](super::run::RunSummary) has no fields for: findings, coverage, leaders
+//! and the nodes' logs.
+
+use std::time::Duration;
 
 use serde::Serialize;
 
 use crate::evidence::diagnosis::Leadership;
+use crate::evidence::synopsis::Synopsis;
 
-/// More about a run. A page with it counts time as the history does, like all other output of the run.
+/// Details of a run. A report that has them uses the clock of the history, like all other output of the run.
 #[derive(Clone, Debug, Default)]
 pub struct RunDetails {
+    pub(super) findings: Vec<ReportedFinding>,
     pub(super) coverage: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) leadership: Leadership,
@@ -14,16 +19,55 @@ pub struct RunDetails {
 }
 
 impl RunDetails {
-    /// `coverage` has the lines on what the run has tried.
+    /// `coverage` has the lines that say what the run has and hasn't tested.
     pub fn new(coverage: Vec<String>, leadership: Leadership) -> RunDetails {
         RunDetails { coverage, leadership, ..RunDetails::default() }
     }
 
-    /// Adds an excerpt of the logs, in the order of time, and notes on them. The page has all of it, so it must be short.
+    /// Adds an excerpt of the logs, in the order of time, and notes on them. The report has all of it, so it must be short.
     #[must_use]
     pub fn with_logs(self, logs: Vec<LogLine>, notes: Vec<String>) -> RunDetails {
         RunDetails { notes, logs, ..self }
     }
+
+    /// Adds the findings and doubts of the run. The first one is the headline of the report.
+    #[must_use]
+    pub fn with_findings(self, findings: Vec<ReportedFinding>) -> RunDetails {
+        RunDetails { findings, ..self }
+    }
+}
+
+/// A finding or a doubt, as a report shows it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReportedFinding {
+    /// Decides which figure the report draws.
+    pub kind: FindingKind,
+    /// The headline and the explanation.
+    pub synopsis: Synopsis,
+    /// When the problem showed, on the clock of the history.
+    pub at: Option<Duration>,
+    /// The IDs of the nodes involved. The report prefers their log lines.
+    pub nodes: Vec<String>,
+}
+
+impl ReportedFinding {
+    /// Creates a finding without a time and without nodes.
+    pub fn new(kind: FindingKind, synopsis: Synopsis) -> ReportedFinding {
+        ReportedFinding { kind, synopsis, at: None, nodes: Vec::new() }
+    }
+}
+
+/// The relation of a finding to the witness of the history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FindingKind {
+    /// The witness proves the finding, so the report draws the witness in place of the figure of the synopsis.
+    Contradiction,
+    /// An invariant of a system file is violated. The witness has the ops that the invariant names, if any.
+    Invariant,
+    /// The finding has nothing to do with the witness.
+    Other,
 }
 
 /// A line of the nodes' logs.
@@ -58,6 +102,6 @@ pub enum LogKind {
     Reported,
     /// The harness says what happened: a start, a kill, a fault.
     Mark,
-    /// The harness says that output is left out.
+    /// The harness says that output is omitted.
     Gap,
 }

@@ -1,27 +1,30 @@
-//! Shows a history as a page for a browser: what was lost, the faults, and which ops contradict each other.
+//! The HTML report of a history. It starts with the main finding and its evidence, and then shows the whole run.
 //!
-//! The page is one file with its style, scripts and data, and loads nothing else. Its size is bounded, however
+//! The report is one file with its style, scripts and data, and loads nothing else. Its size is bounded, however
 //! long the history is. The text is written here; the figures are drawn by scripts, from data in JSON.
 //!
 //! All text from a history or a log is escaped. In the data it is JSON without `<`, and the scripts only ever set
 //! text. So keys and values cannot inject markup.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
 use crate::assessment::{Assessment, Fates};
-use crate::evidence::diagnosis::Diagnosis;
+use crate::evidence::diagnosis::{LOST_WRITE, MISSED_WRITE, STALE_READ};
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
+use crate::evidence::draw::opening::{Opening, Outcome};
 use crate::evidence::draw::text::abridged;
-use crate::evidence::draw::words::{capitalized, details, escaped, facts, footer, sentence};
-use crate::evidence::draw::{cycle, locks, timeline};
+use crate::evidence::draw::words::{details, escaped, facts, footer, sentence};
+use crate::evidence::draw::{contradiction, cycle, locks, timeline};
+use crate::evidence::names::Names;
 use crate::released;
 use crate::verdict::Verdict;
 
-pub use crate::evidence::draw::details::{LogKind, LogLine, RunDetails};
+pub use crate::evidence::draw::details::{FindingKind, LogKind, LogLine, ReportedFinding, RunDetails};
 pub use crate::evidence::draw::run::{Commands, Leader, Program, RunFault, RunSummary, Sent, Untested};
 pub use crate::evidence::draw::totals::Totals;
 
@@ -30,8 +33,10 @@ const TEMPLATE: &str = include_str!("assets/page.html");
 const STYLE: &str = include_str!("assets/page.css");
 
 /// The script that all figures use, and then one for each figure.
-const SCRIPTS: [&str; 7] = [
+const SCRIPTS: [&str; 9] = [
     include_str!("assets/common.js"),
+    include_str!("assets/contradiction.js"),
+    include_str!("assets/context.js"),
     include_str!("assets/cycle.js"),
     include_str!("assets/locks.js"),
     include_str!("assets/charts.js"),
@@ -40,12 +45,12 @@ const SCRIPTS: [&str; 7] = [
     include_str!("assets/timeline.js"),
 ];
 
-/// Makes the page of a history and its verdict.
+/// Renders the report of a history and its verdict.
 pub fn page<O: Operation>(title: &str, history: &History<O, O::Ret>, verdict: &Verdict) -> String {
     run_page(title, history, verdict, &RunSummary::default())
 }
 
-/// Makes the page of a run. Its verdict may be stricter than that on its history.
+/// Renders the report of a run, whose verdict may be stricter than the verdict on its history.
 pub fn run_page<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -55,7 +60,7 @@ pub fn run_page<O: Operation>(
     run_page_with_fates(title, history, verdict, run, None)
 }
 
-/// The same, with what the checker has found out about the writes.
+/// Renders the report of a run whose checker has counted the lost writes.
 pub fn run_page_with_fates<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -66,7 +71,7 @@ pub fn run_page_with_fates<O: Operation>(
     run_page_with_details(title, history, verdict, run, fates, None)
 }
 
-/// The same, with the coverage, the leaders and the logs of a real run.
+/// Renders the report of a real run, with its coverage, leaders and logs.
 pub fn run_page_with_details<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -94,50 +99,88 @@ pub fn report<O: Operation>(
     let witness = assessment.witness();
     let word = if run.verdict.is_empty() { verdict.word() } else { &run.verdict };
     let answers = Answers::of(history, word, assessment, run, more.map(|more| &more.leadership));
+    let ops = answers.totals.map_or(history.attempts.len(), |totals| totals.ops);
+    let outcome = Outcome { verdict: word, reason: run.reason.as_deref(), ops };
+    let findings = more.map_or(&[][..], |more| &more.findings);
+    let opening = Opening::new(findings, &outcome, assessment, &answers.diagnosis);
+
+    // Collect the data of the figures.
     let start = answers.start.unwrap_or_else(|| start(history));
     let cycle = cycle::Figure::of(assessment);
-    let drawn = timeline::choose(history, witness);
-
+    let drawn = timeline::choose(history, witness, opening.time());
+    let described = answers.diagnosis.described_ops().filter(|described| !described.ops.is_empty());
+    let (top_figure, lower_figures) = figures(&opening, &answers, described.is_some(), cycle.is_some());
     let mut scene = json!({
         "start": start,
+        "finding": opening.mark(),
         "faults": answers.faults,
         "leaders": answers.leaders,
+        "contradiction": described.map(|ops| contradiction::figure(history, ops, answers.names, start)),
         "cycle": cycle,
-        "locks": locks::figure(&answers.holds, witness),
+        "locks": locks::figure(&answers.holds, witness, answers.names),
         "charts": charts(history, &answers),
         "timeline": timeline::figure(history, verdict, witness, &drawn, &answers, start),
-        "logs": logs(more, &answers.diagnosis),
+        "logs": logs(more, answers.names),
     });
     make_printable(&mut scene);
     // Without `<`, the data cannot begin any markup.
     let scene = scene.to_string().replace('<', r"\u003c");
 
-    // A graph says it better than the sentence, which then becomes its caption.
-    let reason = escaped(&abridged(&reason(verdict, run)));
-    let reason = if cycle.is_some() {
-        format!("<figure id=\"cycle\" class=\"card\"><figcaption>{reason}</figcaption></figure>")
-    } else {
-        format!("<p class=\"sentence\">{reason}</p>")
-    };
+    // Without a violation, the most important fact is how hard the run has looked for one.
+    let coverage = section("Coverage", &coverage(run, more));
+    let has_violation = word == "invalid" || opening.time().is_some();
+    let (top_coverage, lower_coverage) =
+        if has_violation { (String::new(), coverage) } else { (coverage, String::new()) };
+
     let has_transactions = history.attempts.first().is_some_and(|op| op.op.ask().f == "txn");
     let has_lost_commits = has_transactions && answers.loss.lost > 0;
+    let mut notes = notes(run, more, has_lost_commits);
+    if ops > 0 && word != verdict.word() {
+        notes.push(format!("the verdict on the history alone is {}", verdict.word()));
+    }
     let parts = [
-        ("{{reason}}", reason),
+        ("{{sentences}}", opening.sentences()),
+        ("{{top_figure}}", top_figure),
+        ("{{link_to_others}}", opening.link_to_others()),
+        ("{{other_findings}}", opening.other_findings()),
+        ("{{top_coverage}}", top_coverage),
         ("{{answers}}", answers.html()),
-        ("{{explanation}}", answers.explanation()),
-        ("{{remarks}}", remarks(verdict, run, more, has_lost_commits)),
+        ("{{lower_figures}}", lower_figures),
+        ("{{lower_coverage}}", lower_coverage),
+        ("{{notes}}", section("Notes", &notes)),
         ("{{facts}}", escaped(&abridged(&facts(history, verdict, answers.totals)))),
-        ("{{below}}", witness.map_or_else(String::new, details)),
+        ("{{foot}}", escaped(&footer(history, &drawn, answers.totals))),
+        ("{{witness}}", witness.map_or_else(String::new, |witness| details(witness, answers.names))),
         ("{{faults}}", run.sent() + &run.described_faults()),
         ("{{commands}}", run.commands()),
-        ("{{foot}}", escaped(&footer(history, witness, &drawn.ops, answers.totals))),
         ("{{scene}}", scene),
         ("{{scripts}}", SCRIPTS.join("\n")),
     ];
-    beginning(title, word, &answers.headline(cycle.as_ref()), "") + &filled(TEMPLATE, &parts)
+    beginning(title, word, &opening.headline(), "") + &filled(TEMPLATE, &parts)
 }
 
-/// How every page of the harness begins: its style, the verdict, and the headline inside an open `<main>`.
+/// Returns the HTML of the figure that proves the main finding, and of the other figures. Scripts fill them in.
+fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: bool) -> (String, String) {
+    let placeholder = |id: &str| format!("<figure id=\"{id}\" class=\"card\" hidden></figure>\n");
+    // A missed write also causes a cycle, but that is only a symptom.
+    let is_about_miss = [LOST_WRITE, STALE_READ, MISSED_WRITE].iter().any(|name| answers.diagnosis.has(name));
+    let top = if opening.main.kind != FindingKind::Contradiction || !has_ops {
+        None
+    } else if has_cycle && !is_about_miss {
+        Some("cycle")
+    } else if answers.is_held_twice() {
+        Some("locks")
+    } else {
+        Some("contradiction")
+    };
+    let lower = ["cycle", "locks"].into_iter().filter(|id| Some(*id) != top).map(placeholder).collect();
+    match top {
+        Some(id) => (format!("{}<noscript>{}</noscript>\n", placeholder(id), opening.text_figure()), lower),
+        None => (opening.text_figure(), lower),
+    }
+}
+
+/// Returns the beginning of every HTML report: the style, the verdict, and the headline inside an open `<main>`.
 #[doc(hidden)]
 pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -> String {
     let parts = [
@@ -149,46 +192,46 @@ pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -
     filled(BEGINNING, &parts)
 }
 
-/// The reason of the run's verdict; without one, that of the verdict on the history.
-fn reason(verdict: &Verdict, run: &RunSummary) -> String {
-    match &run.reason {
-        Some(reason) if !matches!(verdict, Verdict::Invalid { .. }) => capitalized(reason),
-        _ => sentence(verdict),
-    }
+/// Returns the lines of the logs, and the name of each node by its ID.
+fn logs(more: Option<&RunDetails>, names: &Names) -> Value {
+    let lines = more.map_or(&[][..], |more| &more.logs);
+    let nodes = lines.iter().filter_map(|line| line.node.as_ref());
+    let names: BTreeMap<_, _> = nodes.map(|node| (node, names.node(node))).collect();
+    json!({ "lines": lines, "names": names })
 }
 
-/// The lines of the logs, and the times of the contradiction among them.
-fn logs(more: Option<&RunDetails>, diagnosis: &Diagnosis) -> Value {
-    let text = format!(
-        "the contradiction{}",
-        diagnosis.anomaly().map_or_else(String::new, |name| format!(": {name}"))
-    );
-    let period = diagnosis
-        .period()
-        .map(|(from, to)| json!({ "from_s": from.as_secs_f64(), "to_s": to.as_secs_f64(), "text": text }));
-    json!({ "lines": more.map_or(&[][..], |more| &more.logs), "period": period })
+/// Returns the sentences that say what was and wasn't tested.
+fn coverage(run: &RunSummary, more: Option<&RunDetails>) -> Vec<String> {
+    let program = run.program.described();
+    let program = (!program.is_empty()).then(|| format!("system under test: {program}"));
+    let counts = more.into_iter().flat_map(|more| more.coverage.iter().cloned());
+    let untested =
+        run.untested.iter().map(|Untested { fault, why }| format!("requested but not tested: {fault} {why}"));
+    program.into_iter().chain(counts).chain(untested).collect()
 }
 
-/// The coverage, what the logs and the checkers remark, the verdict on the history if it differs, faults without effect,
-/// and the program.
-fn remarks(verdict: &Verdict, run: &RunSummary, more: Option<&RunDetails>, has_lost_commits: bool) -> String {
-    let of_run = more.into_iter().flat_map(|more| more.coverage.iter().chain(&more.notes));
-    let mut lines: Vec<String> = of_run.map(|line| capitalized(line)).collect();
-    lines.extend(run.remarks.iter().map(|remark| capitalized(remark)));
+/// Returns the remarks of the logs and the checkers.
+fn notes(run: &RunSummary, more: Option<&RunDetails>, has_lost_commits: bool) -> Vec<String> {
+    let mut notes = more.map_or_else(Vec::new, |more| more.notes.clone());
+    notes.extend(run.remarks.iter().cloned());
     if has_lost_commits {
         let caveat =
-            "No isolation level promises that commits survive, so a level that is not refuted is not a pass.";
-        lines.push(caveat.to_owned());
+            "isolation levels don't promise durability, so a level that is not refuted is not a pass";
+        notes.push(caveat.to_owned());
     }
-    if !run.verdict.is_empty() && run.verdict != verdict.word() {
-        lines.push(format!("The verdict on the history alone is {}.", verdict.word()));
+    notes
+}
+
+/// Returns a card with a paragraph for each line, or an empty string if there are no lines.
+fn section(heading: &str, lines: &[String]) -> String {
+    if lines.is_empty() {
+        return String::new();
     }
-    lines.extend(run.untested.iter().map(|Untested { fault, why }| format!("Not tested: {fault} {why}.")));
-    let program = run.program.described();
-    if !program.is_empty() {
-        lines.push(format!("Tested: {program}"));
-    }
-    lines.iter().fold(String::new(), |out, line| out + "<p>" + &escaped(&abridged(line)) + "</p>\n")
+    let paragraphs = lines.iter().map(|line| format!("<p>{}</p>\n", escaped(&abridged(&sentence(line)))));
+    format!(
+        "<h2>{heading}</h2>\n<section class=\"card remarks\">\n{}</section>\n",
+        paragraphs.collect::<Vec<_>>().concat()
+    )
 }
 
 /// Escapes characters that are invisible or change the direction of text, in all texts of the data.

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::evidence::draw::impact::{Hold, Holds};
+use crate::evidence::names::Names;
 use crate::verdict::Witness;
 
 /// How many holds are drawn before the one that the figure is about, and from that one on.
@@ -11,7 +12,7 @@ const AFTER: usize = 24;
 
 /// The holds of one lock around the overlap of the witness; without one, around the first overlap or the first
 /// hold. `null` if no client held a lock.
-pub(super) fn figure(holds: &Holds, witness: Option<&Witness>) -> Value {
+pub(super) fn figure(holds: &Holds, witness: Option<&Witness>, names: &Names) -> Value {
     let is_named = |hold: &&Hold| witness.is_some_and(|witness| witness.prefix_ends == hold.from.index);
     let overlap = holds.overlapping().find(is_named).or_else(|| holds.overlapping().next());
     let Some(subject) = overlap.or(holds.0.first()) else { return Value::Null };
@@ -33,6 +34,7 @@ pub(super) fn figure(holds: &Holds, witness: Option<&Witness>) -> Value {
     let data = |hold: &&Hold| {
         json!({
             "process": hold.process,
+            "client": names.client(hold.process),
             "from": hold.from,
             "to": hold.to,
             "overlaps": hold.overlaps.and_then(|other| drawn.iter().position(|hold| **hold == holds.0[other])),

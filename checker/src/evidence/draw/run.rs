@@ -1,4 +1,4 @@
-//! The parts of a run's `results.json` that are shown on its page.
+//! The parts of a run's `results.json` that are shown in its HTML report.
 
 use std::fmt::Write as _;
 
@@ -120,7 +120,7 @@ impl RunSummary {
         for Sent { op, requests } in &self.sent {
             let _ = writeln!(out, "<h3>{}</h3>\n<pre>{}</pre>", escaped(op), escaped(&requests.join("\n")));
         }
-        if out.is_empty() { out } else { format!("<h2>What the clients sent</h2>\n{out}") }
+        if out.is_empty() { out } else { format!("<h2>Requests of these operations</h2>\n{out}") }
     }
 
     /// The commands, as HTML.
@@ -139,7 +139,7 @@ impl RunSummary {
         if out.is_empty() {
             out
         } else {
-            format!("<h2>Repeat it</h2>\n<dl class=\"commands\">\n{out}</dl>\n")
+            format!("<h2 id=\"commands\">Commands</h2>\n<dl class=\"commands\">\n{out}</dl>\n")
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The data of the timeline, which shows ops one by one, and of the overview above it.
 //!
 //! Its size is bounded, however long the history is. Ops are drawn if they belong to the witness or are near it,
-//! first those of the same key, then others; without a witness, those at the beginning. All others are only
-//! counted, in the overview.
+//! first those of the same key, then others; without a witness, those around the main finding or at the beginning.
+//! All others are only counted, in the overview.
 //!
 //! Lines on which no drawn op begins or ends take no space. So ops close to each other stay so even if other
 //! keys have a hundred thousand lines in between. Distances therefore do not show time; the axis does.
@@ -21,8 +21,9 @@ use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::impact::Hold;
 use crate::evidence::draw::text::{label, shortened};
 use crate::evidence::draw::totals::Totals;
-use crate::evidence::draw::words::{counted, grouped, pairs};
+use crate::evidence::draw::words::{client_at, counted, grouped, pairs};
 use crate::evidence::explain::witness_op;
+use crate::evidence::names::Names;
 use crate::span::Span;
 use crate::verdict::{Linearization, Verdict, Witness};
 
@@ -47,29 +48,41 @@ const STRIP: usize = 280;
 pub(super) struct Drawn {
     pub(super) ops: Vec<usize>,
     window: (u64, u64),
+    /// The line at which the main finding showed.
+    pub(super) focus: Option<u64>,
     /// The keys of the ops of the witness.
     keys: BTreeSet<Option<Key>>,
 }
 
-pub(super) fn choose<O: Operation>(history: &History<O, O::Ret>, witness: Option<&Witness>) -> Drawn {
-    let Some(witness) = witness.filter(|witness| !witness.ops.is_empty()) else {
+/// Chooses the ops around the witness. If that has no ops, chooses those around the `time` of the main finding.
+pub(super) fn choose<O: Operation>(
+    history: &History<O, O::Ret>,
+    witness: Option<&Witness>,
+    time: Option<u64>,
+) -> Drawn {
+    let witness = witness.filter(|witness| !witness.ops.is_empty());
+    let last_line_until = |time: u64| {
+        let invocations = history.attempts.iter().map(|op| op.invoked);
+        invocations.filter(|at| at.time <= time).map(|at| at.index).max()
+    };
+    let Some(focus) = witness.map(|witness| witness.prefix_ends).or_else(|| last_line_until(time?)) else {
         let ops: Vec<usize> = (0..history.attempts.len().min(MOST_DRAWN)).collect();
         let last = ops.last().map_or(0, |&op| history.attempts[op].invoked.index);
-        return Drawn { ops, window: (0, last), keys: BTreeSet::new() };
+        return Drawn { ops, window: (0, last), focus: None, keys: BTreeSet::new() };
     };
-    let shown: BTreeSet<u64> = witness.ops.iter().map(|op| op.invoked).collect();
+    let shown: BTreeSet<u64> = witness.iter().flat_map(|witness| &witness.ops).map(|op| op.invoked).collect();
     let of_witness = history.attempts.iter().filter(|attempt| shown.contains(&attempt.invoked.index));
     let keys: BTreeSet<Option<Key>> = of_witness.map(|attempt| attempt.key.clone()).collect();
-    let first = shown.first().copied().unwrap_or(0).saturating_sub(AROUND);
-    let last = witness.prefix_ends.saturating_add(AROUND);
-    // Sorted by rank (witness, same key, other keys), then by the distance from the end of the prefix.
+    let first = shown.first().copied().unwrap_or(focus).saturating_sub(AROUND);
+    let last = focus.saturating_add(AROUND);
+    // Sorted by rank (witness, same key, other keys), then by the distance from the focus.
     let mut near: Vec<(u8, u64, usize)> = Vec::new();
     for (place, attempt) in history.attempts.iter().enumerate() {
         let from = attempt.invoked.index;
         let rank = if shown.contains(&from) { 0 } else { 1 + u8::from(!keys.contains(&attempt.key)) };
         let inside = from <= last && from >= first;
         if rank == 0 || inside {
-            near.push((rank, from.abs_diff(witness.prefix_ends), place));
+            near.push((rank, from.abs_diff(focus), place));
         }
     }
     near.sort_unstable();
@@ -78,8 +91,8 @@ pub(super) fn choose<O: Operation>(history: &History<O, O::Ret>, witness: Option
     let mut ops: Vec<usize> = near.into_iter().map(|(_, _, place)| place).collect();
     ops.sort_unstable();
     let line = |op: Option<&usize>| op.map_or(0, |&op| history.attempts[op].invoked.index);
-    let window = (line(ops.first()), line(ops.last()).max(witness.prefix_ends));
-    Drawn { ops, window, keys }
+    let window = (line(ops.first()), line(ops.last()).max(focus));
+    Drawn { ops, window, focus: Some(focus), keys }
 }
 
 // --- the data of the page -------------------------------------------------------------------------
@@ -92,14 +105,13 @@ pub(super) fn figure<O: Operation>(
     answers: &Answers<'_>,
     start: u64,
 ) -> Value {
-    let lanes = Lanes::of(history, drawn);
+    let lanes = Lanes::of(history, drawn, answers.names);
     let shown = witness.map_or(&[][..], |witness| &witness.ops);
     let orders = match verdict {
         Verdict::Valid { linearization: Some(linearization), .. } => orders(linearization, history, drawn),
         _ => FxHashMap::default(),
     };
     let holds: FxHashMap<u64, &Hold> = answers.holds.0.iter().map(|hold| (hold.asked, hold)).collect();
-    let ends = witness.map(|witness| witness.prefix_ends);
     let culprit = witness.and_then(Witness::culprit).map(|op| op.invoked);
     let ops = drawn.ops.iter().map(|&place| {
         let attempt = &history.attempts[place];
@@ -117,7 +129,7 @@ pub(super) fn figure<O: Operation>(
             "label": label(&witness_op(&span, false, false), VALUE),
             "name": witness.zip(known).and_then(|(witness, op)| witness.name_of(op)),
             "hold": holds.get(&from).map(|hold| json!({ "to": hold.to })),
-            "tip": tip(attempt, start),
+            "tip": tip(attempt, start, answers.names),
             "needed": needed,
             "named": known.is_some_and(|op| op.named),
             "culprit": needed && culprit == Some(from),
@@ -134,13 +146,13 @@ pub(super) fn figure<O: Operation>(
         }),
         "needs": witness.is_some_and(|witness| witness.ops.iter().any(|op| op.needed)),
         "since": witness.and_then(|witness| witness.since),
-        "ends": ends,
+        "focus": drawn.focus,
         "lines": lines,
         "window": [drawn.window.0, drawn.window.1],
         "density": answers.totals.map_or_else(|| density(history), Totals::density),
         "caption": format!(
-            "The whole history: {} in {} lines. All lines are equally wide, whatever their time. The frame is the part drawn below, which scrolls.",
-            counted(answers.totals.map_or(history.attempts.len(), |totals| totals.ops), "op"),
+            "The whole history has {} in {} lines. The frame marks the part that is drawn below. Widths count lines, not time.",
+            counted(answers.totals.map_or(history.attempts.len(), |totals| totals.ops), "operation"),
             grouped(lines)
         ),
     })
@@ -162,16 +174,13 @@ struct Lanes {
 }
 
 impl Lanes {
-    fn of<O: Operation>(history: &History<O, O::Ret>, drawn: &Drawn) -> Lanes {
+    fn of<O: Operation>(history: &History<O, O::Ret>, drawn: &Drawn, names: &Names) -> Lanes {
         let ops = drawn.ops.iter().map(|&place| &history.attempts[place]);
         let all: FxHashMap<Process, Option<NodeId>> = ops.map(|op| (op.process, op.node)).collect();
         let mut sorted: Vec<(Option<NodeId>, Process)> =
             all.into_iter().map(|(process, node)| (node, process)).collect();
         sorted.sort_unstable();
-        let name = |(node, process): &(Option<NodeId>, Process)| match node {
-            Some(node) => format!("{node} · p{process}"),
-            None => format!("process {process}"),
-        };
+        let name = |(node, process): &(Option<NodeId>, Process)| client_at(names, *process, *node);
         Lanes {
             names: sorted.iter().map(name).collect(),
             of: sorted.iter().enumerate().map(|(lane, &(_, process))| (process, lane)).collect(),
@@ -205,12 +214,12 @@ fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
 }
 
 /// The text that appears when the mouse is over an op.
-fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, start: u64) -> String {
+pub(super) fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, start: u64, names: &Names) -> String {
     let seconds = |time: u64| seconds(time.saturating_sub(start));
     let shown = witness_op(&span(attempt), false, false);
-    let node = attempt.node.map_or_else(String::new, |node| format!(" at {node}"));
+    let client = client_at(names, attempt.process, attempt.node);
     let key = attempt.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));
-    let mut tip = format!("{}\nprocess {}{node}{key}\n", label(&shown, 200), attempt.process);
+    let mut tip = format!("{}\n{client}{key}\n", label(&shown, 200));
     let began = attempt.invoked;
     let _ = match attempt.completed {
         Some(ended) => write!(
@@ -222,7 +231,7 @@ fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, start: u64) -> String {
             seconds(ended.time),
             grouped(ended.time.saturating_sub(began.time) / 1_000)
         ),
-        None => write!(tip, "index {}, never answered\nfrom {}", began.index, seconds(began.time)),
+        None => write!(tip, "index {}, no response\nfrom {}", began.index, seconds(began.time)),
     };
     match &attempt.outcome {
         history::Outcome::Ok(_) => {}

@@ -1,70 +1,73 @@
-//! The texts of a page: the reason of the verdict, the facts behind it, and which ops cannot be reordered.
+//! The text of a report below its opening, and helpers for numbers, names and escaping.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use history::{Attempt, History, Key, Operation, printable_lines};
+use history::{History, Key, NodeId, Operation, Process, printable_lines};
 
 use crate::evidence::draw::text::{label, shortened};
+use crate::evidence::draw::timeline::Drawn;
 use crate::evidence::draw::totals::Totals;
-use crate::verdict::{By, Verdict, Why, Witness, WitnessOp};
+use crate::evidence::names::Names;
+use crate::verdict::{By, Verdict, Witness, WitnessOp};
 
 /// How many characters of a value are shown.
 const VALUE: usize = 40;
 
-pub(super) fn sentence(verdict: &Verdict) -> String {
-    match verdict {
-        Verdict::Valid { .. } => "Every answer can be explained.".to_owned(),
-        Verdict::Unknown { why: Why::OutOfTime, .. } => "No verdict: the time limit was reached.".to_owned(),
-        Verdict::Unknown { why: Why::OutOfMemory, .. } => {
-            "No verdict: the memory limit was reached.".to_owned()
-        }
-        Verdict::Invalid { witness } => capitalized(&witness.sentence),
+/// Returns a message with a capital letter, unless it starts with a name such as `n1` or `db (n2)`.
+pub(super) fn capitalized(message: &str) -> String {
+    let (first_word, rest) = message.split_once(' ').unwrap_or((message, ""));
+    let is_plain_word = first_word.trim_end_matches([':', ',']).bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_role = rest.starts_with("(n");
+    let mut message = message.to_owned();
+    if is_plain_word && !is_role && !first_word.is_empty() {
+        message[..1].make_ascii_uppercase();
+    }
+    message
+}
+
+/// Returns a message as a sentence of its own.
+pub(super) fn sentence(message: &str) -> String {
+    let period = if message.ends_with('.') { "" } else { "." };
+    capitalized(message) + period
+}
+
+/// Returns `client 3 at db (n2)`.
+pub(super) fn client_at(names: &Names, process: Process, node: Option<NodeId>) -> String {
+    match node {
+        Some(node) => format!("{} at {}", names.client(process), names.node(node)),
+        None => names.client(process),
     }
 }
 
-/// A reason as a sentence of its own. If it begins with the name of a node, that is not capitalized.
-pub(super) fn capitalized(reason: &str) -> String {
-    let is_name = reason.split(' ').next().is_some_and(|word| word.contains(|c: char| c.is_ascii_digit()));
-    if is_name {
-        return format!("{reason}.");
-    }
-    let mut letters = reason.chars();
-    let first = letters.next().map(|first| first.to_uppercase().collect::<String>());
-    format!("{}{}.", first.unwrap_or_default(), letters.as_str())
-}
-
+/// Returns the sentences above the timeline, which say how the history was checked.
 pub(super) fn facts<O: Operation>(
     history: &History<O, O::Ret>,
     verdict: &Verdict,
     totals: Option<&Totals>,
 ) -> String {
-    let torn = if history.torn.is_some() { " Its last line is torn." } else { "" };
+    let torn = if history.torn.is_some() { " The last line of the history is incomplete." } else { "" };
     match verdict {
         Verdict::Valid { linearization: Some(found), .. } => {
             let keys = found.keys.len() + totals.map_or(0, |totals| totals.omitted_keys);
             format!(
-                "An order was found for the ops of {}, and verified. Dots show when each took effect.{torn}",
+                "The checker found and verified a valid order for {}. Dots show when each operation took effect.{torn}",
                 if keys == 1 {
-                    "the one key".to_owned()
+                    "the operations".to_owned()
                 } else {
-                    format!("each of {} keys", grouped(keys as u64))
+                    format!("each of the {} keys", grouped(keys as u64))
                 }
             )
         }
         Verdict::Valid { .. } | Verdict::Unknown { .. } => torn.trim_start().to_owned(),
-        Verdict::Invalid { witness } if witness.by.engine == By::INVARIANT => {
-            format!(
-                "An invariant of the system file is violated. This is one example; there may be more.{torn}"
-            )
-        }
+        Verdict::Invalid { witness } if witness.by.engine == By::INVARIANT => torn.trim_start().to_owned(),
         Verdict::Invalid { witness } => {
             let of_key = of_key(witness.key.as_ref());
             let needed = witness.ops.iter().filter(|op| op.needed).count();
             let mut facts = match needed {
                 0 => String::new(),
-                1 => "This answer cannot be explained".to_owned(),
-                _ => format!("These {needed} answers contradict each other"),
+                1 => "The highlighted result is impossible".to_owned(),
+                _ => format!("The {needed} highlighted results contradict each other"),
             };
             if needed > 0 {
                 facts.push_str(&witness.irrelevant());
@@ -73,8 +76,8 @@ pub(super) fn facts<O: Operation>(
                 facts.push('.');
             }
             let ends = witness.prefix_ends;
-            let _ = write!(facts, " Up to index {ends} the history{of_key} cannot be explained");
-            facts.push_str(if witness.shortest { "; up to the line before, it can." } else { "." });
+            let _ = write!(facts, " The history{of_key} is invalid at index {ends}");
+            facts.push_str(if witness.shortest { ", and valid before it." } else { "." });
             let _ = write!(facts, " Checked by {}, since {}.{torn}", witness.by.engine, witness.by.since);
             facts.push_str(" This is one example; there may be more violations.");
             facts.trim_start().to_owned()
@@ -86,33 +89,21 @@ fn of_key(key: Option<&Key>) -> String {
     key.map_or_else(String::new, |key| format!(" of key {key}"))
 }
 
+/// Returns the sentence below the timeline, which says how much of the history it shows.
 pub(super) fn footer<O: Operation>(
     history: &History<O, O::Ret>,
-    witness: Option<&Witness>,
-    drawn: &[usize],
+    drawn: &Drawn,
     totals: Option<&Totals>,
 ) -> String {
     let ops = totals.map_or(history.attempts.len(), |totals| totals.ops);
-    if ops == drawn.len() {
-        return "All ops are drawn.".to_owned();
+    if ops == drawn.ops.len() {
+        return "All operations are drawn.".to_owned();
     }
-    let same_key = |attempt: &&Attempt<O, O::Ret>| witness.is_some_and(|witness| attempt.key == witness.key);
-    let all = history.attempts.iter().filter(same_key).count();
-    let here = drawn.iter().filter(|&&op| same_key(&&history.attempts[op])).count();
-    let near = match witness {
-        Some(witness) => format!(
-            "those around the contradiction{}.",
-            witness.key.as_ref().map_or_else(String::new, |key| {
-                format!("; {} of those left out have the same key, {key}", grouped((all - here) as u64))
-            })
-        ),
-        None => "the first ones.".to_owned(),
-    };
-    format!(
-        "{} of {} ops are drawn, {near} The rest is counted in the strip above the timeline.",
-        grouped(drawn.len() as u64),
-        grouped(ops as u64)
-    )
+    let (count, all) = (grouped(drawn.ops.len() as u64), grouped(ops as u64));
+    match drawn.focus {
+        Some(_) => format!("{count} of {all} operations are drawn, from around the finding."),
+        None => format!("The first {count} of {all} operations are drawn."),
+    }
 }
 
 /// The pairs of needed ops of which one had ended before the other began, without those that follow from two
@@ -133,20 +124,23 @@ pub(super) fn pairs(witness: &Witness) -> Vec<(&WitnessOp, &WitnessOp)> {
 }
 
 /// The ops that cannot be reordered, and all ops of the witness, as HTML.
-pub(super) fn details(witness: &Witness) -> String {
+pub(super) fn details(witness: &Witness, names: &Names) -> String {
+    if witness.ops.is_empty() {
+        return String::new();
+    }
     let mut out = String::new();
     let pairs = pairs(witness);
     if !pairs.is_empty() {
-        out.push_str("<h2>Why these ops cannot be reordered</h2>\n<ol class=\"pairs\">\n");
+        out.push_str("<h2>Why these operations can’t be reordered</h2>\n<ol class=\"pairs\">\n");
         for (one, two) in pairs {
             let end = one.completed.unwrap_or_default();
-            let (one, two, from) = (named(one), named(two), two.invoked);
+            let (one, two, from) = (named(one, names), named(two, names), two.invoked);
             let line = format!("{one} ended at index {end}, before {two} began at {from}");
             let _ = writeln!(out, "<li>{}</li>", escaped(&line));
         }
         out.push_str("</ol>\n");
     }
-    out.push_str("<h2>The ops of the contradiction</h2>\n<table><tr><th></th><th>process</th><th>op</th><th>began</th><th>ended</th></tr>\n");
+    out.push_str("<h2>The operations involved</h2>\n<table><tr><th></th><th>client</th><th>operation</th><th>from index</th><th>to index</th></tr>\n");
     for op in &witness.ops {
         let is_culprit = op.completed == Some(witness.prefix_ends) && !witness.lacks_culprit();
         let (class, mark) = match (op.needed, is_culprit) {
@@ -155,29 +149,26 @@ pub(super) fn details(witness: &Witness) -> String {
             (false, _) => ("", ""),
         };
         let mark = witness.name_of(op).map_or_else(|| mark.to_owned(), escaped);
-        let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
         let ended = op.completed.map_or_else(|| "never".to_owned(), |line| line.to_string());
         let _ = writeln!(
             out,
-            "<tr><td class=\"mark{class}\">{mark}</td><td>process {}{}</td><td class=\"op\">{}</td><td>{}</td><td>{ended}</td></tr>",
-            op.process,
-            escaped(&node),
+            "<tr><td class=\"mark{class}\">{mark}</td><td>{}</td><td class=\"op\">{}</td><td>{}</td><td>{ended}</td></tr>",
+            escaped(&client_at(names, op.process, op.node)),
             escaped(&label(op, 200)),
             op.invoked
         );
     }
     out.push_str("</table>\n");
     if !witness.states.is_empty() {
-        let states = format!("Possible states before: {}.", witness.states.join(", "));
+        let states = format!("Possible states before the last operation: {}.", witness.states.join(", "));
         let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&shortened(&states, 600)));
     }
     out
 }
 
-/// Such as "process 3's read 7 at n1".
-fn named(op: &WitnessOp) -> String {
-    let node = op.node.map_or_else(String::new, |node| format!(" at {node}"));
-    format!("process {}’s {}{node}", op.process, label(op, VALUE))
+/// Such as "read 7 (client 3 at n1)".
+fn named(op: &WitnessOp, names: &Names) -> String {
+    format!("{} ({})", label(op, VALUE), client_at(names, op.process, op.node))
 }
 
 /// Such as "1 write" or "1,200 writes".

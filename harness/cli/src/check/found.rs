@@ -12,6 +12,7 @@ use frontend::exit::Refusal;
 use history::{
     Attempt, History, Kind, Line, Observation, Operation, Pairing, Reader, TimeUnit, Txn, Untyped,
 };
+use runner::report::html_of_stored_run;
 use terminal::source::{self, Remarks, RunRecord, Source};
 use terminal::{overwrite, threads};
 
@@ -284,9 +285,13 @@ fn write_page(
     let said = run.map(|run| run.summary.clone()).unwrap_or_default();
     let reason = reason.map(str::to_owned);
     let summary = RunSummary { verdict: verdict.to_string(), reason, remarks, ..said };
-    let details = run.map(|run| run.details(found.diagnosis.as_ref()));
-    let title = path.display().to_string();
-    let text = html::report(&title, history, assessment, &summary, details.as_ref());
+    let diagnosis = found.diagnosis.as_ref();
+    let of_real_run = run
+        .and_then(|run| html_of_stored_run(run.directory(), history, assessment, diagnosis, summary.clone()));
+    let text = of_real_run.unwrap_or_else(|| {
+        let details = run.map(|run| run.details(diagnosis));
+        html::report(&path.display().to_string(), history, assessment, &summary, details.as_ref())
+    });
     let text = text + overwrite::PAGE;
     std::fs::write(page, text)
         .map_err(|error| Refusal::wrong(format_args!("--html {}: {error}", page.display())))

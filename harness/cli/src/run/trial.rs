@@ -43,22 +43,24 @@ pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (Stri
         }
         let works = nodes.values().any(Attempts::works);
         let _ = write!(out, "{f}: {}", if works { "works" } else { "does not work" });
-        // A replica may refuse writes, so one node is enough.
+        // A replica may reject writes, so one node is enough.
         for (node, attempts) in nodes.iter().filter(|(_, attempts)| !attempts.works()) {
             let _ =
-                write!(out, "; {node} answered: {}", printable(attempts.usual_error().unwrap_or("nothing")));
+                write!(out, "; {node} responded: {}", printable(attempts.usual_error().unwrap_or("nothing")));
         }
         out.push('\n');
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     works &= !reads.find_nothing();
-    // An invariant that finds a violation works, too.
+    // A violation doesn't keep a system from being tested.
     for Finding { name, verdict, reason, .. } in &results.invariants {
-        let is_decided = *verdict != Ruling::Unknown;
-        let state =
-            if is_decided { "works".to_owned() } else { format!("does not work: {}", printable(reason)) };
+        let state = match verdict {
+            Ruling::Valid => "ran and holds".to_owned(),
+            Ruling::Invalid => format!("ran and is violated: {}", printable(reason)),
+            _ => format!("could not be evaluated: {}", printable(reason)),
+        };
         let _ = writeln!(out, "invariant \"{}\": {state}", printable(name));
-        works &= is_decided;
+        works &= *verdict != Ruling::Unknown;
     }
     let can = if works { "can" } else { "cannot" };
     let _ = writeln!(out, "{} {can} be tested with {workload}", plan.system);

@@ -14,7 +14,7 @@ use crate::page::{escape, frame_without_verdict};
 /// A summary can quote a whole response of the system under test.
 const MAX_SUMMARY: usize = 300;
 
-const STYLE: &str = "a { color: var(--ok); }
+const STYLE: &str = "
 .runs { list-style: none; margin: 0; padding: 4px 20px; }
 .runs li { display: grid; grid-template-columns: 8em 1fr auto; gap: 2px 16px; padding: 10px 0; align-items: baseline; }
 .runs li + li { border-top: 1px solid color-mix(in srgb, currentColor 15%, transparent); }
@@ -22,7 +22,7 @@ const STYLE: &str = "a { color: var(--ok); }
 .runs .interrupted, .runs .running { background: #6b7280; color: #fff; }
 .runs .name, .runs .summary { overflow-wrap: anywhere; min-width: 0; }
 .runs .summary { grid-column: 2 / -1; }
-.runs .facts { white-space: nowrap; font-size: 13px; }
+.runs .facts { margin: 0; white-space: nowrap; font-size: 13px; }
 @media (max-width: 700px) { .runs li { grid-template-columns: 1fr; } .runs .summary { grid-column: auto; } }";
 
 /// Renders a page that lists these runs, newest first. Its links are relative to the output directory.

@@ -17,7 +17,7 @@ use super::{PastRun, RunKind, file_name, time_in_name};
 /// The files that the engines write. A temporary copy has the suffix `.new`.
 const FILES: &str = "case.json certificate.json history.edn history.jsonl hosts life.json messages.jsonl nodes.log \
     ops.txt replay.json report.html results.edn results.json run.json schedule.toml script.txt small-history.jsonl \
-    small-schedule.toml small-trace.txt stderr stdout trace.txt traffic.pcapng latest .gitignore";
+    small-schedule.toml small-trace.txt stderr stdout system.toml trace.txt traffic.pcapng latest .gitignore";
 /// The directories whose contents are written by nodes or user programs.
 const FOREIGN_CONTENT: &str = "agree data heal node-files node-logs nodes setup systems tries version";
 /// The output of an interrupted run's nodes can be this much newer than its last own file.

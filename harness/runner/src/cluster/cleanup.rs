@@ -269,7 +269,7 @@ impl Cleanup {
                     tell(&done);
                     // A list that is too long does no harm: each item can be undone twice.
                     if let Err(error) = self.remove(item) {
-                        tracing::warn!("{error}");
+                        tracing::warn!("could not update the list of pending cleanup: {error}");
                     }
                 }
                 Err(what) => left.push(what.to_string()),

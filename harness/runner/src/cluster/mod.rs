@@ -283,7 +283,7 @@ impl Cluster {
                 let signal = self.layout.stop_signal(*node);
                 scope.spawn(move || {
                     if let Err(error) = process.stop_with(signal, STOP) {
-                        tracing::warn!(pid = process.pid(), %error, "a node could not be stopped");
+                        tracing::warn!("could not stop {node} (process {}): {error}", process.pid());
                     }
                 });
             }
@@ -410,7 +410,12 @@ impl Cluster {
         };
         let late = runtime.block_on(async { tokio::time::timeout(RESTART, answer).await });
         if late.is_err() {
-            tracing::warn!(?nodes, "restarted, but not all of these nodes respond");
+            for node in &silent {
+                let (node, waited) = (self.layout.node_names().node(node), RESTART.as_secs());
+                tracing::warn!(
+                    "{node} is not back yet: it hasn't responded within {waited} s of its restart"
+                );
+            }
         }
         silent
     }

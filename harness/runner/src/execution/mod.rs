@@ -9,7 +9,7 @@ pub mod drive;
 mod effects;
 mod failover;
 pub(crate) mod findings;
-mod invariants;
+pub(crate) mod invariants;
 pub mod latency;
 mod long_history;
 mod moments;

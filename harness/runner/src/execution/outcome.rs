@@ -1,10 +1,12 @@
 //! What the course of a run hands to the report.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::doubt::Doubt;
 use super::findings::{Failings, Program, Sent};
+use super::invariants::QueryRecord;
 use super::ops::Checked;
 use super::play::Played;
 use super::recorder::Recorder;
@@ -32,6 +34,8 @@ pub(crate) struct Ending {
     pub(crate) coverage_notes: Vec<String>,
     /// What clients sent for the ops that contradict each other.
     pub(crate) sent: Vec<Sent>,
+    /// The record of each invariant that is a query, by its name.
+    pub(crate) queries: BTreeMap<String, QueryRecord>,
     /// The faults.
     pub(crate) played: Played,
     /// What the run has tried.

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
-use crate::cluster::disks::Repair;
+use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::aftermath::{self, Aftermath};
@@ -106,6 +106,8 @@ pub struct Played {
     aftermath: Aftermath,
     /// The restarts that became necessary after disk faults.
     pub(crate) repairs: Vec<Repair>,
+    /// The data that power failures have destroyed, in the order of time.
+    pub(crate) power_losses: Vec<PowerLoss>,
 }
 
 impl Played {

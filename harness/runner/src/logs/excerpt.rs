@@ -1,8 +1,7 @@
-//! Chooses the lines of `nodes.log` that a page shows.
+//! Chooses the lines of `nodes.log` that the HTML report shows.
 //!
-//! With a contradiction, these are from shortly before the first fault that can have caused it to shortly after it, and
-//! otherwise from the whole run. If a node has more lines than its share, it keeps those that are nearest to a mark, a
-//! reported line or the contradiction.
+//! If the main finding has a time, the lines are from before it and from shortly after it. Otherwise they are from the whole
+//! run. If a node has more lines than its share, it keeps those that are nearest to a mark, a reported line or the finding.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
@@ -21,7 +20,7 @@ use super::format::{parse, shown};
 const MAX_LINES: usize = 900;
 const MAX_MARKS: usize = 300;
 const MAX_TEXT: usize = 400;
-/// How much is shown before the first fault and after the contradiction, in seconds.
+/// How much is shown before the first fault and after the finding, in seconds.
 const MARGIN: f64 = 2.0;
 /// Each further line that a node prints at one time counts as this much farther away, so that no burst takes all the room.
 const BURST_PENALTY: f64 = 0.005;
@@ -46,15 +45,36 @@ struct Column {
     burst: (f64, u32),
 }
 
-/// The lines of a run's logs for its page, in the order of time. There are none if the folder has no logs.
-pub(crate) fn excerpt(folder: &Path, diagnosis: Option<&Diagnosis>) -> Vec<LogLine> {
+/// The part of a run that matters for a finding. All times are in seconds.
+#[derive(Clone, Copy)]
+pub(crate) struct Focus {
+    /// The time of the first event that may have caused the finding.
+    cause: f64,
+    /// The times at which the evidence begins and ends.
+    evidence: [f64; 2],
+}
+
+impl Focus {
+    /// Returns the focus for a finding at this time, which anything earlier may have caused.
+    pub(crate) fn at(time: Duration) -> Focus {
+        Focus { cause: f64::MIN, evidence: [time.as_secs_f64(); 2] }
+    }
+
+    /// Returns `None` if the history has no times.
+    pub(crate) fn of_contradiction(diagnosis: &Diagnosis) -> Option<Focus> {
+        let (from, to) = diagnosis.period()?;
+        let cause = diagnosis.first_fault().map_or(from, |fault| fault.min(from));
+        Some(Focus { cause: cause.as_secs_f64(), evidence: [from, to].map(|time| time.as_secs_f64()) })
+    }
+}
+
+/// Returns the lines for the report of a run, in the order of time. There are none if the directory has no logs.
+pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>) -> Vec<LogLine> {
     let path = folder.join(FILE);
-    let period =
-        diagnosis.and_then(Diagnosis::period).map(|(from, to)| [from, to].map(|time| time.as_secs_f64()));
-    let first_fault = diagnosis.and_then(Diagnosis::first_fault).map_or(f64::MAX, |time| time.as_secs_f64());
-    let window =
-        period.map_or(f64::MIN..=f64::MAX, |[from, to]| from.min(first_fault) - MARGIN..=to + MARGIN);
-    choose(&path, &window, period.as_ref().map_or(&[], |ends| ends))
+    match focus {
+        Some(Focus { cause, evidence }) => choose(&path, &(cause - MARGIN..=evidence[1] + MARGIN), &evidence),
+        None => choose(&path, &(f64::MIN..=f64::MAX), &[]),
+    }
 }
 
 /// The lines of the window that are nearest to these moments, to marks and to reported lines.

@@ -1,9 +1,11 @@
 //! A line of `nodes.log`: seconds, node, one character for its kind, and the text.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
 use checker::draw::html::{LogKind, LogLine};
 use history::printable;
+use itertools::Itertools as _;
 use nemesis::NodeId;
 
 /// How many bytes of a node's line are read. The rest is skipped.
@@ -22,6 +24,15 @@ pub(super) fn written(seconds: f64, node: Option<NodeId>, kind: LogKind, text: &
     format!("{seconds:9.3} {node:<3} {symbol} {}\n", printable(&text.replace('\t', "    ")))
 }
 
+/// Removes ANSI escape sequences, such as the colors of a server's log.
+pub(super) fn without_escapes(text: &str) -> Cow<'_, str> {
+    if !text.contains('\x1b') {
+        return Cow::Borrowed(text);
+    }
+    // An unfinished sequence must not swallow the lines that follow.
+    text.split('\n').map(anstream::adapter::strip_str).join("\n").into()
+}
+
 /// The parts of a line that was [`written`].
 pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
     let (seconds, rest) = line.trim_start().split_once(' ')?;
@@ -32,7 +43,7 @@ pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
     Some((seconds, (node != CLUSTER).then_some(node), *kind, text))
 }
 
-/// A line for the page.
+/// Returns a line for the HTML report.
 pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str, max: usize) -> LogLine {
     LogLine::new(seconds, node.map(str::to_owned), kind, shortened(text, max))
 }

@@ -25,11 +25,9 @@ pub(super) fn is_fatal(line: &str) -> bool {
         return *level == b'F';
     }
 
-    // Terminal colors end with `m`, which must not become a part of the next word.
-    let plain = if start.contains('\x1b') { &without_colors(start) } else { start };
-    let mut rest = plain;
+    let mut rest = start;
     while let Some(from) = rest.find(|letter: char| letter.is_ascii_alphabetic()) {
-        let before = &plain[..plain.len() - rest.len() + from];
+        let before = &start[..start.len() - rest.len() + from];
         let length = rest[from..].find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let (word, after) = rest[from..].split_at(length.unwrap_or(rest.len() - from));
         let is_among = |levels: &[&str]| levels.iter().any(|level| level.eq_ignore_ascii_case(word));
@@ -61,12 +59,6 @@ fn stands_as_level(before: &str, word: &str, after: &str) -> bool {
     is_field || is_enclosed || is_label || !word.contains(|letter: char| letter.is_ascii_lowercase())
 }
 
-fn without_colors(text: &str) -> String {
-    let mut parts = text.split("\x1b[");
-    let first = parts.next().into_iter();
-    first.chain(parts.map(|part| part.split_once('m').map_or(part, |(_, text)| text))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -81,7 +73,6 @@ mod tests {
             r#"{"t":{"$date":"2026"},"s":"F",  "c":"ASSERT"}"#,
             "time=\"2026\" level=panic msg=gone",
             "2026/12/27 [emerg] 7#0: bind() failed",
-            "\x1b[1;31mFATAL\x1b[0m no disk",
             "panic: runtime error: index out of range",
             "thread 'main' (7) panicked at src/main.rs:2:5:",
         ] {

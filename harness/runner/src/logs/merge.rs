@@ -13,7 +13,7 @@ use nemesis::NodeId;
 use system_file::OutputPatterns;
 
 use super::follower::Growth;
-use super::format::{read_line, written};
+use super::format::{read_line, without_escapes, written};
 use super::reported::LogReport;
 
 /// How many bytes of all nodes are copied, and how many are searched.
@@ -43,7 +43,7 @@ pub(crate) struct Merge<'a> {
     /// From this time on, the harness stops the nodes, which some servers call fatal.
     pub(crate) stopped: f64,
     pub(crate) patterns: &'a BTreeMap<NodeId, OutputPatterns>,
-    /// Replaces the secrets in a line. The page and the report quote this file.
+    /// Replaces the secrets in a line. The results and the HTML report quote this file.
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
 }
 
@@ -171,7 +171,7 @@ impl Merge<'_> {
                 return Ok(());
             }
             source.position += length;
-            let line = (self.conceal)(&String::from_utf8_lossy(&bytes));
+            let line = (self.conceal)(&without_escapes(&String::from_utf8_lossy(&bytes)));
             let line = line.trim_end();
             let reported =
                 if is_searched { sink.report.search(node, chunk.seconds, line, patterns) } else { 0 };
@@ -194,9 +194,9 @@ impl Merge<'_> {
             source.position = next;
         }
         if has_room && sink.room == 0 {
-            sink.write(chunk.seconds, None, LogKind::Gap, "the file is full: further output is left out")?;
+            sink.write(chunk.seconds, None, LogKind::Gap, "the file is full: further output is omitted")?;
         } else if has_room && left_out > 0 {
-            sink.write(chunk.seconds, Some(node), LogKind::Gap, &format!("{left_out} bytes are left out"))?;
+            sink.write(chunk.seconds, Some(node), LogKind::Gap, &format!("{left_out} bytes omitted"))?;
         }
         Ok(())
     }

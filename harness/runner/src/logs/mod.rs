@@ -6,10 +6,10 @@
 //!
 //! ```text
 //!     7.575 -   * fault: kill n1
-//!     7.694 n1  * process 81 ended (signal 9)
+//!     7.694 n1  * process 81 exited (signal 9)
 //!     9.116 n2  | [INFO] raft: election won
 //!     9.204 n2  ! [CRITICAL] state machine may have diverged
-//!     9.350 n3  ~ 52133888 bytes are left out
+//!     9.350 n3  ~ 52133888 bytes omitted
 //! ```
 //!
 //! Not here: log files that a node opens by itself.
@@ -22,7 +22,7 @@ mod merge;
 pub(crate) mod quotes;
 mod reported;
 
-pub(crate) use self::excerpt::excerpt;
+pub(crate) use self::excerpt::{Focus, excerpt};
 pub(crate) use self::follower::{Follower, Growth};
 pub(crate) use self::merge::{Mark, Merge};
 pub use self::reported::{LogReport, ReportedLine};

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
-use super::format::shortened;
+use super::format::{shortened, without_escapes};
 use super::levels::{is_fatal, is_rust_panic};
 
 /// How many bytes at the end of a file are read. A Go program prints all its stacks after the reason.
@@ -119,7 +119,7 @@ fn read(path: &Path, from: u64, length: u64) -> String {
     if let Ok(mut file) = File::open(path) {
         drop(file.seek(SeekFrom::Start(from)).and_then(|_| file.take(length).read_to_end(&mut bytes)));
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    without_escapes(&String::from_utf8_lossy(&bytes)).into_owned()
 }
 
 #[cfg(test)]
@@ -137,6 +137,8 @@ mod tests {
         assert_eq!(quoted("starting\nno such file\n\n").0, "last line of its output: no such file");
         let panic = "thread 'main' panicked at a.rs:2:5:\nno room\nnote: run with a backtrace\n";
         assert_eq!(quoted(panic).0, "fatal line of its output: thread 'main' panicked at a.rs:2:5: no room");
+
+        assert_eq!(quoted("\x1b[1;31mno such file\x1b[0m\n").0, "last line of its output: no such file");
 
         let survived = quoted("FATAL: no such role\nready\nout of memory\n").0;
         assert_eq!(survived, "fatal line of its output: FATAL: no such role; last line: out of memory");

@@ -53,7 +53,7 @@ fn lines_get_the_time_of_the_run_and_stay_text() {
     let mut nodes = Nodes::new();
     nodes.print(500, 1, "listening\r\n\nhalf a ");
     nodes.print(2000, 2, b"\x1b[31m<b>\xff\r    9.000 n1  * forged\n");
-    nodes.print(4000, 1, "line\nCRITICAL:\tentry 7 diverged\nCRITICAL:\tentry 8 diverged\n");
+    nodes.print(4000, 1, "line\n\x1b[1;31mCRITICAL\x1b[0m:\tentry 7 diverged\nCRITICAL:\tentry 8 diverged\n");
     nodes.print(11_000, 2, "FATAL: shutting down");
     let (merged, report) = nodes.merge(1 << 20, 1 << 20);
     let expected = [
@@ -61,7 +61,7 @@ fn lines_get_the_time_of_the_run_and_stay_text() {
         "   -0.500 n1  | listening",
         "   -0.500 n1  | half a line",
         "    1.000 n2  * started",
-        "    1.000 n2  | \\u001b[31m<b>\u{fffd}\\u000d    9.000 n1  * forged",
+        "    1.000 n2  | <b>\u{fffd}\\u000d    9.000 n1  * forged",
         "    2.000 -   * kill n1 begins",
         "    3.000 n1  ! CRITICAL:    entry 7 diverged",
         "    3.000 n1  ! CRITICAL:    entry 8 diverged",

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use checker::draw::html::{self, RunSummary};
 use checker::{Assessment, Leadership, Verdict, Writes};
 use engine::Verdict::Invalid;
 use history::{History, Operation};
@@ -16,9 +15,9 @@ use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
 use crate::logs::Growth;
 use crate::report::again::Commands;
-use crate::report::details::{page_details, write_logs};
+use crate::report::details::write_logs;
 use crate::report::judgment::{Facts, Judgment};
-use crate::report::{Figures, Report, Results, note_on_service, suspects};
+use crate::report::{Figures, Report, Results, html, note_on_service, suspects};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
@@ -58,7 +57,8 @@ pub(crate) fn conclude(
         diagnosis,
     } = facts.judge(&history);
     suspects::count_as_tried(&findings, &mut ending.played, &mut ending.coverage, &mut untested);
-    let shown = shown_assessment(&checked);
+    let mut shown = shown_assessment(&checked);
+    shown.names = settings.names();
 
     let played = ending.played;
     let mut report = Report {
@@ -78,24 +78,25 @@ pub(crate) fn conclude(
     };
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&report, layout, &played));
-    coverage_notes.extend(ending.shortage.clone());
+    coverage_notes.extend(ending.shortage);
     let durability_note = note_on_durability(layout, &played);
 
     // Explain a run that is not valid.
-    let mut explanations = if report.is_valid() { Vec::new() } else { ending.explanations };
-    explanations.extend(ending.upgrades);
-    report.notes.extend(explanations.iter().cloned());
+    if !report.is_valid() {
+        report.notes.extend(ending.explanations);
+    }
+    report.notes.extend(ending.upgrades);
     report.notes.extend(unused_doubts);
 
     // Add the figures and the faults.
-    report.data = keep_data(folder, plan.keep.keeps(report.is_valid()))?;
+    report.data = keep_data(folder, plan.keep.keeps(report.is_valid()), !findings.is_empty())?;
     report.figures = Figures::new(tally, report.leaders.len() as u64, ending.lasted);
     report.figures.check_seconds = checked.took.as_secs_f64();
     report.skipped = played.skipped_lines();
     report.skipped.extend(played.missed_moments);
     report.faults = played.faults;
 
-    // Write the page and the results.
+    // Write the HTML report and the results.
     let writes = count_writes(&checked, &history, verdict == Invalid);
     let mut results = Results {
         own_faults: played.own.reports,
@@ -114,21 +115,14 @@ pub(crate) fn conclude(
     results.report.checks = checked.checks;
     for (finding, check) in findings {
         results.checks_of_findings.extend(check.map(|check| (finding.signature.clone(), check)));
-        // The HTML report shows the reason and the checks anyway.
-        let is_reason =
-            results.report.reason.as_ref().is_some_and(|reason| reason.contains(&finding.sentence));
-        if check.is_none() && !is_reason {
-            explanations.push(format!("{}: {}", finding.signature, finding.sentence));
-        }
         results.findings.push(finding);
     }
     let note = note_on_service(&results.nodes_without_service);
-    coverage_notes.extend(note.iter().chain(&durability_note).cloned());
+    coverage_notes.extend(note.into_iter().chain(durability_note));
     results.report.notes.extend(coverage_notes.iter().cloned());
     results.coverage_notes = coverage_notes;
-    explanations.extend(note.into_iter().chain(durability_note).chain(ending.shortage));
-    write_page(&results, &history, &shown, explanations, settings, folder)?;
     keep_certificates(folder, &mut results.report.checks, checked.totals.is_none())?;
+    html::write(&results, &history, &shown, settings, folder)?;
     folder.write_json("results.json", &results)?;
     Ok(results)
 }
@@ -149,27 +143,6 @@ fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, i
     }
 }
 
-/// Writes the HTML report.
-fn write_page<O: Operation>(
-    results: &Results,
-    history: &History<O, O::Ret>,
-    shown: &Assessment,
-    explanations: Vec<String>,
-    settings: &Settings,
-    folder: &Folder,
-) -> Result<(), Error> {
-    let checks = &results.report.checks;
-    let Settings { plan, workload, .. } = settings;
-    let title =
-        format!("{}, {workload}, faults: {}, seed {}", plan.system, settings.fault_names(), plan.seed);
-    let remarks = checks.iter().flat_map(|check| check.remarks.iter().cloned()).chain(explanations).collect();
-    let summary = RunSummary { remarks, ..results.report.summary(results.fault_lines()) };
-    let Results { coverage, leadership, logs, diagnosis, .. } = results;
-    let details = page_details(folder.path(), coverage, leadership, logs, diagnosis.as_ref());
-    let page = html::report(&title, history, shown, &summary, Some(&details));
-    folder.write("report.html", page)
-}
-
 /// The leaders, if the run has observed them. A single node says nothing by leading.
 fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
     if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
@@ -181,10 +154,13 @@ fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadershi
     leadership.iter().map(convert).collect()
 }
 
-/// Deletes the data of the nodes unless it is to be kept, and returns what is left.
-fn keep_data(folder: &Folder, is_kept: bool) -> Result<Option<KeptData>, Error> {
+/// Deletes the data of the nodes unless it is to be kept, and returns what is left. The files that a power failure has
+/// left are the evidence for a finding, so they stay with it.
+fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Option<KeptData>, Error> {
     if is_kept {
         folder.fetch_data()?;
+    } else if has_findings {
+        folder.drop_data_except_power_failures()?;
     } else {
         folder.drop_data()?;
     }
@@ -198,6 +174,10 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
         return None;
     }
     if let LeaderSource::Assumed(node) = layout.leader {
+        // The nodes of an application are usually all alike, and have no leader to find.
+        if !layout.ops.is_empty() {
+            return None;
+        }
         return Some(format!(
             "the leader is not known, so faults at the leader hit {node}, which is assumed to lead; the key `leader` \
              says how to find it"

@@ -1,4 +1,4 @@
-//! Joins the nodes' output with what the harness did, for `nodes.log` and for the page.
+//! Joins the nodes' output with what the harness did, for `nodes.log` and for the HTML report.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,10 +16,10 @@ use crate::cluster::disks::Repair;
 use crate::error::Error;
 use crate::execution::play::Played;
 use crate::folder::Folder;
-use crate::logs::{self, Growth, LogReport, Mark, Merge};
+use crate::logs::{self, Focus, Growth, LogReport, Mark, Merge};
 use crate::settings::layout::Layout;
 
-/// What the page of the run in this folder shows beside its history and summary.
+/// Returns the coverage, leaders and logs for the HTML report of the run in this directory.
 pub fn page_details(
     folder: &Path,
     coverage: &Coverage,
@@ -28,7 +28,7 @@ pub fn page_details(
     diagnosis: Option<&Diagnosis>,
 ) -> RunDetails {
     let details = RunDetails::new(coverage.lines(), leadership.clone());
-    details.with_logs(logs::excerpt(folder, diagnosis), logs.lines())
+    details.with_logs(logs::excerpt(folder, diagnosis.and_then(Focus::of_contradiction)), logs.lines())
 }
 
 /// Writes `nodes.log`, unless the run has started no node. `zero` is the time 0 of the history.
@@ -101,7 +101,7 @@ fn marks_of_processes(lines: &[NemesisOp]) -> Vec<Mark> {
             mark(
                 line.time,
                 process,
-                format!("process {} ended ({})", process["pid"], process["status"].as_str()?),
+                format!("process {} exited ({})", process["pid"], process["status"].as_str()?),
             )
         }));
         // A heal is recorded when the node answers, which is after its first lines. The line before is the request.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use checker::{Circumstances, Diagnosis, Names, Witness};
 use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
-use nemesis::{Fault, Time};
+use nemesis::Time;
 
 use crate::cluster::failures::NodeFailure;
 use crate::execution::findings::Check;
@@ -34,21 +34,8 @@ impl Timeline<'_> {
         self.list_faults(finding, from, to);
         let mut synopsis = finding.synopsis();
         synopsis.sentences.extend(self.circumstances.describe(from, to));
-        self.add_damage(&mut synopsis, from, to);
+        self.damage(finding, from, to).iter().for_each(|message| synopsis.add_sentence(message));
         finding.synopsis = Some(synopsis);
-    }
-
-    /// Says which data the last fault in this period has destroyed, if any. That is often the cause of the problem.
-    fn add_damage(&self, synopsis: &mut Synopsis, from: Duration, to: Duration) {
-        let (from, to) = (Time::default().after(from), Time::default().after(to));
-        let mut active =
-            self.played.faults.iter().filter(|fault| fault.began <= to && fault.heal_effective >= from);
-        let destructive = active.rfind(|report| {
-            report.took_effect && matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
-        });
-        if let Some(report) = destructive {
-            synopsis.add_sentence(&report.because);
-        }
     }
 
     /// Sets the time and the faults of a finding, which scripts read.
@@ -123,7 +110,7 @@ impl Timeline<'_> {
         let mut synopsis = diagnosis.synopsis();
         if let Some((from, to)) = diagnosis.period() {
             self.list_faults(&mut main, from, to);
-            self.add_damage(&mut synopsis, from, to);
+            self.damage(&main, from, to).iter().for_each(|message| synopsis.add_sentence(message));
         }
         main.synopsis = Some(synopsis);
 

@@ -1,49 +1,174 @@
-//! Turns the violated invariants of a system file into findings.
+//! Turns the violated invariants of a system file into findings, and explains them.
+//!
+//! The explanation answers what a user asks first: when did the invariant fail, which operations came just before, and
+//! did the system repair the damage?
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::{Finding, Kind};
-use history::{History, Operation};
+use checker::Witness;
+use engine::{Finding, Kind, Synopsis};
+use history::{Attempt, History, Moment, Operation, Outcome};
 use itertools::Itertools as _;
+use serde_json::Value;
 use workload::application::{self, Ruling};
 
+use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::report::findings::{CheckFinding, Timeline};
+
+/// A summary has room for this many operations.
+const MAX_OPS: usize = 5;
+/// Arguments, results and errors are cut after this many characters.
+const MAX_VALUE: usize = 44;
+
+/// The results of all invariants of a run.
+pub(super) struct Invariants<'a> {
+    pub(super) results: &'a [application::Finding],
+    /// The record of each query, by the name of its invariant.
+    pub(super) queries: &'a BTreeMap<String, QueryRecord>,
+    /// The index of the check that has read the results, and its witness. That shows only the first violation.
+    pub(super) check: usize,
+    pub(super) witness: &'a Witness,
+}
 
 impl Timeline<'_> {
     /// Returns a finding for each violated invariant of the system file.
     pub(super) fn of_invariants<O: Operation>(
         &self,
-        invariants: &[application::Finding],
-        check: usize,
+        invariants: &Invariants<'_>,
         history: &History<O, O::Ret>,
     ) -> Vec<CheckFinding> {
-        // The check of an application has a witness only for the first violation.
-        let mut check = Some(check);
         let mut findings = Vec::new();
-        for application::Finding { name, reason, ops, anomaly, .. } in
-            invariants.iter().filter(|one| one.verdict == Ruling::Invalid)
-        {
+        for violation in invariants.results.iter().filter(|result| result.verdict == Ruling::Invalid) {
+            let application::Finding { name, reason, anomaly, .. } = violation;
             let anomaly = anomaly.map_or_else(String::new, |anomaly| format!(" ({anomaly})"));
             let signature = format!("invariant: {name}{anomaly}");
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.former_signatures.push(format!("history: {}", application::NAME));
 
-            // An invariant may name either line of an operation.
-            let named = history.attempts.iter().filter(|attempt| {
+            // An invariant may name either line of an operation. The witness adds those that have the values of a row.
+            let is_first = findings.is_empty();
+            let mut indexes = violation.ops.clone();
+            if is_first {
+                indexes.extend(invariants.witness.ops.iter().map(|op| op.invoked));
+            }
+            let is_named = |attempt: &&Attempt<O, O::Ret>| {
                 let mut lines = [Some(attempt.invoked), attempt.completed].into_iter().flatten();
-                lines.any(|line| ops.contains(&line.index))
-            });
-            finding.ops = named.clone().map(|attempt| attempt.invoked.index).collect();
-            finding.nodes =
-                named.filter_map(|attempt| attempt.node).unique().map(|node| node.to_string()).collect();
+                lines.any(|line| indexes.contains(&line.index))
+            };
+            let named = history.attempts.iter().filter(is_named).collect_vec();
+            finding.ops = named.iter().map(|attempt| attempt.invoked.index).collect();
+            finding.nodes = named
+                .iter()
+                .filter_map(|attempt| attempt.node)
+                .unique()
+                .map(|node| node.to_string())
+                .collect();
+
             let is_its_line = |line: &&history::NemesisOp| {
                 application::Finding::recorded_in(line).iter().any(|one| one.name == *name)
             };
             if let Some(line) = history.nemesis.iter().find(is_its_line) {
+                let query = invariants.queries.get(name);
+                let at = Moment { index: line.index, time: line.time };
+                let mut synopsis = explain(violation, at, query);
+                let is_watched = query.is_some_and(|query| query.final_state.is_some());
+                if !named.is_empty() {
+                    synopsis.figure = self.table("Operations involved:", &named);
+                } else if is_watched {
+                    synopsis.figure =
+                        self.table("The last writes before the violation:", &last_writes(history, at));
+                }
+                finding.synopsis = Some(synopsis);
                 finding = self.placed_at(finding, Duration::from_nanos(line.time));
             }
-            findings.push((finding, check.take()));
+            findings.push((finding, is_first.then_some(invariants.check)));
         }
         findings
     }
+
+    /// Lists the last few of these operations below a heading. Returns an empty string if there are none.
+    fn table<O: Operation>(&self, heading: &str, ops: &[&Attempt<O, O::Ret>]) -> String {
+        if ops.is_empty() {
+            return String::new();
+        }
+        let client = |op: &Attempt<O, O::Ret>| {
+            let at = op.node.map(|node| format!(" at {}", self.names.node(node)));
+            self.names.client(op.process) + &at.unwrap_or_default()
+        };
+        let rows = ops.iter().tail(MAX_OPS).map(|op| (seconds(op.invoked.time), client(op), describe(op)));
+        let rows = rows.collect_vec();
+        let time_width = rows.iter().map(|(time, ..)| time.len()).max().unwrap_or_default();
+        let client_width = rows.iter().map(|(_, client, _)| client.chars().count()).max().unwrap_or_default();
+        let mut rows = rows
+            .iter()
+            .map(|(time, client, op)| format!("{time:>time_width$}  {client:client_width$}  {op}"));
+        format!("{heading}\n{}", rows.join("\n"))
+    }
+}
+
+/// Returns the synopsis of a violation that was recorded at this moment, without its figure.
+fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRecord>) -> Synopsis {
+    let application::Finding { name, reason, .. } = violation;
+    let mut synopsis = Synopsis::new(format!("invariant violated: \"{name}\""));
+    let time = seconds(at.time);
+    let Some(QueryRecord { last_held, final_state: Some(final_state), .. }) = query else {
+        synopsis.add_sentence(&format!("it failed at the end of the run ({time}): {reason}"));
+        if query.is_some_and(|query| query.could_be_watched) {
+            let hint = "to see when it first fails, add `every = \"200ms\"` to the invariant";
+            synopsis.hint = Some(hint.to_owned());
+        }
+        return synopsis;
+    };
+
+    let before = last_held.map(|time| format!("held at {}, and ", seconds(time.0))).unwrap_or_default();
+    synopsis.add_sentence(&format!("it {before}first failed at {time}: {reason}"));
+    synopsis.add_sentence(match final_state {
+        FinalState::Violated => "it was still violated at the end of the run",
+        FinalState::Holds => "the violation was temporary: the invariant held again at the end of the run",
+        FinalState::NotChecked => "it could not be checked again at the end of the run",
+    });
+    synopsis
+}
+
+/// Returns the last operations before this moment that may have changed the data.
+fn last_writes<O: Operation>(history: &History<O, O::Ret>, before: Moment) -> Vec<&Attempt<O, O::Ret>> {
+    let earlier = history.attempts.iter().filter(|op| op.invoked.index < before.index);
+    earlier.filter(|op| op.op.is_write() && !op.failed()).tail(MAX_OPS).collect()
+}
+
+/// Returns, for example, `book {"seat":7} → ok {"id":3}`.
+fn describe<O: Operation>(op: &Attempt<O, O::Ret>) -> String {
+    let asked = op.op.ask();
+    let outcome = match &op.outcome {
+        Outcome::Ok(ret) => {
+            let answered = op.op.answer(ret);
+            let result = answered.result.or((answered.value != asked.value).then_some(answered.value));
+            format!("ok{}", value(&result.unwrap_or_default()))
+        }
+        Outcome::Fail(why) => format!("failed: {}", cut(why)),
+        Outcome::Info(why) => format!("outcome unknown: {}", cut(why)),
+    };
+    format!("{}{} → {outcome}", asked.f, value(&asked.value))
+}
+
+/// Returns a value after a space, or nothing if it is empty.
+fn value(value: &Value) -> String {
+    match value.to_string().as_str() {
+        "null" | "[]" | "{}" => String::new(),
+        text => format!(" {}", cut(text)),
+    }
+}
+
+/// Returns the beginning of a string, on one line.
+fn cut(text: &str) -> String {
+    let text = history::printable(text);
+    match text.char_indices().nth(MAX_VALUE) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
+    }
+}
+
+fn seconds(nanoseconds: u64) -> String {
+    format!("{:.2} s", Duration::from_nanos(nanoseconds).as_secs_f64())
 }

@@ -15,6 +15,7 @@ use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
 use super::findings::{CheckFinding, Timeline};
+use super::invariants::Invariants;
 use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Doubt, Reason};
 use crate::execution::findings::{Check, Untested};
 use crate::execution::ops::Checked;
@@ -172,7 +173,9 @@ impl Facts<'_> {
             let diagnosis = Diagnosis::from_assessment(history, &assessment, Some(self.leadership));
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
-                findings.extend(timeline.of_invariants(invariants, index, history));
+                let queries = &self.ending.queries;
+                let invariants = Invariants { results: invariants, queries, check: index, witness };
+                findings.extend(timeline.of_invariants(&invariants, history));
             } else {
                 let of_check = timeline.of_contradiction(check, witness, &diagnosis);
                 findings.extend(of_check.into_iter().map(|finding| (finding, Some(index))));

@@ -2,9 +2,11 @@
 
 pub mod again;
 mod conclude;
+mod damage;
 mod details;
 pub mod figures;
 mod findings;
+mod html;
 mod invariants;
 mod judgment;
 mod results;
@@ -16,12 +18,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use checker::draw::html::{self, RunSummary};
-use nemesis::Time;
 use serde::{Serialize, Serializer};
 
 pub(crate) use self::conclude::conclude;
 pub use self::details::page_details;
+pub use self::html::html_of_stored_run;
+pub(crate) use self::html::write_for_startup_crash;
 pub use self::results::{Results, note_on_service};
 use crate::cluster::leaders::LeaderChange;
 pub use crate::execution::findings::{
@@ -149,34 +151,5 @@ impl Report {
     /// Whether the verdict is `valid`.
     pub fn is_valid(&self) -> bool {
         self.typed_verdict() == engine::Verdict::Valid
-    }
-
-    /// What the report page shows of it, beside the history. `harness check FOLDER` reads the same from `results.json`.
-    pub(crate) fn summary(&self, faults: Vec<String>) -> RunSummary {
-        let Program { system, version, path } = self.program.clone();
-        let path = path.map(|path| path.to_string_lossy().into_owned());
-        let Commands { check, same_faults, repeat } = self.commands.clone();
-        let leaders = self.leaders.iter().map(|change| html::Leader {
-            seconds: change.at.since(Time::default()).as_secs_f64(),
-            leader: change.leader.to_string(),
-        });
-        let untested = self.untested.iter();
-        RunSummary {
-            verdict: self.verdict.to_owned(),
-            reason: self.reason.clone(),
-            program: html::Program { system, version, path },
-            sent: self
-                .sent
-                .iter()
-                .map(|one| html::Sent { op: one.op.clone(), requests: one.requests.clone() })
-                .collect(),
-            remarks: Vec::new(),
-            leaders: leaders.collect(),
-            faults: faults.into_iter().map(|text| html::RunFault { text }).collect(),
-            untested: untested
-                .map(|one| html::Untested { fault: one.fault.to_owned(), why: one.why.to_owned() })
-                .collect(),
-            commands: html::Commands { check, same_faults, repeat },
-        }
     }
 }

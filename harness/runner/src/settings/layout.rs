@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use checker::Names;
 use connection::Remote;
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nix::sys::signal::Signal;
@@ -94,6 +95,21 @@ impl Layout {
     /// Whether some nodes already run, so that the harness does not start them.
     pub fn has_running_nodes(&self) -> bool {
         !self.running.is_empty()
+    }
+
+    /// Returns the names of the nodes, such as `db (n2)`. They have a role only if the cluster has several.
+    pub(crate) fn node_names(&self) -> Names {
+        self.names(0)
+    }
+
+    /// Returns the names of the nodes, and of this many clients.
+    pub(crate) fn names(&self, clients: u64) -> Names {
+        let roles = self.roles.as_slice();
+        let roles = if roles.len() > 1 { roles } else { &[] };
+        let of_nodes = roles
+            .iter()
+            .flat_map(|role| role.nodes().iter().map(|node| (node.to_string(), role.name().to_owned())));
+        Names::new(clients, of_nodes)
     }
 
     pub(crate) fn stop_signal(&self, node: NodeId) -> Signal {

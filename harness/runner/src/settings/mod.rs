@@ -46,12 +46,7 @@ impl Settings {
 
     /// The names that evidence gives to the clients and nodes of this run.
     pub(crate) fn names(&self) -> checker::Names {
-        let roles = self.layout.roles.as_slice();
-        let roles = if roles.len() > 1 { roles } else { &[] };
-        let of_nodes = roles
-            .iter()
-            .flat_map(|role| role.nodes().iter().map(|node| (node.to_string(), role.name().to_owned())));
-        checker::Names::new(self.plan.concurrency() as u64, of_nodes)
+        self.layout.names(self.plan.concurrency() as u64)
     }
 
     /// Whether any fault is requested.

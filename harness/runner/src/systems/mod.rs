@@ -5,6 +5,7 @@ mod described;
 pub(crate) mod load;
 mod network_choice;
 mod plan_check;
+pub(crate) mod saved_file;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 // The whole run over time: writes, reads, latency and errors on one time axis. Faults are bands behind the charts.
-// Above them are the labels of faults, changes of leader, lost writes and the longest outage.
+// Above them are the labels of the main finding, faults, changes of leader, lost writes and the longest outage.
 if (scene.charts) {
   const container = byId("charts");
-  const { columns, last, lost, outage, violation } = scene.charts;
+  const { columns, last, lost, outage } = scene.charts;
   const [LEFT, RIGHT] = [52, 16];
   const [TITLE, PLOT, GAP] = [22, 62, 10];
   const [LABEL_ROW, MAX_LABEL_ROWS] = [18, 8];
@@ -22,7 +22,7 @@ if (scene.charts) {
     },
     hasReads && { title: [["reads", "read"], [" per second"]], bars: { read: column => column.reads.ok } },
     {
-      title: [["latency in ms: median, faint p99"]],
+      title: [["latency in ms: median, and p99 (faint)"]],
       points: { read: column => column.reads, ok: column => column.writes },
     },
     hasErrors && {
@@ -42,6 +42,10 @@ if (scene.charts) {
   // What is labelled above the charts, the most important first. Events without `to` are moments.
   function events() {
     const all = [];
+    if (scene.finding) {
+      const text = fitted(`${seconds(scene.finding.time, 1)}: ${scene.finding.text}`, Math.min(container.clientWidth - 8, 520));
+      all.push({ text, paint: "culprit", from: scene.finding.time });
+    }
     if (lost.count > 0) {
       all.push({ text: `${counted(lost.count, "write")} lost`, paint: "culprit", from: lost.times[0], ticks: lost.times });
     }
@@ -49,7 +53,6 @@ if (scene.charts) {
       const text = `no write for ${((outage.to - outage.from) / 1e9).toFixed(1)} s`;
       all.push({ text, paint: "info", ...outage });
     }
-    if (violation !== null) all.push({ text: "violation", paint: "culprit", from: violation });
     for (const fault of injected) {
       all.push({ text: fault.label, paint: "fault", from: fault.began, to: fault.ended ?? Infinity, isFault: true });
     }
@@ -166,7 +169,7 @@ if (scene.charts) {
     ].join("\n");
   }
 
-  byId("over-time").hidden = false;
+  byId("over-time").hidden = byId("to-chart").hidden = false;
   drawResponsively(() => {
     const width = container.clientWidth;
     const plotWidth = width - LEFT - RIGHT;

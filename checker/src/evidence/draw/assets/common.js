@@ -1,5 +1,5 @@
 "use strict";
-// What all figures use. Text from a history is only ever set as `textContent`.
+// Helpers for all figures. Text from a history is only ever set as `textContent`.
 
 const scene = JSON.parse(document.getElementById("scene").textContent);
 const byId = id => document.getElementById(id);
@@ -79,6 +79,19 @@ function roundUp(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return [1, 2, 5, 10].map(factor => factor * power).find(round => round >= value);
 }
+
+// --- log lines ---
+
+// A node's own timestamp repeats the harness's, and needs much room. The hover text has the whole line.
+const DATE = /\[?\d{4}[-/]\d\d[-/]\d\d[T ]|\d+:[A-Z] \d\d \w{3} \d{4} /; // ISO 8601, or the format of Redis
+const TIME = /\d\d:\d\d:\d\d([.,]\d+)?(Z|[+-]\d\d:?\d\d| UTC)?\]?/;
+const TIMESTAMP = new RegExp(`^\\s*(${DATE.source})${TIME.source}\\s+`);
+const WARNING = /\b(warn|warning|error|err|fatal|critical|panic)\b/i;
+const ELECTION = /\belect|leader|candidate|vote|primary|master|failover|promot/i;
+
+const isOutput = line => line.kind === "output" || line.kind === "reported";
+const isWarning = line => WARNING.test(line.text.slice(0, 80));
+const toneOf = line => line.kind === "output" && isWarning(line) ? "warning" : line.kind;
 
 // --- tooltips ---
 

@@ -2,7 +2,7 @@
 // The arrows are drawn afterwards, between the measured boxes.
 if (scene.cycle) {
   const figure = byId("cycle");
-  const caption = figure.querySelector("figcaption");
+  figure.hidden = false;
 
   // The least width for two columns of cards, and the distance of a vertical arrow from the left edge of its cards.
   const TWO_COLUMNS = 640;
@@ -121,6 +121,6 @@ if (scene.cycle) {
       if (cycle[0].is_assumed) addHtml(figure, "h4", "", `Case ${number + 1} of ${cycles.length + omitted}`);
       addGraph(cycle);
     });
-    figure.append(caption);
+    addHtml(figure, "figcaption", "", "An arrow points to a transaction that must come later. No order satisfies all arrows of a cycle.");
   });
 }

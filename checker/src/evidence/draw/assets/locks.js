@@ -32,8 +32,8 @@ if (scene.locks) {
 
   function describe(hold) {
     const at = moment => isTimed ? `${seconds(moment.time, 3)} (index ${moment.index})` : `index ${moment.index}`;
-    const other = hold.overlaps === null ? "" : `\nwhile process ${holds[hold.overlaps].process} held it`;
-    return `process ${hold.process} held the lock\nfrom ${at(hold.from)}\nto ${hold.to ? at(hold.to) : "the end"}${other}`;
+    const other = hold.overlaps === null ? "" : `\nwhile ${holds[hold.overlaps].client} held it`;
+    return `${hold.client} held the lock\nfrom ${at(hold.from)}\nto ${hold.to ? at(hold.to) : "the end"}${other}`;
   }
 
   function addHold(svg, hold, x, top) {
@@ -58,13 +58,13 @@ if (scene.locks) {
     const title = addHtml(figure, "h3", "", `Who held ${key === null ? "the lock" : key}`);
     const width = title.clientWidth;
     const height = processes.length * ROW + AXIS;
-    const names = textWidth(`process ${Math.max(...processes)}`) + 12;
+    const names = Math.max(...holds.map(hold => textWidth(hold.client))) + 12;
     const x = time => names + (time - first) / (last - first) * (width - names - 2);
     const svg = addSvg(figure, "svg", { width, height, role: "img", "aria-label": "the holds of the lock over time" });
 
     addAxis(svg, x, width, height);
     processes.forEach((process, row) => {
-      addSvg(svg, "text", { x: 0, y: (row + .5) * ROW + 4, class: "axis" }, `process ${process}`);
+      addSvg(svg, "text", { x: 0, y: (row + .5) * ROW + 4, class: "axis" }, holds.find(hold => hold.process === process).client);
     });
     for (const hold of holds) addHold(svg, hold, x, processes.indexOf(hold.process) * ROW);
     for (const hold of overlapping) {
@@ -76,7 +76,7 @@ if (scene.locks) {
       });
     }
     const bands = overlapping.length > 0 ? " In the red bands, two clients held the lock." : "";
-    const rule = "A hold lasts from the answer to acquire until the client sends release.";
+    const rule = "A hold lasts from the response to acquire until the client sends release.";
     addHtml(figure, "figcaption", "", `${rule}${bands} ${holds.length} of ${counted(all, "hold")} shown.`);
   });
 }

@@ -1,25 +1,23 @@
 // The nodes' logs side by side: a row for each moment, a column for each node, and marks across all columns.
 
 (() => {
-  const { lines, period } = scene.logs;
-  if (!lines.some(line => line.kind === "output" || line.kind === "reported")) return;
+  const { lines, names } = scene.logs;
+  if (!lines.some(isOutput)) return;
   byId("logs").hidden = byId("to-logs").hidden = false;
-
-  // A node's own timestamp repeats the first column, and needs much room. The line's title has it.
-  const TIMESTAMP = /^\s*\[?\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d([.,]\d+)?(Z|[+-]\d\d:?\d\d| UTC)?\]?\s+/;
-  const WARNING = /\b(warn|warning|error|err|fatal|critical|panic)\b/i;
-  const ELECTION = /elect|leader|candidate|vote|primary|master|failover|promot/i;
 
   const nodes = [...new Set(lines.map(line => line.node).filter(node => node !== null))];
   nodes.sort((one, two) => one.localeCompare(two, "en", { numeric: true }));
   const all = [...lines];
-  if (period) {
-    if (period.from_s < period.to_s) {
-      all.push({ seconds: period.from_s, node: null, kind: "needed", text: "the contradicted op begins" });
-    }
-    all.push({ seconds: period.to_s, node: null, kind: "culprit", text: period.text });
+  if (scene.finding) {
+    all.push({ seconds: scene.finding.time / 1e9, node: null, kind: "culprit", text: scene.finding.text });
     all.sort((one, two) => one.seconds - two.seconds);
   }
+
+  // Output from before the first op can be long and rarely matters, so it is hidden unless the run ended there.
+  const isStartup = line => line.seconds < 0 && line.kind !== "reported";
+  const startup = byId("log-startup").querySelector("input");
+  startup.checked = scene.timeline.ops.length === 0;
+  byId("log-startup").hidden = !lines.some(isStartup);
 
   const box = byId("log-lines");
   const filter = byId("log-filter");
@@ -40,14 +38,13 @@
     box.replaceChildren();
     const table = addHtml(box, "div");
     const head = addHtml(table, "div", "row head");
-    for (const name of ["time", ...nodes]) addHtml(head, "span", "", name);
+    for (const name of ["time", ...nodes.map(node => names[node])]) addHtml(head, "span", "", name);
 
     let [current, shown, total] = [null, 0, 0];
     for (const line of all) {
-      const isOutput = line.kind === "output" || line.kind === "reported";
-      total += isOutput;
-      if (isOutput && !isWanted(line)) continue;
-      shown += isOutput;
+      total += isOutput(line);
+      if ((isOutput(line) && !isWanted(line)) || (isStartup(line) && !startup.checked)) continue;
+      shown += isOutput(line);
       if (line.node === null) {
         addHtml(addRow(table, line.seconds, `across ${line.kind}`), "span", "", line.text);
         current = null;
@@ -57,18 +54,17 @@
         const row = addRow(table, line.seconds, "");
         const cells = nodes.map(node => {
           const cell = addHtml(row, "div", "cell");
-          cell.dataset.node = node;
+          cell.dataset.node = names[node];
           return cell;
         });
         current = { seconds: line.seconds, cells };
       }
-      const tone = line.kind === "output" && WARNING.test(line.text.slice(0, 80)) ? "warning" : line.kind;
       const cell = current.cells[nodes.indexOf(line.node)];
-      addHtml(cell, "p", tone, line.text.replace(TIMESTAMP, "")).title = line.text;
+      addHtml(cell, "p", toneOf(line), line.text.replace(TIMESTAMP, "")).title = line.text;
     }
     byId("log-count").textContent = shown === total ? counted(total, "line") : `${shown} of ${counted(total, "line")}`;
 
-    // The cause comes before the contradiction, so that is shown near the bottom.
+    // The cause comes before the finding, so the finding is shown near the bottom.
     const focus = box.querySelector(".culprit") ?? box.querySelector(".reported");
     if (focus) box.scrollTop += focus.getBoundingClientRect().top - box.getBoundingClientRect().top - box.clientHeight * 0.8;
   }
@@ -83,5 +79,6 @@
     });
   }
   filter.addEventListener("input", draw);
+  startup.addEventListener("change", draw);
   drawResponsively(draw);
 })();

@@ -1,7 +1,8 @@
 // The whole history as a strip, with a frame around the part that the timeline shows.
-drawResponsively(() => {
+if (scene.timeline.ops.length > 0) drawResponsively(() => {
+  byId("ops").hidden = byId("to-ops").hidden = false;
   const container = byId("overview");
-  const { density, lines, window: [firstDrawn, lastDrawn], ends, caption } = scene.timeline;
+  const { density, lines, window: [firstDrawn, lastDrawn], focus, caption } = scene.timeline;
   const HEIGHT = 46;
 
   container.replaceChildren();
@@ -34,5 +35,5 @@ drawResponsively(() => {
     x: Math.min(x(firstDrawn), width - frameWidth - 1) + .5, y: .5, width: frameWidth, height: HEIGHT - 1, rx: 2,
     fill: "none", stroke: colour("ink"), "stroke-width": 1.5,
   });
-  if (ends !== null) addSvg(svg, "path", { d: `M${x(ends)} 9l-5 -9h10z`, fill: colour("culprit") });
+  if (focus !== null) addSvg(svg, "path", { d: `M${x(focus)} 9l-5 -9h10z`, fill: colour("culprit") });
 });

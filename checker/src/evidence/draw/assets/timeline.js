@@ -1,8 +1,8 @@
 // The ops one by one: a lane for each process, and a place for each line on which a visible op begins or ends.
 // Labels stay inside their bars, so none covers another. The bars of the contradiction are made wide enough for theirs.
-{
+if (scene.timeline.ops.length > 0) {
   const container = byId("timeline");
-  const { ops: allOps, lanes: laneNames, pairs, needs, since } = scene.timeline;
+  const { ops: allOps, lanes: laneNames, pairs, needs, since, focus } = scene.timeline;
   const [LANE, BAR, PADDING] = [30, 20, 6];
   const [AXIS, FAULT_ROW] = [36, 18];
 
@@ -17,14 +17,14 @@
   const isEvidence = op => op.needed || op.named;
   const evidence = allOps.filter(isEvidence);
   const decisive = evidence.find(op => op.culprit) ?? evidence.at(-1);
-  const namesWidth = Math.min(Math.max(...["index", ...laneNames].map(textWidth)) + 20, 140);
+  const namesWidth = Math.min(Math.max(...["index", ...laneNames].map(textWidth)) + 20, container.clientWidth > 700 ? 240 : 140);
   const viewWidth = () => container.clientWidth - namesWidth;
 
   // Which ops can be shown, the fewest first. A scope that adds no op is not offered.
   const scopes = [
-    { name: "Only the contradiction", ops: evidence },
-    { name: "All ops of its key", ops: allOps.filter(op => !op.other) },
-    { name: "All ops around it", ops: allOps },
+    { name: "Only the finding", ops: evidence },
+    { name: "All operations on its key", ops: allOps.filter(op => !op.other) },
+    { name: "All operations around it", ops: allOps },
   ].filter(({ ops }, number, all) => {
     const wider = all[number + 1];
     return wider === undefined || (ops.length > 0 && ops.length < wider.ops.length);
@@ -166,10 +166,16 @@
       addSvg(svg, "path", { d: `M${x} 4V${height}`, stroke: colour("line") });
       texts.forEach((text, row) => addSvg(svg, "text", { x: x + 4, y: 14 + 14 * row, class: "axis" }, text));
     });
+    if (!decisive && focus !== null) {
+      const x = place(focus) + view.step / 2;
+      addSvg(svg, "path", { d: `M${x} ${AXIS}V${height}`, stroke: colour("culprit"), "stroke-width": 2, "stroke-dasharray": "6 4" });
+      const attributes = { x: x - 5, y: height - 5, class: "note", color: colour("culprit"), "text-anchor": "end" };
+      addSvg(svg, "text", attributes, fitted(scene.finding.text, x - 10));
+    }
     if (since !== null && since >= lines[0]) {
       const x = Math.max(place(since) - 4, 1);
       addSvg(svg, "path", { d: `M${x} ${AXIS}V${height}`, stroke: colour("needed"), "stroke-dasharray": "6 4" });
-      addSvg(svg, "text", { x: x + 5, y: height - 5, class: "axis" }, "from here on, whatever the state was");
+      addSvg(svg, "text", { x: x + 5, y: height - 5, class: "axis" }, "earlier operations don’t matter");
     }
   }
 
@@ -271,7 +277,7 @@
     const step = decisive ? fittingStep(scopes[scope].ops) : DEFAULT_STEP;
     Object.assign(view, { scope, step: step ?? 2 * READABLE_STEP });
     draw();
-    if (!decisive) return scrollTo(0);
+    if (!decisive) return scrollTo(focus === null ? 0 : view.axis.place(focus) - viewWidth() / 4);
     goTo(decisive);
     const [from, to] = extentOfEvidence(view.axis);
     if (step !== undefined) scrollTo((from + to) / 2);

@@ -1,10 +1,12 @@
+use std::time::Duration;
+
 use history::{Key, Line, NemesisOp, NodeId, Outcome, Pairing, Process, Txn, Writer};
 
 use super::*;
 use crate::evidence::draw::testing::{SECOND, Script};
 use crate::interface::{Budget, Checker};
 use crate::register::{Op, Ret, register};
-use crate::{lock, set};
+use crate::{Synopsis, lock, set};
 
 /// On keys with this prefix, rounds of one write and two reads after the other; one read may be stale.
 fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
@@ -57,7 +59,7 @@ fn text_of_a_history_is_escaped() {
     let scene = scene_of(&page);
     let key = scene["timeline"]["ops"][0]["key"].as_str().unwrap();
     assert!(key.starts_with(name), "the key is still shown as it was");
-    assert!(!page.contains("<script>alert"), "the answers at the top name the fault");
+    assert!(!page.contains("<script>alert"), "the sentences at the top name the fault");
     assert!(scene["faults"][0]["name"].as_str().unwrap().contains("alert(1)"));
 }
 
@@ -84,7 +86,7 @@ fn run_page_shows_the_verdict_and_reason_of_the_run() {
     };
     let page = run_page("a run", &history, &verdict, &run);
     assert!(page.contains("class=\"badge invalid\">invalid<"));
-    assert!(page.contains("<p class=\"sentence\">n1 and n3 hold different &lt;stores&gt;.</p>"));
+    assert!(page.contains("<p>n1 and n3 hold different &lt;stores&gt;.</p>"));
     assert!(page.contains("The verdict on the history alone is valid."));
     assert!(page.contains("<code>harness run --seed 7</code>"));
 }
@@ -98,20 +100,63 @@ fn run_page_has_coverage_logs_and_the_clock_of_the_run() {
     let verdict = register().check(&history, &Budget::default());
     let markup = "</script><script>alert(1)</script>{{scene}}\u{1b}[31m";
     let line = LogLine::new(7.5, Some("n1".to_owned()), LogKind::Output, markup.to_owned());
-    let more = RunDetails::new(vec!["tried: 1 kill".to_owned()], crate::Leadership::default());
+    let more = RunDetails::new(vec!["tested: 1 kill".to_owned()], crate::Leadership::default());
     let more = more.with_logs(vec![line], vec![markup.to_owned()]);
     let page = run_page_with_details("", &history, &verdict, &RunSummary::default(), None, Some(&more));
 
-    for text in [
-        "<h1>Anomaly: stale read<",
-        "<b>kill n1 and pause n1<",
-        "They lasted from 7.0 s to 8.0 s, and from 9.0 s to 20.0 s.",
-        "<p>Tried: 1 kill.</p>",
-    ] {
+    for text in ["<h1>Stale read<", "7.00 s", "<p>Tested: 1 kill.</p>"] {
         assert!(page.contains(text), "{text}");
     }
     assert_eq!((page.matches("<script").count(), page.matches('\u{1b}').count()), (2, 0));
     assert!(scene_of(&page)["logs"]["lines"][0]["text"].as_str().unwrap().starts_with("</script>"));
+}
+
+#[test]
+fn report_starts_with_the_first_finding_whatever_the_verdict() {
+    let mut script = Script::default();
+    script.op([0, 1], "ok", "write", &json!(1)).op([2, 3], "ok", "read", &json!(1));
+    script.op([8, 9], "info", "write", &json!(2));
+    let mut crash = ReportedFinding::new(FindingKind::Other, Synopsis::new("db (n2) crashed"));
+    crash.synopsis.add_sentence("it exited at 4 s");
+    crash.synopsis.figure = "at <main>".to_owned();
+    crash.synopsis.hint = Some("add --fail-on-crash".to_owned());
+    crash.at = Some(Duration::from_secs(4));
+    let doubt = ReportedFinding::new(FindingKind::Other, Synopsis::new("no failover happened"));
+    let more = RunDetails::default().with_findings(vec![crash, doubt]);
+    let run = RunSummary { verdict: "unknown".to_owned(), ..RunSummary::default() };
+    let valid = Verdict::Valid { linearization: None };
+    let report = run_page_with_details("", &script.history::<Op>(), &valid, &run, None, Some(&more));
+
+    let in_order = [
+        "<h1>db (n2) crashed</h1>",
+        "<p>It exited at 4 s.</p>",
+        "add --fail-on-crash",
+        "at &lt;main&gt;</pre>",
+        "<h3>No failover happened</h3>",
+        "<h2>The run over time</h2>",
+    ];
+    assert!(in_order.map(|text| report.find(text).expect(text)).is_sorted());
+    let scene = scene_of(&report);
+    assert_eq!((&scene["finding"]["time"], &scene["timeline"]["focus"]), (&json!(4 * SECOND), &json!(2)));
+}
+
+#[test]
+fn figures_use_the_names_of_clients_and_roles() {
+    let history = history("k", 20, Some(11));
+    let mut assessment = register().assess(&history, &Budget::default());
+    assessment.names = Names::new(2, [("n1".to_owned(), "db".to_owned())]);
+    let report = report("", &history, &assessment, &RunSummary::default(), None);
+
+    let scene = scene_of(&report);
+    let ops = scene["contradiction"]["ops"].as_array().unwrap();
+    let rows: Vec<_> = ops.iter().map(|op| json!([op["client"], op["label"], op["culprit"]])).collect();
+    let client = "client 0 at db (n1)";
+    assert_eq!(
+        json!(rows),
+        json!([[client, "write 4", false], [client, "write 11", false], [client, "read 4", true]])
+    );
+    assert_eq!(scene["timeline"]["lanes"][1], "client 1 at db (n1)");
+    assert!(!report.contains("process 2"));
 }
 
 #[test]
@@ -132,7 +177,7 @@ fn page_of_a_long_history_is_bounded_and_shows_the_witness() {
         let history = history("k", 20_000, wrong_at);
         let page = drawn(&history);
         assert!(page.len() < 700_000, "{} bytes", page.len());
-        assert!(page.contains("of 60,000 ops are drawn"));
+        assert!(page.contains("of 60,000 operations are drawn"));
         let scene = scene_of(&page);
         let ops = scene["timeline"]["ops"].as_array().unwrap();
         let needed = ops.iter().filter(|op| op["needed"] == true).count();
@@ -149,11 +194,11 @@ fn page_lists_ops_that_cannot_be_reordered() {
     let scene = scene_of(&page);
     assert_eq!(scene["timeline"]["pairs"].as_array().unwrap().len(), 2);
     assert_eq!(page.matches("<li>").count(), 2);
-    assert!(page.contains("<li>process 0’s write 4 at n1 ended at index 25, before process 0’s write 11"));
+    assert!(page.contains("<li>write 4 (process 0 at n1) ended at index 25, before write 11 (process 0"));
 }
 
 #[test]
-fn top_says_what_was_lost_for_how_long_and_under_which_fault() {
+fn report_says_what_was_lost_and_how_long_writes_stopped() {
     let mut script = Script::default();
     script.op([1, 2], "ok", "add", &json!(1)).fault([3, 21], "partition").fault([30, 31], "kill");
     script.op([4, 5], "ok", "add", &json!(2)).op([5, 9], "info", "add", &json!(3));
@@ -166,12 +211,10 @@ fn top_says_what_was_lost_for_how_long_and_under_which_fault() {
 
     // Times count from the first op.
     for text in [
-        "<h1>1 acknowledged write was lost</h1>",
-        "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 4.0 s.",
+        "<h1>Lost write</h1>",
+        "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 4.0 s, during partition n1.",
         ">16.0 s<",
         "From 4.0 s to 20.0 s, during partition n1. Meanwhile 1 read succeeded.",
-        "were writes lost?</h2><b>During partition n1<",
-        "It lasted from 2.0 s to 20.0 s. n2 was first seen as leader at 19.0 s.</p>",
     ] {
         assert!(page.contains(text), "{text}");
     }
@@ -185,10 +228,14 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
     let valid = Verdict::Valid { linearization: None };
     let mut script = Script::default();
     script.op([0, 1], "ok", "add", &json!(1)).op([2, 3], "ok", "read", &json!([1]));
-    assert!(page("", &script.history::<set::Op>(), &valid).contains(">No write is missing<"));
+    assert!(page("", &script.history::<set::Op>(), &valid).contains("<b>No<"));
     script.op([4, 5], "ok", "add", &json!(2));
-    assert!(page("", &script.history::<set::Op>(), &valid).contains(">None seen<"));
-    assert!(drawn(&history("k", 20, None)).contains(">Cannot tell<"));
+    assert!(page("", &script.history::<set::Op>(), &valid).contains("<b>No loss seen<"));
+    assert!(!drawn(&history("k", 20, None)).contains("Was anything lost?"), "registers can't tell");
+
+    let invalid = RunSummary { verdict: "invalid".to_owned(), ..RunSummary::default() };
+    let report = run_page("", &script.history::<set::Op>(), &valid, &invalid);
+    assert!(!report.contains("Was anything lost?"), "the finding of the run may be a loss");
 }
 
 #[test]
@@ -210,14 +257,12 @@ fn loss_is_not_claimed_without_final_reads() {
     script.op([0, 1], "ok", "write", &json!(1)).op([2, 3], "ok", "write", &json!(2));
     script.op([4, 5], "ok", "read", &json!(1));
     let page = drawn(&script.history());
-    assert!(page.contains("<h1>Anomaly: missed write<") && page.contains("<b>Possibly<"));
+    assert!(page.contains("<h1>Missed write<") && page.contains("<b>Possibly<"));
     assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), None);
 
     script.recover(6).op([7, 8], "ok", "read", &json!(1));
     let page = drawn(&script.history());
-    assert!(
-        page.contains("<h1>At least 1 acknowledged write was lost<") && page.contains("<dd>lost write: ")
-    );
+    assert!(page.contains("<h1>Lost write<") && page.contains("<b>At least 1 write<"));
     assert_eq!(crate::Writes::of(&script.history::<Op>(), true).lost(), Some(1));
 }
 
@@ -233,7 +278,7 @@ fn lock_is_drawn_as_holds_with_their_overlaps() {
     }
     let history = script.history::<lock::Op>();
     let page = page("", &history, &lock::Lock.check(&history, &Budget::default()));
-    assert!(page.contains("<h1>Two clients held the same lock at the same time</h1>"));
+    assert!(page.contains("<h1>Two clients held the same lock</h1>"));
     assert!(page.contains(">Yes, 10 times<"));
     let scene = scene_of(&page);
     let holds = scene["locks"]["holds"].as_array().unwrap();

@@ -16,7 +16,6 @@ fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
     let page = std::fs::read_to_string(page).unwrap();
     let (_, scene) = page.split_once("type=\"application/json\">").unwrap();
     let scene: Value = serde_json::from_str(scene.split_once("</script>").unwrap().0).unwrap();
-    assert_eq!(page.contains("<figure id=\"cycle\""), !scene["cycle"].is_null());
     (page, scene)
 }
 
@@ -44,10 +43,9 @@ fn arrows(graph: &Value) -> Vec<&str> {
 #[test]
 fn page_has_the_verdict_and_the_evidence() {
     let folder = tempfile::tempdir().unwrap();
-    for (history, word, sentence, exit) in [
-        (BAD, "invalid", "Process 0 read 1 from n1 (index 7), but process 1", 1),
-        (GOOD, "valid", "Every answer can be explained.", 0),
-    ] {
+    for (history, word, sentence, exit) in
+        [(BAD, "invalid", "<p>n1 returned 1 at 0.007 s, but ", 1), (GOOD, "valid", "<h1>No violation in ", 0)]
+    {
         let page = folder.path().join(format!("{word}.html"));
         let output = harness(&["check", history, "--html", page.to_str().unwrap()]);
         assert_eq!(output.status.code(), Some(exit));
@@ -62,7 +60,7 @@ fn page_has_the_verdict_and_the_evidence() {
 fn write_skew_is_a_graph_with_the_anomalies_and_the_level() {
     let history = Path::new(CORPUS).join("transactions/write-skew.jsonl");
     let (page, scene) = page_with_graph(&history, "serializable");
-    assert!(page.contains("<h1>Write skew: "));
+    assert!(page.contains("<h1>Write skew (G2-item)<"));
     assert!(page.contains("<p>Anomalies: G2-item.</p>") && page.contains("not refuted: snapshot-isolation"));
     assert_eq!(arrows(&scene["cycle"]), ["T1 read x before T2 appended 2", "T2 read y before T1 appended 1"]);
     let steps = json!([{ "text": "read x → []", "arrow": 0 }, { "text": "append 1 to y", "arrow": 1 }]);
@@ -92,7 +90,7 @@ fn graph_has_every_kind_of_dependency() {
 
     let (page, scene) =
         page_with_graph(&Path::new(CORPUS).join("transactions/lost-update.jsonl"), "serializable");
-    assert!(page.contains("<h1>Lost update: ") && arrows(&scene["cycle"]).len() == 2);
+    assert!(page.contains("<h1>Lost update<") && arrows(&scene["cycle"]).len() == 2);
     let (_, scene) =
         page_with_graph(&Path::new(CORPUS).join("transactions/aborted-read.jsonl"), "serializable");
     assert_eq!(scene["cycle"], Value::Null);

@@ -275,7 +275,7 @@ fn queries_name_their_ops_and_cannot_write() {
 
     let run = with("SELECT id FROM notes WHERE id = 3", "--time-limit 600 --fail-fast");
     run.assert_verdict("invalid");
-    assert_eq!(run.reason(), "\"the other\": at n1, its query returned (id 3)");
+    assert_eq!(run.reason(), "\"the other\": its query found (id = 3) on n1");
     assert!(matches!(shown_ops(&run), [op] if op["value"]["id"] == 3), "{run}");
 
     let run = with("SELECT FROM notes WHERE (SELECT id FROM notes) < 0", "--time-limit 3");
@@ -284,9 +284,9 @@ fn queries_name_their_ops_and_cannot_write() {
 
     let run = with("SELECT 0 AS id", "--time-limit 3");
     run.assert_verdict("unknown");
-    assert!(run.reason().contains("violated before the run began, by (id 0)"), "{run}");
+    assert!(run.reason().contains("violated before the run began, by (id = 0)"), "{run}");
     let run = with("SELECT 0 AS id UNION SELECT id FROM notes WHERE id = 3", "--time-limit 3");
-    assert!(run.reason().ends_with("returned (id 3), besides rows from before the run"), "{run}");
+    assert!(run.reason().ends_with("found (id = 3) on n1, besides rows from before the run"), "{run}");
 
     let run = with("SELECT id FROM notes FOR UPDATE", "");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");

@@ -216,7 +216,7 @@ fn invariant_asks_a_database_that_already_runs() {
     fs::write(server.folder.path().join("system.toml"), file).unwrap();
     let mixed = server.run(&format!("--system system.toml {SHORT}"));
     mixed.assert_verdict("unknown");
-    assert!(mixed.reason().contains("violated before the run began, by (id 7)"), "{mixed}");
+    assert!(mixed.reason().contains("violated before the run began, by (id = 7)"), "{mixed}");
 }
 
 const APPLICATION: &str = r#"
@@ -262,7 +262,7 @@ fn mariadb_is_left_as_it_was_found() {
     server.shell("mariadb --no-defaults -S socket -u root scratch -e 'INSERT INTO lists VALUES (7)'");
     let broken = server.run(&format!("--system system.toml {SHORT}"));
     broken.assert_verdict("unknown");
-    assert!(broken.reason().contains("violated before the run began, by (id 7)"), "{broken}");
+    assert!(broken.reason().contains("violated before the run began, by (id = 7)"), "{broken}");
     assert_eq!(server.shell(tables), "lists\n");
 
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");

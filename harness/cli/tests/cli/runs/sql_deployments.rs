@@ -115,7 +115,7 @@ fn database_that_refuses_every_write_is_unknown() {
     check.args("run --system system.toml --rate 200 --out . --check".split(' ')).current_dir(folder.path());
     let output = check.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains("txn: does not work; n1 answered: 42501 "), "{printed}");
+    assert!(printed.contains("txn: does not work; n1 responded: 42501 "), "{printed}");
     assert_eq!(output.status.code(), Some(254), "{printed}");
 }
 

@@ -98,7 +98,7 @@ impl ForeignClock {
         thread::Builder::new().name("clock".to_owned()).spawn(move || {
             while end.recv_timeout(TURN) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = keeper.turn() {
-                    return tracing::warn!(%node, %error, "its clocks cannot be changed any more");
+                    return tracing::warn!("the clock of {node} can no longer be changed: {error}");
                 }
             }
         })?;

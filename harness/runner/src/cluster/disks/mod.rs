@@ -16,6 +16,7 @@ use std::sync::OnceLock;
 use nemesis::{Activity, DiskCounts, Kind, NodeId, Nodes, Trouble};
 use system_file::DISK_FAULTS;
 
+pub(crate) use self::power::PowerLoss;
 pub(crate) use self::recovery::{FailedRecovery, Repair};
 use super::Cluster;
 use crate::cluster::interface::system::System;

@@ -15,6 +15,7 @@ use nemesis_net::Launch;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
+use super::power::PowerLoss;
 use super::recovery::{Recovery, Repair};
 use crate::cluster::addresses::Endpoints;
 
@@ -32,8 +33,7 @@ pub(crate) struct MountedDisks {
     settings: Option<Settings>,
     pub(super) nodes: BTreeMap<NodeId, NodeDisk>,
     pub(super) rng: ChaCha8Rng,
-    /// What each power failure has lost, in a sentence.
-    pub(crate) losses: Vec<String>,
+    pub(crate) losses: Vec<PowerLoss>,
     pub(crate) repairs: Vec<Repair>,
 }
 

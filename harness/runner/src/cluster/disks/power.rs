@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::time::Duration;
-use std::{fs, io, thread};
+use std::time::{Duration, Instant};
+use std::{fmt, fs, io, thread};
 
 use faulty_disk::Disk;
 use faulty_disk::model::{LostData, Outcome, Pattern};
@@ -27,6 +27,31 @@ const PATTERNS: [(Pattern, u32); 4] =
 
 /// The states after the first power failure of a node and after this many of its last ones are kept.
 const LAST_STATES_KEPT: u32 = 2;
+
+/// The data that one node has lost in one power failure.
+#[derive(Clone, Debug)]
+pub(crate) struct PowerLoss {
+    pub(crate) at: Instant,
+    pub(crate) node: NodeId,
+    /// Counts the power failures of this node, from 1.
+    pub(crate) number: u32,
+    /// The greatest losses, such as `bytes 0 to 1113 of nodes.conf`.
+    pub(crate) lost: String,
+}
+
+impl PowerLoss {
+    /// Returns the path of the file that lists all losses, relative to the run directory.
+    pub(crate) fn record(&self) -> String {
+        format!("nodes/{}/{AFTER_POWER}/{}.txt", self.node, self.number)
+    }
+}
+
+impl fmt::Display for PowerLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PowerLoss { node, number, lost, .. } = self;
+        write!(f, "power failure {number} of {node} lost {lost} ({})", self.record())
+    }
+}
 
 impl Cluster {
     pub(in crate::cluster) fn fail_power(
@@ -67,10 +92,7 @@ impl Cluster {
             let more = losses.len().saturating_sub(MAX_LISTED);
             let more = if more == 0 { String::new() } else { format!("; {more} more") };
             let listed = losses.iter().take(MAX_LISTED).join("; ");
-            let record = format!("nodes/{node}/{AFTER_POWER}/{number}.txt");
-            self.mounted
-                .losses
-                .push(format!("power failure {number} of {node} lost {listed}{more} ({record})"));
+            self.mounted.losses.push(PowerLoss { at: Instant::now(), node, number, lost: listed + &more });
         }
         let bytes = outcome.lost_data.iter().map(LostData::bytes).sum();
         Ok(Loss { bytes, names: outcome.lost_names.len() as u64 })

@@ -67,7 +67,9 @@ impl Breakdown {
     /// Leads all links past the server.
     fn because(&self, error: &Error) {
         if self.cause.set(format!("{error}; the nodes were connected without it")).is_ok() {
-            tracing::warn!(%error, "network faults are no longer injected, so the verdict cannot be valid");
+            tracing::warn!(
+                "network faults can no longer be injected, so the verdict can't be valid: {error}"
+            );
             self.ways.iter().for_each(Ways::straighten);
         }
     }
@@ -306,7 +308,7 @@ impl Drop for Toxiproxy {
         let client = self.client.clone();
         let remove = || match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime.block_on(remove(client, names)),
-            Err(error) => tracing::warn!(%error, "proxies may stay on the Toxiproxy server"),
+            Err(error) => tracing::warn!("could not remove the proxies from the Toxiproxy server: {error}"),
         };
         std::thread::scope(|scope| drop(scope.spawn(remove).join()));
     }
@@ -328,7 +330,7 @@ async fn remove(client: Client, names: BTreeMap<Link, Vec<String>>) {
         }
     };
     if timeout(CLOSE, all).await.is_err() {
-        tracing::warn!(url = client.url(), "proxies may stay on the Toxiproxy server");
+        tracing::warn!("timed out while removing the proxies from the Toxiproxy server at {}", client.url());
     }
 }
 

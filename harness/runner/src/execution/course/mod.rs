@@ -293,6 +293,7 @@ impl Run {
         self.invariants.watch(recorder);
         let mut cluster = self.work(cluster, ops, recorder, &observer).await?;
         self.invariants.stop().await?;
+        self.ending.queries = self.invariants.query_records();
         self.ending.leadership = observer.leaders.observations();
         drop(observer);
         self.count_what_was_tried(&cluster, recorder);
@@ -311,7 +312,8 @@ impl Run {
         let loses_startup_writes = self.settings.overrides.loses_startup_writes;
         self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
         self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);
-        self.ending.explanations.splice(..0, std::mem::take(&mut cluster.mounted.losses));
+        self.ending.explanations.splice(..0, cluster.mounted.losses.iter().map(ToString::to_string));
+        self.ending.played.power_losses = std::mem::take(&mut cluster.mounted.losses);
         self.ending.own_failure = cluster.own_failure();
         let overflow = cluster.mounted.overflows().next();
         self.ending.harness_failure = self.ending.own_failure.clone().or(overflow).or(cluster.breakdown());

@@ -9,6 +9,7 @@ mod programs;
 mod queries;
 mod unredacted;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,6 +24,7 @@ use workload::application::{Finding, Ruling};
 
 use self::programs::{check_model, run_program};
 use self::queries::Watched;
+pub(crate) use self::queries::{FinalState, QueryRecord};
 use self::unredacted::Unredacted;
 use crate::cluster::interface::invariant::{Invariant, Source, Subject};
 use crate::error::Error;
@@ -88,7 +90,14 @@ impl Evaluation {
         (!self.invariants.is_empty()).then(|| during_run.sum::<u64>() + self.final_checks)
     }
 
-    /// Ends those queries.
+    /// Returns the record of each query, by the name of its invariant.
+    pub(crate) fn query_records(&self) -> BTreeMap<String, QueryRecord> {
+        let records =
+            self.invariants.iter().map(|watched| Some((watched.invariant.name.clone(), watched.record()?)));
+        records.flatten().collect()
+    }
+
+    /// Stops the repeated queries.
     pub(crate) async fn stop(&mut self) -> Result<(), Error> {
         self.watchers.abort_all();
         while let Some(ended) = self.watchers.join_next().await {
@@ -122,7 +131,7 @@ impl Evaluation {
         }
     }
 
-    /// Evaluates all invariants that still hold, after the last op.
+    /// Evaluates all invariants after the last op.
     pub(crate) async fn conclude(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let mut open: Vec<_> = self.invariants.iter().cloned().enumerate().collect();
         open.sort_by_key(|(_, watched)| watched.invariant.eventually.unwrap_or(Duration::MAX));
@@ -135,7 +144,9 @@ impl Evaluation {
             if watched.invariant.eventually.is_none() {
                 self.stop().await?;
             }
+            // Its violation is in the history already, but the user wants to know whether it has lasted.
             if watched.is_violated.load(Ordering::Relaxed) {
+                watched.check_again(self.limit).await;
                 continue;
             }
             let results = self.evaluate_in_time(&watched, recorder).await;

@@ -109,7 +109,7 @@ pub(super) fn check_model(
                     "no two of its ops have the same `{key}`, so none could contradict another"
                 ));
             }
-            Ok(Finding::new(name, Ruling::Valid, format!("one order explains all {answered} answers")))
+            Ok(Finding::new(name, Ruling::Valid, format!("one order explains all {answered} results")))
         }
         Verdict::Unknown { .. } => {
             Err("the search ran out of time or memory; `key` or fewer clients shorten it".to_owned())

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use checker::proof;
+use checker::{Names, proof};
 use itertools::Itertools as _;
-use nemesis::NodeId;
+use nemesis::{NodeId, Time};
 use serde_json::json;
 use tokio::time::sleep;
 use workload::application::{Argument, Finding, Ruling};
@@ -29,10 +29,32 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many rows a report quotes.
 const QUOTED_ROWS: usize = 4;
 
+/// The results of an invariant's query over time, which explain a violation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QueryRecord {
+    /// True if the query ran only at the end, and `every` would make it run earlier.
+    pub(crate) could_be_watched: bool,
+    /// When the last query began that found nothing, at the node that then showed the violation.
+    pub(crate) last_held: Option<Time>,
+    /// `None` unless the invariant was violated while the clients ran.
+    pub(crate) final_state: Option<FinalState>,
+}
+
+/// The state of a violated invariant at the end of the run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FinalState {
+    Violated,
+    Holds,
+    /// The query failed, or the run ended before it.
+    NotChecked,
+}
+
 /// An invariant, and what has become of it during the run.
 pub(super) struct Watched {
     pub(super) invariant: Invariant,
     pub(super) secrets: Arc<Secrets>,
+    names: Names,
+    record: Mutex<QueryRecord>,
     /// The names of the arguments that identify an op.
     unique: BTreeSet<String>,
     /// What the query has returned before the run, at all nodes.
@@ -50,6 +72,8 @@ impl Watched {
         Watched {
             invariant,
             secrets: Arc::clone(&layout.secrets),
+            names: layout.node_names(),
+            record: Mutex::default(),
             unique: unique.map(|(name, _)| name.clone()).collect(),
             old_rows: OnceLock::new(),
             evaluations: AtomicU64::new(0),
@@ -98,8 +122,10 @@ impl Watched {
             return Ok(());
         };
         let mut session = query.query.at(query.nodes[&node]);
+        let mut last_held = None;
         while !self.is_violated.load(Ordering::Relaxed) {
             sleep(*every).await;
+            let began = recorder.time();
             let rows = match session.rows(QUERY_TIMEOUT).await {
                 Ok(rows) => rows,
                 Err(QueryError::Unavailable(_)) => continue,
@@ -112,13 +138,40 @@ impl Watched {
             self.evaluations.fetch_add(1, Ordering::Relaxed);
             if let Some(violation) = self.violation(node, &rows) {
                 if !self.is_violated.swap(true, Ordering::Relaxed) {
+                    self.update_record(|record| {
+                        record.last_held = last_held;
+                        record.final_state = Some(FinalState::NotChecked);
+                    });
                     recorder.nemesis(proof::INVARIANTS, json!([violation]))?;
                 }
-            } else if !rows.is_empty() {
+            } else if rows.is_empty() {
+                last_held = Some(began);
+            } else {
                 self.doubt.get_or_init(|| self.describe_old(&rows));
             }
         }
         Ok(())
+    }
+
+    /// Records whether an invariant that was violated during the run is still violated after the last op.
+    pub(super) async fn check_again(&self, limit: Duration) {
+        let state = match self.ask_at_end(limit).await {
+            Ok(finding) if finding.verdict == Ruling::Invalid => FinalState::Violated,
+            Ok(_) => FinalState::Holds,
+            Err(_) => FinalState::NotChecked,
+        };
+        self.update_record(|record| record.final_state = Some(state));
+    }
+
+    /// Returns `None` unless the invariant is a query.
+    pub(super) fn record(&self) -> Option<QueryRecord> {
+        let Subject::Query { every, .. } = &self.invariant.subject else { return None };
+        let could_be_watched = every.is_none() && self.invariant.eventually.is_none();
+        Some(QueryRecord { could_be_watched, ..self.update_record(|record| record.clone()) })
+    }
+
+    fn update_record<T>(&self, update: impl FnOnce(&mut QueryRecord) -> T) -> T {
+        update(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// The result of the query after the last op. The error says why it is undecided.
@@ -141,10 +194,10 @@ impl Watched {
             return Err(why.clone());
         }
         let reason = match self.evaluations.load(Ordering::Relaxed) {
-            0 if every.is_some() => return Err("its query was never answered during the run".to_owned()),
-            0 => "no row at the end".to_owned(),
-            1 => "no row in one query during the run, or at the end".to_owned(),
-            count => format!("no row in {count} queries during the run, or at the end"),
+            0 if every.is_some() => return Err("its query never succeeded during the run".to_owned()),
+            0 => "its query found no rows at the end".to_owned(),
+            1 => "its query found no rows, once during the run and at the end".to_owned(),
+            count => format!("its query found no rows, {count} times during the run and at the end"),
         };
         Ok(Finding::new(&self.invariant.name, Ruling::Valid, reason))
     }
@@ -160,7 +213,8 @@ impl Watched {
             return None;
         }
         let others = if new_rows.len() < rows.len() { ", besides rows from before the run" } else { "" };
-        let reason = format!("at {node}, its query returned {}{others}", self.quoted(&new_rows));
+        let reason =
+            format!("its query found {} on {}{others}", self.quoted(&new_rows), self.names.node(node));
 
         let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
         // PostgreSQL folds the names of columns to lower case.
@@ -173,7 +227,7 @@ impl Watched {
 
     fn describe_old(&self, rows: &[Row]) -> String {
         format!(
-            "it was violated before the run began, by {}; repair such rows, or leave them out",
+            "it was violated before the run began, by {}; repair such rows, or exclude them from the query",
             self.quoted(rows)
         )
     }
@@ -185,7 +239,7 @@ impl Watched {
                 Some(text) => self.secrets.concealed(text),
                 None => "NULL".to_owned(),
             };
-            format!("{column} {text:.80}")
+            format!("{column} = {text:.80}")
         };
         let shown = rows
             .iter()

@@ -6,13 +6,16 @@ use std::time::{Duration, Instant};
 use checker::{Why, Witness};
 use engine::Finding;
 use nemesis::{Fault, Kind, Kinds, Time};
+use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
 use workload::application::{self, Ruling};
 
 use super::*;
+use crate::cluster::disks::PowerLoss;
 use crate::cluster::failures::NodeFailure;
 use crate::execution::doubt::Reason;
 use crate::execution::findings::{FaultReport, Standing};
+use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::logs::Follower;
@@ -334,5 +337,75 @@ fn fault_that_a_finding_names_counts_as_tried() {
     assert_eq!(
         crashed.report.faults[0].because,
         "a finding followed the restart, although it had to be killed"
+    );
+}
+
+/// Three sales, of which one fails, then a violation at 2.5 s, and one more sale.
+fn violate_invariant(run: &mut Scenario, query: QueryRecord) {
+    let violation = application::Finding::new("in stock", Ruling::Invalid, "its query found (-1)".to_owned());
+    let sale = |millis: u64, outcome: &str| {
+        let line = |kind| json!({ "time": millis * 1_000_000, "process": 0, "node": "n1", "type": kind, "f": "sell", "value": millis });
+        vec![line("invoke"), line(outcome)]
+    };
+    let recorded = json!({ "time": 2_500_000_000_u64, "process": "nemesis", "type": "info", "f": "invariants", "value": [violation] });
+    let lines = [sale(2100, "ok"), sale(2200, "fail"), sale(2400, "ok"), vec![recorded], sale(2600, "ok")];
+    let text = lines.concat().iter().map(|line| line.to_string() + "\n").collect::<Vec<_>>().concat();
+
+    contradict(run);
+    run.checked.checks[0].name = application::NAME;
+    run.checked.history =
+        Box::new(history::Reader::<_, application::Call>::new(text.as_bytes()).read_all().unwrap());
+    run.checked.invariants = vec![violation];
+    run.ending.queries.insert("in stock".to_owned(), query);
+}
+
+#[test]
+fn violated_invariant_says_when_it_failed_and_whether_it_lasted() {
+    let synopsis = |query| results_after(|run| violate_invariant(run, query)).findings[0].synopsis();
+    let watched = |state| QueryRecord {
+        could_be_watched: false,
+        last_held: Some(Time::seconds(2)),
+        final_state: Some(state),
+    };
+
+    let lasting = synopsis(watched(FinalState::Violated));
+    assert_eq!(lasting.headline, r#"invariant violated: "in stock""#);
+    assert_eq!(
+        lasting.sentences[..2],
+        [
+            "It held at 2.00 s, and first failed at 2.50 s: its query found (-1).",
+            "It was still violated at the end of the run."
+        ]
+    );
+    assert_eq!(
+        lasting.figure,
+        "The last writes before the violation:\n2.10 s  client 0 at n1  sell 2100 → ok\n2.40 s  client 0 at n1  sell 2400 → ok"
+    );
+    assert!(synopsis(watched(FinalState::Holds)).sentences[1].contains("held again"));
+
+    // The last writes say nothing about a violation that may have begun at any time.
+    let unwatched = synopsis(QueryRecord { could_be_watched: true, ..QueryRecord::default() });
+    assert_eq!(unwatched.sentences[0], "It failed at the end of the run (2.50 s): its query found (-1).");
+    assert!(unwatched.figure.is_empty() && unwatched.hint.unwrap().contains("every"));
+}
+
+#[test]
+fn failed_restart_names_the_data_that_its_node_has_lost() {
+    let results = results_after(|run| {
+        let loss = |node, lost: &str| PowerLoss {
+            at: Instant::now(),
+            node: NodeId(node),
+            number: 1,
+            lost: lost.to_owned(),
+        };
+        run.ending.played.power_losses =
+            vec![loss(1, "bytes 0 to 9 of nodes.conf"), loss(2, "bytes 0 to 5 of log")];
+        let mut failure = node_failure(engine::Kind::Restart, "failed restart: no ID");
+        failure.finding.nodes.push("n1".to_owned());
+        run.ending.failed_recovery = Some(failure);
+    });
+    assert_eq!(
+        results.findings[0].synopsis().sentences.last().unwrap(),
+        "In power failure 1, n1 lost bytes 0 to 9 of nodes.conf (see nodes/n1/after-power/1.txt)."
     );
 }

@@ -116,7 +116,7 @@ impl Comparison<'_> {
 
     fn describe_missing(&self, listing: &Listing, required: &[&Write], missing: &[&Write]) -> String {
         format!(
-            "{} lacks {} of {} acknowledged values of `{}`, such as {}",
+            "{} is missing {} of {} acknowledged values of `{}`, such as {}",
             listing.source,
             missing.len(),
             required.len(),

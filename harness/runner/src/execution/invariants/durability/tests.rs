@@ -101,7 +101,7 @@ fn only_an_acknowledged_write_must_appear() {
     );
     assert_eq!(
         with_final_op(LISTED, &format!("{writes}; ok list 0 [1, 4]; ok list 0 [1, 2]")),
-        "Invalid [6, 10] lost write: the result of the final `list` lacks 1 of 2 acknowledged values of `add.id`, \
+        "Invalid [6, 10] lost write: the result of the final `list` is missing 1 of 2 acknowledged values of `add.id`, \
          such as 4 (index 6)"
     );
     assert_says(&with_final_op(LISTED, "ok add 1; ok list 0 []"), "Invalid", "lost write");
@@ -125,7 +125,7 @@ fn removal_that_may_have_happened_exempts_a_write() {
     assert_says(&judge("fail drop 1; ok list 0 [2, 3]"), "Invalid", "such as 1");
     assert_says(&judge(r#"ok pop 0 {"item":1}; ok pop 0; ok list 0 [2, 3]"#), "Valid", "exempts 1 more");
     assert_says(&judge("info pop 0; ok list 0 [2, 3]"), "Unknown", "may have removed a value");
-    assert_says(&judge("info pop 0; ok list 0 [3]"), "Invalid", "lacks 2 of 3");
+    assert_says(&judge("info pop 0; ok list 0 [3]"), "Invalid", "is missing 2 of 3");
     assert_says(&judge(r#"ok pop 0 {"item":[]}; info pop 0; ok list 0 [3]"#), "Unknown", "may have removed");
     assert_says(&judge("ok drop 1; ok drop 2; ok drop 3; ok list 0 []"), "Unknown", "exempts every");
 }

@@ -1,0 +1,47 @@
+//! Says which data the faults before a finding have destroyed. That is often its cause.
+
+use std::time::Duration;
+
+use engine::Finding;
+use nemesis::{Fault, Time};
+
+use crate::cluster::disks::PowerLoss;
+use crate::report::findings::Timeline;
+
+impl Timeline<'_> {
+    /// Returns messages about the damage that may have caused a finding, which faults between these times can explain.
+    pub(super) fn damage(&self, finding: &Finding, from: Duration, to: Duration) -> Vec<String> {
+        let mut messages: Vec<String> =
+            self.suspect_losses(finding, from, to).into_iter().map(|loss| self.describe_loss(loss)).collect();
+
+        let (from, to) = (Time::default().after(from), Time::default().after(to));
+        let mut active =
+            self.played.faults.iter().filter(|fault| fault.began <= to && fault.heal_effective >= from);
+        let flip = active.rfind(|report| report.took_effect && matches!(report.fault, Fault::BitFlip { .. }));
+        messages.extend(flip.map(|report| report.because.clone()));
+        messages
+    }
+
+    fn suspect_losses(&self, finding: &Finding, from: Duration, to: Duration) -> Vec<&PowerLoss> {
+        let time = |loss: &PowerLoss| loss.at.saturating_duration_since(self.origin);
+        let mut losses = self.played.power_losses.iter().filter(|loss| time(loss) <= to);
+
+        // A node's files stay damaged, however often it has tried to start since.
+        if matches!(finding.kind, engine::Kind::Crash | engine::Kind::Restart) {
+            return losses.rfind(|loss| finding.nodes.contains(&loss.node.to_string())).into_iter().collect();
+        }
+        // There is no room for all losses. So name one from the first power failure, and one from the last.
+        let mut losses = losses.filter(|loss| time(loss) >= from);
+        let Some(first) = losses.next() else { return Vec::new() };
+        let is_from_later_fault = |loss: &&PowerLoss| {
+            let mut starts = self.played.faults.iter().map(|fault| fault.began.since(Time::default()));
+            starts.any(|start| time(first) < start && start <= time(loss))
+        };
+        [first].into_iter().chain(losses.next_back().filter(is_from_later_fault)).collect()
+    }
+
+    fn describe_loss(&self, loss: &PowerLoss) -> String {
+        let PowerLoss { node, number, lost, .. } = loss;
+        format!("in power failure {number}, {} lost {lost} (see {})", self.names.node(node), loss.record())
+    }
+}
