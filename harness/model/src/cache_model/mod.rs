@@ -76,13 +76,13 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::NotLinearizable(shard, ops) => {
-                write!(f, "the answers of shard {shard} are not linearizable: {ops}")
+                write!(f, "the results of shard {shard} are not linearizable: {ops}")
             }
-            Failure::Fault(node, why) => write!(f, "{node} ends: {why}"),
-            Failure::Asserted(node, said) => write!(f, "{node}: assertion failed: {said}"),
+            Failure::Fault(node, why) => write!(f, "{node} halted: {why}"),
+            Failure::Asserted(node, said) => write!(f, "an assertion failed on {node}: {said}"),
             Failure::Lost(shard) => write!(f, "shard {shard} lost its last copy"),
             Failure::Stuck(how) => {
-                write!(f, "the cluster cannot serve, although there are no more faults: {how}")
+                write!(f, "the cluster made no progress after all faults were healed: {how}")
             }
         }
     }

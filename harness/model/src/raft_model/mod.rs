@@ -101,12 +101,12 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Failure::Broken(violation) => violation.fmt(f),
-            Failure::Halted(node, why) => write!(f, "{node} halts: {why}"),
-            Failure::Asserted(node, said) => write!(f, "{node}: assertion failed: {said}"),
+            Failure::Halted(node, why) => write!(f, "{node} halted: {why}"),
+            Failure::Asserted(node, said) => write!(f, "an assertion failed on {node}: {said}"),
             Failure::Stuck(nodes) => {
-                write!(f, "the cluster cannot serve, although there are no more faults: {nodes}")
+                write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }
-            Failure::NotLinearizable(ops) => write!(f, "the answers are not linearizable: {ops}"),
+            Failure::NotLinearizable(ops) => write!(f, "the results are not linearizable: {ops}"),
         }
     }
 }

@@ -101,39 +101,39 @@ impl fmt::Display for Breach {
             Breach::Invariant(violation) => write!(f, "{violation}"),
             Breach::StaleRead { node, applied, needs } => write!(
                 f,
-                "{node} answered a read at index {applied}; index {needs} was committed before the read arrived"
+                "{node} served a read at log index {applied} after index {needs} was committed"
             ),
             // After a restart or with a snapshot, a node is compared with itself.
             Breach::DifferentExecution { node, first, entry } if node == first => {
-                write!(f, "{node} executed {entry} twice, with different results")
+                write!(f, "{node} got a different result when it applied log entry {} again", entry.index)
             }
             Breach::DifferentState { node, first, upto } if node == first => {
-                write!(f, "{node} executed the entries up to {upto} twice, and had different states then")
+                write!(f, "{node} reached a different state when it applied the log up to index {upto} again")
             }
             Breach::DifferentFile { node, first, number } if node == first => {
                 write!(f, "{node} stored event file {number} twice, with different contents")
             }
             Breach::DifferentExecution { node, first, entry } => {
-                write!(f, "{node} executed {entry} with another result than {first}")
+                write!(f, "{node} and {first} got different results from log entry {}", entry.index)
             }
             Breach::DifferentState { node, first, upto } => {
                 write!(
                     f,
-                    "{node} and {first} executed the same entries up to {upto} and have different states"
+                    "{node} and {first} applied the same log up to index {upto}, but their states differ"
                 )
             }
             Breach::DifferentFile { node, first, number } => {
-                write!(f, "{node} and {first} have different event files with number {number}")
+                write!(f, "{node} and {first} have different contents in event file {number}")
             }
-            Breach::ExecutedTwice { node, request, first, again } => {
-                write!(f, "{node} executed request {request} again as {again}; it was executed as {first}")
+            Breach::ExecutedTwice { node, first, again, .. } => {
+                write!(f, "{node} executed one request twice, at log indexes {} and {}", first.index, again.index)
             }
-            Breach::Runaway { events } => write!(f, "{events} events in one second of virtual time"),
+            Breach::Runaway { events } => write!(f, "the cluster never came to rest: it processed {events} events in one virtual second"),
             Breach::Diverged { node, why } => write!(f, "{node} halted: {why}"),
-            Breach::Projection { node, why } => write!(f, "{node} has a wrong projection: {why}"),
+            Breach::Projection { node, why } => write!(f, "a projection on {node} is wrong: {why}"),
             Breach::Cache { node, why } => write!(f, "{node}: {why}"),
             Breach::RefusedToStart { node, why } => {
-                write!(f, "{node} refused to start, although no fault damaged its disk: {why}")
+                write!(f, "{node} failed to restart, although no fault had damaged its disk: {why}")
             }
         }
     }
@@ -312,7 +312,7 @@ impl fmt::Display for RunOutcome {
             RunOutcome::Invalid(witness) => f.write_str(&witness.sentence),
             RunOutcome::InvalidResponse(message) => write!(f, "invalid response: {message}"),
             RunOutcome::Stuck { nodes, .. } => {
-                write!(f, "no progress after all faults were healed: {nodes}")
+                write!(f, "the cluster made no progress after all faults were healed: {nodes}")
             }
             RunOutcome::Unknown(why) => write!(f, "unknown: {why}"),
             RunOutcome::Stopped => f.write_str("unknown: the run was stopped"),
@@ -328,7 +328,7 @@ mod tests {
     fn node_that_differs_from_itself_is_named_once() {
         let sentence = |first| Breach::DifferentFile { node: NodeId(4), first, number: 9 }.to_string();
         assert_eq!(sentence(NodeId(4)), "n4 stored event file 9 twice, with different contents");
-        assert_eq!(sentence(NodeId(2)), "n4 and n2 have different event files with number 9");
+        assert_eq!(sentence(NodeId(2)), "n4 and n2 have different contents in event file 9");
     }
 
     #[test]

@@ -691,14 +691,14 @@ impl<'a, M: Machine> Run<'a, M> {
         let unanswered_reads = self.clients.ops.history().given_up();
         let nodes = self.cluster.nodes.iter().map(|node| match (&node.replica, &node.state) {
             (Some(replica), _) => format!("{} applied={}", replica.raft(), replica.status().applied),
-            (None, NodeState::Refused(why)) => format!("{} refused to start: {why}", node.id),
+            (None, NodeState::Refused(why)) => format!("{} failed to start: {why}", node.id),
             (None, NodeState::Halted(why)) => format!("{} halted: {why}", node.id),
             (None, _) => format!("{} is down", node.id),
         });
         let nodes: Vec<String> = nodes.collect();
         let open = if self.clients.ops.history().idle() { "" } else { "some ops are still open; " };
         let unanswered_reads = if unanswered_reads > 0 {
-            format!("{unanswered_reads} final reads were not answered; ")
+            format!("{unanswered_reads} final reads got no response; ")
         } else {
             String::new()
         };

@@ -16,7 +16,7 @@ use crate::run::{RunConfig, RunResult};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoScript {
     /// The violation is not one of the core's properties.
-    #[error("the Raft protocol itself has not failed")]
+    #[error("the failure is outside the Raft core")]
     NotInCore,
     /// The cores alone violate nothing.
     #[error(

@@ -81,7 +81,7 @@ fn election_safety() {
     refused(
         seen(&[leader(N1, 3, &[]), leader(N2, 3, &[])]),
         Property::ElectionSafety,
-        "n1 and n2 both lead t3",
+        "n1 and n2 both became leader in term 3",
     );
 }
 
@@ -96,7 +96,7 @@ fn leader_append_only() {
     refused(
         seen(&[start, longer, shorter]),
         Property::LeaderAppendOnly,
-        "leader n1@t3 deleted its own entry 2@t3",
+        "n1 deleted entry 2 of term 3 from its own log while it was the leader of term 3",
     );
 }
 
@@ -106,19 +106,19 @@ fn log_matching() {
     refused(
         seen(&[node(N1, 3, &[1, 3]), node(N2, 3, &[2, 3])]),
         Property::LogMatching,
-        "n2 has 2@t3 after 1@t2, and n1 had it after 1@t1",
+        "entry 2 of term 3 follows entry 1 of term 2 on n2, but entry 1 of term 1 on n1",
     );
     let mut other = node(N2, 3, &[]);
     let command = Entry { payload: Payload::OpenSession, ..entries(1, &[1])[0].clone() };
     other.log.replace(Suffix::new(EntryId::default(), vec![command]).unwrap());
-    refused(seen(&[node(N1, 3, &[1]), other]), Property::LogMatching, "1@t1 of n2 differs from that of n1");
+    refused(seen(&[node(N1, 3, &[1]), other]), Property::LogMatching, "n2 and n1 have different contents for entry 1 of term 1");
 }
 
 #[test]
 fn leader_completeness() {
     let committed = || [node(N2, 3, &[3]), commits(leader(N1, 3, &[3]), 1)];
     let then = |last: Raft| seen(&[committed().as_slice(), &[last]].concat());
-    let sentence = "n3@t4 leads without 1@t3, which was committed in t3";
+    let sentence = "n3 became leader in term 4 without entry 1 of term 3, which was committed by term 3";
     refused(then(leader(N3, 4, &[])), Property::LeaderCompleteness, sentence);
     assert!(then(leader(N3, 4, &[3, 4])).is_ok());
     assert!(then(leader(N3, 2, &[])).is_ok(), "an older leader need not have what came later");
@@ -132,26 +132,26 @@ fn state_machine_safety() {
     refused(
         seen(&[committed.as_slice(), &[commits(node(N3, 2, &[2]), 1)]].concat()),
         Property::StateMachineSafety,
-        "n3 committed 1@t2, and n1 had committed 1@t1",
+        "n3 committed entry 1 of term 2, but n1 had committed entry 1 of term 1",
     );
     let mut overwritten = commits(node(N2, 2, &[1]), 1);
     overwritten.log.replace(Suffix::new(EntryId::default(), entries(1, &[2])).unwrap());
     refused(
         seen(&[committed.as_slice(), &[commits(node(N2, 1, &[1]), 1), overwritten]].concat()),
         Property::StateMachineSafety,
-        "n2 deletes 1@t1, which is committed",
+        "n2 deleted entry 1 of term 1, which was committed",
     );
     let mut invariants = seen(&committed).unwrap();
     assert_eq!(invariants.applied(N1, &entries(1, &[1])[0]), Ok(()));
     refused(
         invariants.applied(N2, &entries(1, &[2])[0]),
         Property::StateMachineSafety,
-        "n2 applies 1@t2, but 1@t1 is committed there",
+        "n2 applied entry 1 of term 2, but a different entry, of term 1, is committed at that index",
     );
     refused(
         seen(&[node(N1, 1, &[1])]).unwrap().applied(N1, &entries(1, &[1])[0]),
         Property::StateMachineSafety,
-        "n1 applies 1@t1, but nothing is committed there",
+        "n1 applied entry 1 of term 1, but that index is not committed",
     );
 }
 
@@ -160,13 +160,13 @@ fn quorum_holds() {
     refused(
         seen(&[node(N2, 1, &[]), commits(leader(N1, 1, &[1]), 1)]),
         Property::QuorumHolds,
-        "1@t1 is committed, as n1 knows, and only 1 of the 2 nodes needed have it",
+        "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n1)",
     );
     let mut invariants = seen(&[node(N2, 1, &[1]), commits(leader(N1, 1, &[1]), 1)]).unwrap();
     refused(
         invariants.restarted(&node(N2, 1, &[])),
         Property::QuorumHolds,
-        "1@t1 is committed, as n2 knows, and only 1 of the 2 nodes needed have it",
+        "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n2)",
     );
 }
 
@@ -179,7 +179,7 @@ fn quorum_holds_when_unaware_node_deletes_entry() {
     refused(
         seen(&[&held[..1], &held[2..], &[overwritten]].concat()),
         Property::QuorumHolds,
-        "1@t1 is committed, as n3 knows, and only 1 of the 2 nodes needed have it",
+        "entry 1 of term 1 is committed, but only 1 of the required 2 nodes have it (detected on n3)",
     );
 }
 
@@ -192,14 +192,14 @@ fn no_way_back() {
     };
     let held = node(N2, 3, &[1]);
     for (steps, sentence) in [
-        (vec![node(N1, 3, &[1]), node(N1, 2, &[1])], "the term of n1 went back from t3 to t2"),
-        (vec![voted(N2), voted(N3)], "n1@t3 had voted for n2, and now has a vote for n3"),
-        (vec![voted(N2), node(N1, 3, &[1])], "n1@t3 had voted for n2, and now has no vote"),
+        (vec![node(N1, 3, &[1]), node(N1, 2, &[1])], "n1 went back from term 3 to term 2"),
+        (vec![voted(N2), voted(N3)], "n1 voted for n2 in term 3, but later had a vote for n3 in the same term"),
+        (vec![voted(N2), node(N1, 3, &[1])], "n1 voted for n2 in term 3, but later had no vote in the same term"),
         (
             vec![held, commits(node(N1, 3, &[1]), 1), node(N1, 3, &[1])],
             "the commit index of n1 went back from 1 to 0",
         ),
-        (vec![commits(node(N1, 3, &[1]), 2)], "n1 has committed up to 2, but its log ends with 1@t1"),
+        (vec![commits(node(N1, 3, &[1]), 2)], "n1 committed log index 2, but its log ends with entry 1 of term 1"),
     ] {
         refused(seen(&steps), Property::NoWayBack, sentence);
     }
@@ -211,8 +211,8 @@ fn applied_in_order() {
     let committed = [node(N2, 1, &[1, 1]), commits(leader(N1, 1, &[1, 1]), 2)];
     let both = entries(1, &[1, 1]);
     for (order, sentence) in [
-        ([0, 0], "n1 applies 1@t1, but the next index to apply is 2"),
-        ([1, 0], "n1 applies 2@t1, but the next index to apply is 1"),
+        ([0, 0], "n1 applied entry 1 of term 1, but the next index to apply was 2"),
+        ([1, 0], "n1 applied entry 2 of term 1, but the next index to apply was 1"),
     ] {
         let mut invariants = seen(&committed).unwrap();
         let verdict = order.into_iter().try_for_each(|which| invariants.applied(N1, &both[which]));
@@ -244,15 +244,15 @@ fn promises_kept() {
     assert_eq!(said(&[vote()], &node(N1, 4, &[1])), Ok(()), "its disk may know more");
     assert_eq!(said(&[acknowledgement(1)], &node(N1, 3, &[1])), Ok(()));
     for (messages, then, sentence) in [
-        (vec![vote(), vote()], node(N1, 3, &[1]), "n1 gave its vote in t3 to n2, and again to n3"),
-        (vec![vote()], node(N1, 3, &[1]), "n1 gave its vote in t3 to n2, and has no vote after its restart"),
-        (vec![heard()], node(N1, 2, &[1]), "n1 sent messages in t3, and is in t2 after its restart"),
+        (vec![vote(), vote()], node(N1, 3, &[1]), "n1 voted for both n2 and n3 in term 3"),
+        (vec![vote()], node(N1, 3, &[1]), "n1 voted for n2 in term 3, but had no vote after a restart"),
+        (vec![heard()], node(N1, 2, &[1]), "n1 sent messages in term 3, but was back in term 2 after a restart"),
         (
             vec![acknowledgement(1)],
             node(N1, 3, &[]),
-            "n1 acknowledged 1@t1, and does not have it after its restart",
+            "n1 acknowledged entry 1 of term 1, but no longer had it after a restart",
         ),
-        (vec![acknowledgement(2)], node(N1, 3, &[1]), "n1 acknowledges 2, but its log ends with 1@t1"),
+        (vec![acknowledgement(2)], node(N1, 3, &[1]), "n1 acknowledged log index 2, but its log ends with entry 1 of term 1"),
     ] {
         refused(said(&messages, &then), Property::PromisesKept, sentence);
     }
@@ -288,7 +288,7 @@ fn reads_are_current() {
     refused(
         invariants.answered(N1, &Answer::ReadAt { id: read(2), index: Index(0) }),
         Property::ReadsAreCurrent,
-        "n1 lets read 1-2 be answered at 0, and 1 was committed before it was asked",
+        "n1 served a read at log index 0 after index 1 was committed",
     );
 }
 
@@ -310,7 +310,7 @@ fn terms_are_granted() {
     refused(
         invariants.observe(&candidate(5)),
         Property::TermsAreGranted,
-        "n1 opens t5, and only 1 of the 2 nodes needed said that it would win",
+        "n1 started an election for term 5 with only 1 of the required 2 pre-votes",
     );
 }
 

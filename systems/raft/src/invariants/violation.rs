@@ -63,7 +63,7 @@ impl Property {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Violation {
     /// Violates [`Property::ElectionSafety`].
-    #[error("{first} and {second} both lead {term}")]
+    #[error("{first} and {second} both became leader in term {}", .term.0)]
     TwoLeaders {
         /// The term.
         term: Term,
@@ -73,7 +73,10 @@ pub enum Violation {
         second: NodeId,
     },
     /// Violates [`Property::LeaderAppendOnly`].
-    #[error("leader {leader}@{term} deleted its own entry {lost}")]
+    #[error(
+        "{leader} deleted {} from its own log while it was the leader of term {}",
+        Entry(*.lost), .term.0
+    )]
     LeaderRewrote {
         /// The node.
         leader: NodeId,
@@ -83,7 +86,7 @@ pub enum Violation {
         lost: EntryId,
     },
     /// Violates [`Property::LogMatching`]: two entries with the same ID and different content.
-    #[error("{entry} of {node} differs from that of {first}")]
+    #[error("{node} and {first} have different contents for {}", Entry(*.entry))]
     OneNameTwoEntries {
         /// The ID.
         entry: EntryId,
@@ -93,7 +96,7 @@ pub enum Violation {
         node: NodeId,
     },
     /// Violates [`Property::LogMatching`]: the same entry with different predecessors.
-    #[error("{node} has {entry} after {before}, and {first} had it after {other}")]
+    #[error("{} follows {} on {node}, but {} on {first}", Entry(*.entry), Entry(*.before), Entry(*.other))]
     TwoPasts {
         /// The entry.
         entry: EntryId,
@@ -107,7 +110,7 @@ pub enum Violation {
         before: EntryId,
     },
     /// Violates [`Property::LogMatching`]: an entry at another index than its ID says.
-    #[error("{node} has {entry} at index {place}")]
+    #[error("{node} stored {} at log index {place}", Entry(*.entry))]
     OutOfPlace {
         /// The node.
         node: NodeId,
@@ -117,7 +120,10 @@ pub enum Violation {
         place: Index,
     },
     /// Violates [`Property::LeaderCompleteness`].
-    #[error("{leader}@{term} leads without {entry}, which was committed in {committed}")]
+    #[error(
+        "{leader} became leader in term {} without {}, which was committed by term {}",
+        .term.0, Entry(*.entry), .committed.0
+    )]
     LeaderLacks {
         /// The node.
         leader: NodeId,
@@ -129,7 +135,7 @@ pub enum Violation {
         committed: Term,
     },
     /// Violates [`Property::StateMachineSafety`].
-    #[error("{node} committed {entry}, and {first} had committed {other}")]
+    #[error("{node} committed {}, but {first} had committed {}", Entry(*.entry), Entry(*.other))]
     TwoCommitted {
         /// The second node to commit the index.
         node: NodeId,
@@ -141,7 +147,7 @@ pub enum Violation {
         other: EntryId,
     },
     /// Violates [`Property::StateMachineSafety`].
-    #[error("{node} applies {entry}, but {} is committed there", Place(*.committed))]
+    #[error("{node} applied {}, but {}", Entry(*.entry), Committed(*.committed))]
     ExecutedOther {
         /// The node.
         node: NodeId,
@@ -151,7 +157,7 @@ pub enum Violation {
         committed: Option<EntryId>,
     },
     /// Violates [`Property::StateMachineSafety`]: a snapshot ends with an entry that is not committed.
-    #[error("{node} has a snapshot that ends with {base}, but {} is committed there", Place(*.committed))]
+    #[error("{node} has a snapshot that ends with {}, but {}", Entry(*.base), Committed(*.committed))]
     OtherBase {
         /// The node.
         node: NodeId,
@@ -161,7 +167,7 @@ pub enum Violation {
         committed: Option<EntryId>,
     },
     /// Violates [`Property::OneChange`].
-    #[error("{node} has {count} changes of the members behind {committed}, up to where the log is committed")]
+    #[error("{node} has {count} uncommitted membership changes after log index {committed}")]
     ManyChanges {
         /// The node.
         node: NodeId,
@@ -171,7 +177,7 @@ pub enum Violation {
         committed: Index,
     },
     /// Violates [`Property::StateMachineSafety`]: a node deletes an entry that it knows to be committed.
-    #[error("{node} deletes {entry}, which is committed")]
+    #[error("{node} deleted {}, which was committed", Entry(*.entry))]
     CommittedDropped {
         /// The node.
         node: NodeId,
@@ -179,7 +185,10 @@ pub enum Violation {
         entry: EntryId,
     },
     /// Violates [`Property::QuorumHolds`].
-    #[error("{entry} is committed, as {node} knows, and only {holders} of the {quorum} nodes needed have it")]
+    #[error(
+        "{} is committed, but only {holders} of the required {quorum} nodes have it (detected on {node})",
+        Entry(*.entry)
+    )]
     NoQuorum {
         /// The entry.
         entry: EntryId,
@@ -191,7 +200,7 @@ pub enum Violation {
         quorum: usize,
     },
     /// Violates [`Property::NoWayBack`].
-    #[error("the term of {node} went back from {from} to {to}")]
+    #[error("{node} went back from term {} to term {}", .from.0, .to.0)]
     TermFell {
         /// The node.
         node: NodeId,
@@ -201,7 +210,10 @@ pub enum Violation {
         to: Term,
     },
     /// Violates [`Property::NoWayBack`].
-    #[error("{node}@{term} had voted for {first}, and now has {}", Vote(*.second))]
+    #[error(
+        "{node} voted for {first} in term {}, but later had {} in the same term",
+        .term.0, Vote(*.second)
+    )]
     VoteChanged {
         /// The node.
         node: NodeId,
@@ -223,7 +235,7 @@ pub enum Violation {
         to: Index,
     },
     /// Violates [`Property::NoWayBack`].
-    #[error("{node} has committed up to {commit}, but its log ends with {last}")]
+    #[error("{node} committed log index {commit}, but its log ends with {}", Entry(*.last))]
     CommitBeyondLog {
         /// The node.
         node: NodeId,
@@ -233,7 +245,7 @@ pub enum Violation {
         last: EntryId,
     },
     /// Violates [`Property::AppliedInOrder`].
-    #[error("{node} applies {entry}, but the next index to apply is {due}")]
+    #[error("{node} applied {}, but the next index to apply was {due}", Entry(*.entry))]
     OutOfTurn {
         /// The node.
         node: NodeId,
@@ -243,7 +255,7 @@ pub enum Violation {
         due: Index,
     },
     /// Violates [`Property::PromisesKept`].
-    #[error("{node} gave its vote in {term} to {first}, and again to {second}")]
+    #[error("{node} voted for both {first} and {second} in term {}", .term.0)]
     VotedTwice {
         /// The node.
         node: NodeId,
@@ -255,7 +267,7 @@ pub enum Violation {
         second: NodeId,
     },
     /// Violates [`Property::PromisesKept`].
-    #[error("{node} gave its vote in {term} to {candidate}, and has {} after its restart", Vote(*.found))]
+    #[error("{node} voted for {candidate} in term {}, but had {} after a restart", .term.0, Vote(*.found))]
     VoteForgotten {
         /// The node.
         node: NodeId,
@@ -267,7 +279,10 @@ pub enum Violation {
         found: Option<NodeId>,
     },
     /// Violates [`Property::PromisesKept`].
-    #[error("{node} sent messages in {promised}, and is in {found} after its restart")]
+    #[error(
+        "{node} sent messages in term {}, but was back in term {} after a restart",
+        .promised.0, .found.0
+    )]
     TermForgotten {
         /// The node.
         node: NodeId,
@@ -277,7 +292,7 @@ pub enum Violation {
         found: Term,
     },
     /// Violates [`Property::PromisesKept`].
-    #[error("{node} acknowledged {entry}, and does not have it after its restart")]
+    #[error("{node} acknowledged {}, but no longer had it after a restart", Entry(*.entry))]
     EntryForgotten {
         /// The node.
         node: NodeId,
@@ -285,7 +300,7 @@ pub enum Violation {
         entry: EntryId,
     },
     /// Violates [`Property::PromisesKept`].
-    #[error("{node} acknowledges {upto}, but its log ends with {last}")]
+    #[error("{node} acknowledged log index {upto}, but its log ends with {}", Entry(*.last))]
     AcknowledgedMissing {
         /// The node.
         node: NodeId,
@@ -295,7 +310,10 @@ pub enum Violation {
         last: EntryId,
     },
     /// Violates [`Property::TermsAreGranted`].
-    #[error("{node} opens {term}, and only {consented} of the {quorum} nodes needed said that it would win")]
+    #[error(
+        "{node} started an election for term {} with only {consented} of the required {quorum} pre-votes",
+        .term.0
+    )]
     TermNotGranted {
         /// The node.
         node: NodeId,
@@ -307,9 +325,7 @@ pub enum Violation {
         quorum: usize,
     },
     /// Violates [`Property::ReadsAreCurrent`].
-    #[error(
-        "{node} lets read {read} be answered at {index}, and {committed} was committed before it was asked"
-    )]
+    #[error("{node} served a read at log index {index} after index {committed} was committed")]
     ReadTooOld {
         /// The node.
         node: NodeId,
@@ -322,13 +338,22 @@ pub enum Violation {
     },
 }
 
-struct Place(Option<EntryId>);
+/// An entry in words, for readers who don't know the notation `2@t3`.
+struct Entry(EntryId);
 
-impl fmt::Display for Place {
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "entry {} of term {}", self.0.index, self.0.term.0)
+    }
+}
+
+struct Committed(Option<EntryId>);
+
+impl fmt::Display for Committed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(entry) => write!(f, "{entry}"),
-            None => f.write_str("nothing"),
+            Some(entry) => write!(f, "a different entry, of term {}, is committed at that index", entry.term.0),
+            None => f.write_str("that index is not committed"),
         }
     }
 }

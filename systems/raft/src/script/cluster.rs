@@ -242,7 +242,7 @@ impl Cluster {
 
     fn check(&mut self, verdict: Result<(), Violation>) {
         if let Err(violation) = verdict {
-            assert!(self.tolerant, "against {}: {violation}", violation.property());
+            assert!(self.tolerant, "violation of {}: {violation}", violation.property());
             self.violation.get_or_insert(violation);
         }
     }

@@ -271,7 +271,7 @@ fn report(
         }?;
     }
     match cluster.violation.as_ref().filter(|_| !broken) {
-        Some(violation) => writeln!(output, "against {}: {violation}", violation.property()),
+        Some(violation) => writeln!(output, "violation of {}: {violation}", violation.property()),
         None => Ok(()),
     }
 }

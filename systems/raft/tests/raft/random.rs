@@ -62,7 +62,7 @@ proptest! {
 
 /// The invariants detect a leader that commits entries before a quorum has them.
 #[test]
-#[should_panic(expected = "against quorum holds")]
+#[should_panic(expected = "violation of quorum holds")]
 fn bug_violates_an_invariant() {
     let mut cluster = Cluster::new(3, |config| config.bugs = raft::Bugs::of([raft::Bug::AckBeforeQuorum]));
     let elect = |cluster: &mut Cluster, id| {

@@ -417,7 +417,7 @@ impl Cluster {
 
 fn assert_valid(verdict: Result<(), Violation>) {
     if let Err(violation) = verdict {
-        panic!("against {}: {violation}", violation.property());
+        panic!("violation of {}: {violation}", violation.property());
     }
 }
 

@@ -47,7 +47,7 @@ impl Observer {
                 let is_later = |(other, term): (usize, Index)| other == shard && term > since;
                 if self.first.iter().any(|(of, first)| is_later(*of) && first + OUTDATED < now) {
                     return Err(format!(
-                        "a client keeps a value of shard {shard}, which another node has long served"
+                        "a client still caches a value of shard {shard}, long after another node took that shard over"
                     ));
                 }
             }
@@ -64,7 +64,7 @@ impl Observer {
             let later = self.first.iter().find(|(of, first)| is_later(**of) && **first < executed);
             if let Some(((_, term), _)) = later {
                 return Err(format!(
-                    "it answers for shard {shard} in the primary term {since}, after an answer in the term {term}"
+                    "it responded for shard {shard} as the primary of term {since}, after the primary of term {term} had responded"
                 ));
             }
             self.first.entry((shard, since)).or_insert(now);
@@ -87,7 +87,7 @@ fn is_kept(nodes: &[Node<Cluster>], map: &Map, answer: &Answered) -> Result<(), 
         if held.is_none_or(|held| held < record) {
             let held = held.map_or_else(|| "no data".to_owned(), |held| format!("records up to {held}"));
             return Err(format!(
-                "it answers with record {record} of shard {shard}, of which {} has {held}",
+                "its response depends on record {record} of shard {shard}, but {} has {held}",
                 node.id
             ));
         }
@@ -138,10 +138,10 @@ pub(super) fn missing(nodes: &[Node<Cluster>]) -> Option<String> {
     for process in &running {
         let (id, version) = (process.node.id(), process.node.map().version);
         if version < map.version {
-            return Some(format!("{id} has read map {version}, and the newest is {}", map.version));
+            return Some(format!("{id} has map version {version}, but the newest is {}", map.version));
         }
         if !process.node.is_registered() {
-            return Some(format!("the map does not name the process of {id}"));
+            return Some(format!("the map doesn't list the current process of {id}"));
         }
     }
     let copies = map.copies.min(running.len());
@@ -163,7 +163,7 @@ pub(super) fn missing(nodes: &[Node<Cluster>]) -> Option<String> {
         } else if held.windows(2).any(|pair| pair[0] != pair[1]) {
             Some(format!("the copies of shard {shard} end at different records"))
         } else if !is_home && homes.iter().all(runs) {
-            Some(format!("shard {shard} is not where it belongs"))
+            Some(format!("shard {shard} hasn't moved to its assigned nodes"))
         } else {
             None
         }
@@ -181,7 +181,7 @@ pub(super) fn compare(nodes: &[Node<Cluster>]) -> Result<(), String> {
         let mut copies = members.map(|process| (process.node.id(), process.node.digest(shard)));
         let Some((one, first)) = copies.next() else { continue };
         if let Some((other, _)) = copies.find(|(_, copy)| *copy != first) {
-            return Err(format!("{other} holds other data of shard {shard} than {one}"));
+            return Err(format!("{other} and {one} have different data in shard {shard}"));
         }
     }
     Ok(())

@@ -140,7 +140,7 @@ fn seen(event: &Event, is_of_all: bool) -> Result<Seen, InvalidResponse> {
         Ok(number) => number,
         // The store itself has written it, when a deleted stream was written again.
         Err(_) if stream.starts_with("$$") => 0,
-        Err(_) => return Err(InvalidResponse(format!("an event {number}"))),
+        Err(_) => return Err(InvalidResponse(format!("unexpected event {number}"))),
     };
     Ok(Seen {
         position: event.position,
@@ -288,7 +288,7 @@ impl Simulated for Events {
                 Reply::Done { revisions, position },
             ) => match revisions[..] {
                 [Some(revision)] => Ok(Ret::Appended { revision, position }),
-                _ => return Err(InvalidResponse(format!("an append with the revisions {revisions:?}"))),
+                _ => return Err(InvalidResponse(format!("an append returned the revisions {revisions:?}"))),
             },
             (Op::Append { .. }, Open::Asked, Reply::Refused(refusal)) => return refused(&refusal),
             (Op::Append { expected, events }, Open::Looking { last, since }, Reply::View(view)) => {

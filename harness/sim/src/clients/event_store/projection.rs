@@ -139,7 +139,7 @@ fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
         Some((event.position, transfer_of(current.as_ref().unwrap_or(event))?))
     };
     let all = all.iter().filter(|event| event.sent.kind == TRANSFERRED).map(transfer);
-    let all = all.collect::<Option<Vec<_>>>().ok_or_else(|| InvalidResponse("no transfer".to_owned()))?;
+    let all = all.collect::<Option<Vec<_>>>().ok_or_else(|| InvalidResponse("an event is not a transfer".to_owned()))?;
     Ok(Ret::Transfers(all.into()))
 }
 
@@ -150,7 +150,7 @@ fn balance(
     view: &View,
     Responder { disk, background, .. }: Responder<'_, Store>,
 ) -> Result<Next<Transfers>, InvalidResponse> {
-    let models = &mut background.ok_or_else(|| InvalidResponse("no projections".to_owned()))?.read_models;
+    let models = &mut background.ok_or_else(|| InvalidResponse("the node has no projections".to_owned()))?.read_models;
     // Sometimes the query comes before the node has applied the events, and sometimes after that.
     if !view.position().is_multiple_of(3) {
         models.advance(view, disk, Wall(0));
@@ -180,7 +180,7 @@ fn balance(
     let balance = match fold.record(account.as_str()).map(|record| &record["balance"]) {
         None => 0,
         Some(Value::Integer(balance)) => i64::try_from(*balance).unwrap_or(i64::MAX),
-        Some(other) => return Err(InvalidResponse(format!("the balance {other:?}"))),
+        Some(other) => return Err(InvalidResponse(format!("unexpected balance {other:?}"))),
     };
     let ret = Ret::Balance { balance, position: fold.position() };
     // Now and then, the client also changes a projection.

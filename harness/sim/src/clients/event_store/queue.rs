@@ -149,7 +149,7 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
     view: &View,
     Responder { process, disk, background }: Responder<'_, Store>,
 ) -> Result<Next<W>, InvalidResponse> {
-    let consumers = &mut background.ok_or_else(|| InvalidResponse("no groups".to_owned()))?.consumers;
+    let consumers = &mut background.ok_or_else(|| InvalidResponse("the node has no consumer groups".to_owned()))?.consumers;
     if !consumers.leads() {
         let leader = consumers.leader.filter(|_| !is_redirected);
         let redirect =
@@ -191,7 +191,7 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
         Err(why) => return Err(InvalidResponse(format!("{why}, although no fault damaged the file"))),
     };
     let message = order.and_then(|order| u64::try_from(u128::from_be_bytes(order.sent.id.0)).ok());
-    let message = message.ok_or_else(|| InvalidResponse("a link to no order".to_owned()))?;
+    let message = message.ok_or_else(|| InvalidResponse("a link doesn't point to an order".to_owned()))?;
     if view.state(format!("payment-{message}").as_bytes()) == State::Missing {
         return Err(InvalidResponse(format!(
             "order-{message}, although payment-{message} of the same append is missing"

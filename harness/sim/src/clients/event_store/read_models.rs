@@ -214,7 +214,7 @@ fn check_skipping(fold: &Fold, all: &[Event]) -> Result<usize, String> {
         return Ok(skipped);
     };
     Err(format!(
-        "`{}` has the record {:?} for {key}, and should have {record:?}: it skips transfers without metadata",
+        "`{}` has the record {:?} for {key}, but should have {record:?}: it skips transfers without metadata",
         fold.definition().name(),
         found.get(key)
     ))
@@ -236,13 +236,13 @@ fn check_emitted(all: &[Event], paused_at: Option<u64>) -> Result<(), String> {
         let expected = expected.next();
         if found != expected {
             return Err(format!(
-                "the receipt at position {position} is {found:?}, and should be {expected:?}: the position of the transfer, and whether it is the payer's"
+                "the receipt at position {position} is {found:?}, but should be {expected:?} (the position of the transfer, and whether it is the payer's receipt)"
             ));
         }
     }
     expected
         .next()
-        .map_or(Ok(()), |(transfer, _)| Err(format!("the transfer at position {transfer} lacks a receipt")))
+        .map_or(Ok(()), |(transfer, _)| Err(format!("the transfer at position {transfer} has no receipt")))
 }
 
 impl ReadModels {
@@ -275,7 +275,7 @@ impl ReadModels {
             if found.records() != fold.records() || found.position() != *position {
                 let (name, version) = live.version().id();
                 return Err(format!(
-                    "`{name}`, version {version}: the answer about position {position} is another state than that of all events up to there"
+                    "`{name}`, version {version}: the state returned for position {position} doesn't match the events up to that position"
                 ));
             }
         }
