@@ -19,6 +19,7 @@ mod command_line;
 #[cfg(feature = "full")]
 mod completions;
 mod convert;
+mod fault_sentences;
 mod heal;
 mod init;
 mod list;

@@ -7,13 +7,13 @@ mod table;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use frontend::Board;
+use engine::Synopsis;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, count, did_you_mean, program, quote, seconds};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::signals::stop_on_signal;
-use frontend::threads;
+use frontend::{Board, Output, TerminalSummary, threads};
 use model::{Figures, Limit, Limits, Unknown, Verdict};
 use serde_json::{Value, json};
 use terminal::memory;
@@ -73,13 +73,15 @@ impl SearchResult {
                 SearchResult { verdict: engine::Verdict::Invalid, reason: None, is_last: true }
             }
             Verdict::Unknown(Unknown::Stopped(Limit::Time)) => unknown("the time limit was reached", true),
-            Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => unknown("it was interrupted", true),
+            Verdict::Unknown(Unknown::Stopped(Limit::Interrupted)) => {
+                unknown("the search was interrupted", true)
+            }
             Verdict::Unknown(Unknown::Stopped(Limit::States)) => {
                 unknown("the state limit was reached", false)
             }
             Verdict::Unknown(Unknown::Unreached(unreached)) => {
                 let unreached: Vec<&str> = unreached.iter().map(name).collect();
-                unknown(&format!("never reached: {}", unreached.join(", ")), false)
+                unknown(&format!("it never reached these states: {}", unreached.join(", ")), false)
             }
         }
     }
@@ -105,9 +107,9 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
         return raft::Request::from(args)?.explore(address);
     }
     let search = Search { core: &*core, bounds: &args.bounds, chosen: &args.profile, time_limit };
-    let searched = search.run(args.output.json);
+    let searched = search.run(&args.output);
     let cases = searched.as_ref().map(|searched| search.cases(searched)).unwrap_or_default();
-    let printed = searched.and_then(|searched| search.print(&searched, args.output.json));
+    let printed = searched.and_then(|searched| search.print(&searched, &args.output));
     args.output.report(&format!("model of {}", core.name()), cases, printed)
 }
 
@@ -122,12 +124,13 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// Searches one profile after the other, up to the first violation.
-    fn run(&self, json: bool) -> Result<Vec<Searched>, Refusal> {
+    fn run(&self, output: &Output) -> Result<Vec<Searched>, Refusal> {
         let started = Instant::now();
         let board = Board::new();
         let mut searched = Vec::new();
-        if !json {
-            render::text(&self.announce())?;
+        output.print(&self.announce())?;
+        if output.verbose {
+            output.print(table::HEADING)?;
         }
         for (index, profile) in self.core.profiles().into_iter().enumerate() {
             let memory = memory::Mark::set();
@@ -141,8 +144,8 @@ impl Search<'_> {
             let progress = |figures| board.state(|| table::progress(profile, figures, begun.elapsed()));
             let found = self.core.search(index, limits, &progress);
             let row = Searched { bytes: memory.and_then(|memory| memory.growth()), ..found };
-            if !json {
-                render::text(&table::row(&row))?;
+            if output.verbose {
+                output.print(&table::row(&row))?;
             }
             let is_last = row.result.is_last;
             searched.push(row);
@@ -155,28 +158,71 @@ impl Search<'_> {
     }
 
     /// Prints the totals, the counterexample and the verdict.
-    fn print(&self, searched: &[Searched], json: bool) -> Result<Exit, Refusal> {
+    fn print(&self, searched: &[Searched], output: &Output) -> Result<Exit, Refusal> {
         let counterexample = searched.last().and_then(|row| row.counterexample.as_ref());
         let verdict = self.verdict(searched);
-        if json {
+        if output.json {
             let mut object = self.object(searched);
             object["counterexample"] = json!(counterexample.map(table::Counterexample::object));
             object["bad"] = json!(counterexample.map(table::Counterexample::former_object));
-            object["repeat"] = json!(self.command());
+            object["repeat"] = json!(self.command(self.chosen));
             object["verdict"] = json!(verdict);
             render::json(&object)?;
         } else {
-            let mut text = table::total(searched);
-            for row in searched {
-                if let Some(reason) = &row.result.reason {
-                    let _ = writeln!(text, "{}: unknown, {reason}", row.profile);
-                }
+            if output.verbose {
+                output.print(&table::total(searched))?;
             }
-            text.push_str(&counterexample.map_or_else(String::new, table::Counterexample::text));
-            let _ = write!(text, "repeat: {}\nverdict: {verdict}\n", self.command());
-            render::text(&text)?;
+            // A search can take hours and writes no report, so its counterexample is always printed.
+            output.print(&counterexample.map(table::Counterexample::path).unwrap_or_default())?;
+            let script = counterexample.map(table::Counterexample::script_text).unwrap_or_default();
+            output.print_summary(&script, &self.summary(searched))?;
         }
         Ok(verdict.into())
+    }
+
+    fn summary(&self, searched: &[Searched]) -> TerminalSummary {
+        let verdict = self.verdict(searched);
+        let mut summary = TerminalSummary::new(verdict);
+        if let Some(row) = searched.last()
+            && let Some(counterexample) = &row.counterexample
+        {
+            let mut synopsis = Synopsis::new(format!("violation of \"{}\"", counterexample.property));
+            synopsis.add_sentence(&counterexample.message);
+            let steps = count(counterexample.steps.len() as u64, "step");
+            synopsis.add_sentence(&format!("The shortest path to it has {steps}, which are listed above"));
+            summary.finding(verdict, &synopsis);
+            summary.field("scenario", row.description);
+            summary.command("repeat", &self.command(&[row.profile]));
+            return summary;
+        }
+
+        let states = table::grouped(searched.iter().map(|row| row.figures.unique).sum());
+        if verdict == engine::Verdict::Valid {
+            summary.section(verdict, format_args!("no violation in {states} states"));
+            summary.field(
+                "tested",
+                format_args!("every order of events in {}", self.core.profiles().join(", ")),
+            );
+            summary
+                .field("not tested", "longer scenarios, larger clusters, and the code around the protocol");
+            return summary;
+        }
+        summary.section(verdict, format_args!("the search is incomplete after {states} states"));
+        for row in searched {
+            row.result.reason.iter().for_each(|reason| summary.field(row.profile, reason));
+        }
+        let skipped = &self.core.profiles()[searched.len()..];
+        if !skipped.is_empty() {
+            summary.field("not tested", skipped.join(", "));
+        }
+        let was_stopped = searched.last().is_some_and(|row| row.result.is_last);
+        let hint = if was_stopped {
+            "allow more time, or select fewer scenarios with --profile"
+        } else {
+            "the protocol can't reach what these profiles test; check the enabled bugs, or widen their bounds"
+        };
+        summary.field("hint", hint);
+        summary
     }
 
     /// A test case for each profile that was searched. The search skips profiles only after one that is not valid.
@@ -184,7 +230,7 @@ impl Search<'_> {
         let case = |row: &Searched| {
             let violation = row.counterexample.as_ref().map(table::Counterexample::summary);
             let reason = violation.or_else(|| row.result.reason.clone());
-            let reason = reason.map(|reason| format!("{reason}\nrepeat: {}", self.command()));
+            let reason = reason.map(|reason| format!("{reason}\nrepeat: {}", self.command(self.chosen)));
             let mut case = TestCase::new(row.profile, row.result.verdict, &reason.unwrap_or_default());
             case.took = row.took;
             case
@@ -196,12 +242,11 @@ impl Search<'_> {
         let bugs = self.core.bugs();
         let bugs = if bugs.is_empty() { String::new() } else { format!(", with {}", bugs.join(", ")) };
         format!(
-            "{}{bugs}; bounds: {} of {}; {}\n{}",
+            "{}{bugs}; {} of --bounds {}; {}\n",
             self.core.name(),
             count(self.core.profiles().len() as u64, "profile"),
             self.bounds,
             count(threads::count() as u64, "thread"),
-            table::HEADING
         )
     }
 
@@ -212,12 +257,12 @@ impl Search<'_> {
         searched.iter().map(|row| row.result.verdict).fold(at_best, Ord::max)
     }
 
-    /// The command that repeats the search.
-    fn command(&self) -> String {
+    /// The command that searches these profiles, or all profiles of the bounds if there are none.
+    fn command(&self, profiles: &[impl AsRef<str>]) -> String {
         let system = if self.core.name() == "raft" { "" } else { " --system cache" };
         let mut words = format!("{} model{system} --bounds {}", program(), self.bounds);
-        for profile in self.chosen {
-            let _ = write!(words, " --profile {}", quote(profile));
+        for profile in profiles {
+            let _ = write!(words, " --profile {}", quote(profile.as_ref()));
         }
         for bug in self.core.bugs() {
             let _ = write!(words, " --bug {bug}");

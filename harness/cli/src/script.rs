@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
-use frontend::render;
+use frontend::{TerminalSummary, render};
 use raft::script::play;
 
 /// Run a test script against the Raft core, and print the output of each command.
@@ -15,7 +15,7 @@ use raft::script::play;
 /// writes script.txt if the failure can be expressed as a script.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit code: 0 no violation, 1 a property was violated or a node stopped itself, 254 wrong arguments,
+    after_help = "Exit code: 0 no violation, 1 a property was violated or a node halted, 254 wrong arguments,
            255 the harness itself failed.
 Example:   harness script systems/raft/tests/scripts/commit_figure_8.txt"
 )]
@@ -23,7 +23,7 @@ pub(crate) struct ScriptArgs {
     /// Script to run
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Leave out the commands and the messages between nodes
+    /// Omit the commands and the messages between nodes
     #[arg(long)]
     brief: bool,
 }
@@ -39,7 +39,17 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
         _ => Verdict::Invalid,
     };
     let text = if args.brief { brief(&played.text) } else { played.text };
-    render::text(&format!("{text}\nverdict: {verdict}\n"))?;
+    render::text(&format!("{text}\n"))?;
+
+    // The output above has the details, at the step that caused them.
+    let headline = match (&played.violation, &played.halted) {
+        (Some(violation), _) => format!("violation of the invariant \"{}\"", violation.property()),
+        (None, Some(_)) => "a node halted".to_owned(),
+        (None, None) => "no invariant was violated".to_owned(),
+    };
+    let mut summary = TerminalSummary::new(verdict);
+    summary.section(verdict, headline);
+    summary.print(false)?;
     Ok(verdict.into())
 }
 

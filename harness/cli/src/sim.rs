@@ -1,4 +1,4 @@
-//! `harness sim`: runs a sweep of simulated clusters, and minimizes the first failure.
+//! `harness sim`: runs a sweep of simulated clusters, and reduces the first failure.
 
 mod arguments;
 mod describe;
@@ -9,10 +9,12 @@ mod replay;
 mod report;
 mod series;
 mod settings;
+mod synopsis;
 
 use std::ops::ControlFlow;
 use std::time::Instant;
 
+use engine::Verdict;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::series::Series;
@@ -21,7 +23,6 @@ use serde_json::json;
 use sim::SweepResult;
 
 use self::arguments::Arguments;
-use self::failure::Failure;
 use crate::args::SimArgs;
 
 /// The title of the test cases, if there is no series.
@@ -34,13 +35,14 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     output.reports.check()?;
     let mut cases = Vec::new();
     if let Some(path) = &args.replay {
-        let result = replay::replay(path, args.trace, output.json, &mut cases);
+        let result = replay::replay(path, args.trace, output, &mut cases);
         return output.report(TITLE, cases, result);
     }
 
     let arguments = Arguments::from(args)?;
     let part = args.part.part(&arguments.seeds)?;
     let mut series = Series::open(&arguments.out, series::definition(&arguments), part)?;
+    series.set_command(arguments.command());
     output.print(&(arguments.announce() + &series.announcement()))?;
     if series.is_part() {
         let ended = series.run(&arguments, &mut |_, _| Ok(ControlFlow::Continue(())));
@@ -52,7 +54,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     output.report(&title, cases, result)
 }
 
-/// Runs the seeds up to the first failure, and minimizes that.
+/// Runs the seeds up to the first failure, and reduces that.
 fn sweep(
     mut series: Series,
     arguments: &Arguments,
@@ -68,14 +70,12 @@ fn sweep(
     let mut failed = None;
     series.run(arguments, &mut |seed, run| {
         if let Some(first) = run.failures.first() {
-            failed = Some((seed, run.clone(), first.clone()));
+            failed = Some((seed, run.result.clone(), first.clone()));
         }
         Ok(swept.add(seed, run.result))
     })?;
 
-    // Minimizing takes a while, so the figures are printed first.
     let report = report::Report::of(arguments, &swept, started.elapsed(), &series.summary());
-    output.print(&report.text())?;
     let mut failure = None;
     if let Some((seed, run, first)) = &failed {
         let found = failure.insert(failure::investigate(arguments, &arguments.out, *seed, run, first)?);
@@ -95,29 +95,32 @@ fn sweep(
     if output.json {
         render::json(&object)?;
     } else {
-        let text = failure.map_or_else(|| not_found(arguments), |Failure { text, .. }| text);
-        let page = summary.page_line();
-        let repeat = arguments.repeat(&swept);
-        render::text(&format!("{text}{page}repeat: {repeat}\n{}", summary.last_lines()))?;
+        let mut terminal = summary.terminal();
+        if verdict == Verdict::Valid
+            && let Some(hint) = hint_for_missed_bugs(arguments)
+        {
+            terminal.field("hint", hint);
+        }
+        let details = report.text() + failure.as_ref().map_or("", |failure| &failure.details);
+        output.print_summary(&details, &terminal)?;
     }
     *cases = summary.cases();
     Ok(summary.verdict().into())
 }
 
-/// A hint if known bugs were switched on, and no run has failed.
-fn not_found(arguments: &Arguments) -> String {
-    let bugs = arguments.plan.base().bug_names();
-    let plan = &arguments.plan;
+/// Returns a hint if known bugs were enabled, for a sweep in which no run has failed.
+fn hint_for_missed_bugs(Arguments { plan, .. }: &Arguments) -> Option<String> {
+    let bugs = plan.base().bug_names();
     if bugs.is_empty() {
-        return String::new();
+        return None;
     }
     let mut others = plan.base().simulated().workload_names();
     others.retain(|workload| *workload != plan.workload());
-    format!(
-        "no run exposed {}: try more seeds, or another workload ({})\n",
+    Some(format!(
+        "no run exposed {}; try more --seeds, or a different --workload ({})",
         bugs.join(", "),
         others.join(", ")
-    )
+    ))
 }
 
 /// Prints a trace on standard error.

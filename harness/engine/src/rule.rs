@@ -99,7 +99,8 @@ impl Rule {
         };
         let Some(first) = finding else { return totals };
         if first.kind == Kind::Inconclusive && !self.requires_every_run {
-            totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat });
+            let hint = first.synopsis.and_then(|synopsis| synopsis.hint);
+            totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat, hint });
             return totals;
         }
 
@@ -114,10 +115,11 @@ impl Rule {
                 sentence: finding.sentence,
                 ops,
                 faults,
-                minimized: false,
                 evidence: finding.evidence,
                 repeat: repeat.clone(),
                 folder: folder.clone(),
+                synopsis: finding.synopsis,
+                ..Example::default()
             };
             groups.insert(finding.signature, Group { seeds: [seed].into(), smallest });
         }
@@ -177,7 +179,7 @@ impl fmt::Display for Doubt {
                 why.iter().try_for_each(|why| write!(f, ": {why}"))
             }
             Doubt::TooFewRuns { valid, needed } => {
-                write!(f, "too few valid runs: {valid} of the {needed} that are needed")
+                write!(f, "too few valid runs: {valid} of the required {needed}")
             }
             Doubt::Incomplete(sentence) => f.write_str(sentence),
         }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use checker::Synopsis;
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,9 @@ pub struct Inconclusive {
     /// The command that repeats it. It is empty in files of earlier releases, and for some engines.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub repeat: String,
+    /// What the user should change, if the engine knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 /// How often something happened.
@@ -109,8 +113,20 @@ pub struct Example {
     pub evidence: String,
     /// The command that repeats it.
     pub repeat: String,
-    /// The folder with its files.
+    /// The directory with its files. After a search has reduced the run, this is the directory of the bug report.
     pub folder: Option<PathBuf>,
+    /// The directory of a run of the reduced case, if that is not `folder`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reduced_run: Option<PathBuf>,
+    /// The account for summaries. Files of earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synopsis: Option<Synopsis>,
+    /// A sentence that says what reducing has achieved, or why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reduction: Option<String>,
+    /// The faults of the reduced case and, if they are few, its operations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
 }
 
 impl Tally {

@@ -3,6 +3,9 @@
 use engine::Verdict;
 
 use crate::exit::Exit;
+use crate::flags::quote;
+use crate::render::Lines;
+use crate::series::Summary;
 
 #[doc(hidden)]
 impl Exit {
@@ -19,5 +22,25 @@ impl Exit {
             Exit::Unknown | Exit::Wrong | Exit::Broken => Verdict::Unknown,
         };
         verdict.word()
+    }
+}
+
+#[doc(hidden)]
+impl Summary {
+    /// What the runs have tried, and the verdict.
+    pub fn last_lines(&self) -> String {
+        let mut out = Lines::default();
+        out.add_coverage(&self.totals().coverage, self.verdict());
+        out.add(format_args!("verdict: {}", self.verdict()));
+        out.to_string()
+    }
+
+    /// The line that names the HTML report. It is empty if there is none.
+    pub fn page_line(&self) -> String {
+        let mut out = Lines::default();
+        if let Some(path) = self.page_path() {
+            out.add_whole(format_args!("all runs: {}", quote(&path.to_string_lossy())));
+        }
+        out.to_string()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -28,7 +27,7 @@ const MAX_TIME: Duration = Duration::from_hours(24);
 /// The default of `--nemesis-interval` with faults that Maelstrom lacks. They take turns, and each should get one.
 const SHORT_INTERVAL: u64 = 2 * SECOND;
 
-/// Test node programs that were written for Maelstrom, with its command line.
+/// Test node programs that were written for Maelstrom, with the same flags.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -46,7 +45,7 @@ pub(crate) enum Command {
     ExampleNode(ExampleArgs),
 }
 
-/// Run a workload against several copies of a program, and check the answers.
+/// Run a workload against several copies of a program, and check the results.
 #[derive(Args, Debug)]
 #[command(args_override_self = true)]
 #[command(
@@ -54,87 +53,87 @@ pub(crate) enum Command {
 Example:   harness maelstrom test -w broadcast --bin ./node.py --time-limit 20 --nemesis partition"
 )]
 pub(crate) struct TestArgs {
-    /// What clients ask, and how the answers are checked
+    /// The operations that clients send, and the checker for their results
     #[arg(short, long, value_name = "NAME", default_value = "lin-kv", value_parser = named::<Workload>())]
     workload: Workload,
 
     #[command(flatten)]
     pub(crate) common: CommonArgs,
 
-    /// How many nodes to run, named n0, n1 and so on [default: 5, named n1 to n5]
+    /// Number of nodes, named n0, n1 and so on [default: 5, named n1 to n5]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
     node_count: Option<u16>,
 
-    /// The names of the nodes, if --node-count is not given
+    /// Names of the nodes, if --node-count is not given
     #[arg(short, long, alias = "node", value_name = "NAMES", value_delimiter = ',')]
     nodes: Vec<String>,
 
-    /// A file with the names of the nodes, one in each line
+    /// File with the names of the nodes, one per line
     #[arg(long, value_name = "FILE")]
     nodes_file: Option<PathBuf>,
 
-    /// How many clients there are; 2n means two for each node [default: 1n]
+    /// Number of clients; 2n means two per node [default: 1n]
     #[arg(long, value_name = "N")]
     concurrency: Option<String>,
 
-    /// How long clients invoke ops, without the setup and the final reads [default: 60]
+    /// How long clients send operations, not counting the setup and the final reads [default: 60]
     #[arg(long, value_name = "SECONDS", value_parser = flags::in_seconds)]
     time_limit: Option<f64>,
 
-    /// Ops per second, of all clients together [default: 5]
+    /// Operations per second, for all clients together [default: 5]
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
 
-    /// The mean latency of a message between two servers [default: 0]
+    /// Mean latency of a message between two servers [default: 0]
     #[arg(long, value_name = "MS", value_parser = value_parser!(u64).range(..=60_000))]
     latency: Option<u64>,
 
-    /// How latencies vary [default: constant]
+    /// Distribution of the latencies [default: constant]
     #[arg(long, value_name = "NAME", value_parser = named::<Distribution>())]
     latency_dist: Option<Distribution>,
 
-    /// Faults to inject: partition, isolate, loss, late, pause, or all of these; duplicates, kill. As in `run`, packets
-    /// is loss, late and duplicates [default: none]
-    #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
+    /// Comma-separated faults: partition, isolate, loss, late, pause, duplicates, kill, packets (loss, late and duplicates),
+    /// or all (the first five) [default: none]
+    #[arg(long, alias = "faults", value_name = "FAULTS", value_delimiter = ',')]
     nemesis: Vec<String>,
 
-    /// The mean duration of a fault, and of the calm after it [default: 10 for partition alone, else 2]
+    /// Mean duration of a fault, and of the pause after it [default: 10 for partition alone, otherwise 2]
     #[arg(long, value_name = "SECONDS", value_parser = flags::in_seconds)]
     nemesis_interval: Option<f64>,
 
-    /// How long the healed nodes have before the final reads
+    /// How long to wait between the last heal and the final reads
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = flags::in_seconds)]
     settle: f64,
 
-    /// The neighbours that the workload broadcast suggests
+    /// Topology that the broadcast workload suggests to the nodes
     #[arg(long, value_name = "NAME", default_value = "grid", value_parser = named::<Topology>())]
     topology: Topology,
 
-    /// The share of ops that must succeed: total, or a number from 0 to 1 [default: any]
+    /// Fraction of operations that must succeed: total, or a number from 0 to 1 [default: any]
     #[arg(long, value_name = "SHARE", value_parser = availability)]
     availability: Option<f64>,
 
-    /// The isolation levels that transactions must have
+    /// Isolation levels to check transactions against
     #[arg(long, value_name = "LEVELS", default_value = "strict-serializable", value_delimiter = ',', value_parser = level)]
     consistency_models: Vec<Level>,
 
-    /// How many keys transactions and logs use at a time
+    /// Number of keys that transactions and logs use concurrently
     #[arg(long, value_name = "N", default_value = "10", value_parser = value_parser!(u16).range(1..))]
     key_count: u16,
 
-    /// The most steps of a transaction
+    /// Maximum number of reads and writes in a transaction
     #[arg(long, value_name = "N", default_value = "4", value_parser = value_parser!(u16).range(1..=1000))]
     max_txn_length: u16,
 
-    /// After how many writes a key of transactions or logs is replaced
+    /// Number of writes after which transactions and logs move on to a new key
     #[arg(long, value_name = "N", default_value = "16", value_parser = value_parser!(u64).range(1..))]
     max_writes_per_key: u64,
 
-    /// End the run after so many messages [default: 500000, and 200 more for each op]
+    /// Stop the run after this many messages [default: 500000, plus 200 per operation]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     max_messages: Option<u64>,
 
-    /// Repeat the test so many times, with the following seeds, until it is not valid
+    /// Run the test this many times with consecutive seeds, and stop at the first run that is not valid
     #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u64).range(1..))]
     test_count: u64,
 
@@ -150,15 +149,15 @@ pub(crate) struct TestArgs {
 /// The flags that `harness challenge` has, too.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CommonArgs {
-    /// The program that runs a node
+    /// Program that runs a node
     #[arg(long, value_name = "FILE")]
     pub(crate) bin: Option<PathBuf>,
 
-    /// Arguments for that program; after --, if one begins with a dash
+    /// Arguments for the program; put them after -- if one starts with a dash
     #[arg(value_name = "ARGUMENTS")]
     pub(crate) arguments: Vec<String>,
 
-    /// Let the stricter rules decide the verdict, too, and require that the cluster keeps serving
+    /// Also apply checks that are stricter than Maelstrom's, and require the cluster to keep making progress
     #[arg(long)]
     pub(crate) strict: bool,
 
@@ -166,7 +165,7 @@ pub(crate) struct CommonArgs {
     #[arg(long, value_name = "N")]
     pub(crate) seed: Option<u64>,
 
-    /// The folder for the results
+    /// Output directory
     #[arg(long, value_name = "DIR", default_value = "store")]
     out: PathBuf,
 
@@ -224,7 +223,6 @@ impl TestArgs {
             is_mixed,
             rules: &[],
             majority: None,
-            broke_stricter_rule: Arc::default(),
         })
     }
 
@@ -312,7 +310,7 @@ fn names_in(path: &Path) -> Result<Vec<String>, Refusal> {
     let text = history::read_text(path).map_err(|error| wrong(&error))?;
     let names: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
     if names.is_empty() {
-        return Err(wrong(&"it names no node"));
+        return Err(wrong(&"the file has no node names"));
     }
     Ok(names)
 }

@@ -16,7 +16,7 @@ use crate::test;
 Example:   harness challenge 3c --bin ./node.py"
 )]
 pub struct ChallengeArgs {
-    /// The challenge, from 1 to 6c; without one, all are listed
+    /// Challenge to grade, from 1 to 6c [default: list all challenges]
     #[arg(value_name = "CHALLENGE")]
     name: Option<String>,
 

@@ -4,7 +4,7 @@
 //! - `args`: Maelstrom's command line. `challenges`: those of Gossip Glomers, by name.
 //! - `test` runs the `program` on `pipes`, while `live` follows it and writes the logs of the nodes.
 //! - `seeds` runs it in virtual time instead, for many seeds. `course` grades the steps of the course that way.
-//! - `report`: the text, the files and the page. `serve` shows the pages in a browser.
+//! - `finding` explains a broken rule. `report` has the summary and the files of a run, which `serve` shows in a browser.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -12,6 +12,7 @@ mod args;
 mod challenges;
 mod course;
 mod coverage;
+mod finding;
 mod live;
 mod pipes;
 mod program;

@@ -27,11 +27,11 @@ const STYLE: &str = "a { color: var(--ok); } .card { padding: 10px 20px; }";
 #[command(after_help = "Exit code: 0 stopped, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness maelstrom serve --port 8080")]
 pub(crate) struct ServeArgs {
-    /// The port on 127.0.0.1; 0 takes a free one
+    /// Port on 127.0.0.1; 0 picks a free port
     #[arg(short, long, default_value = "8080")]
     port: u16,
 
-    /// The folder with the results
+    /// Output directory of the tests
     #[arg(long, value_name = "FOLDER", default_value = "store")]
     out: PathBuf,
 }

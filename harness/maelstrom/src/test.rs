@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use checker::Budget;
@@ -50,14 +48,12 @@ pub(crate) struct Test {
     pub(crate) is_mixed: bool,
     /// The runs in virtual time; none for a test in real time.
     pub(crate) seeds: Option<Seeds>,
-    /// Whether any of its runs, on any thread, has broken one of the stricter rules.
-    pub(crate) broke_stricter_rule: Arc<AtomicBool>,
 }
 
 /// What is printed while a run goes on.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Logging {
-    /// Print what the nodes write to their standard error
+    /// Print the standard error of the nodes
     #[arg(long)]
     pub(crate) log_stderr: bool,
 
@@ -154,26 +150,15 @@ impl Test {
 pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     let tests = tests.as_ref();
     let first = tests.first().expect("there is a test");
-    let exit = if first.seeds.as_ref().is_some_and(Seeds::is_part) {
-        seeds::part(tests)?
-    } else {
-        let mut cases = Vec::new();
-        let run = if first.seeds.is_some() { seeds::command } else { in_real_time };
-        let result = run(tests, &mut cases);
-        let title =
-            first.title.clone().unwrap_or_else(|| format!("harness maelstrom: {}", first.settings.workload));
-        first.output.report(&title, cases, result)?
-    };
-
-    // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
-    let is_for_people = tests.iter().all(|test| !test.output.json && !test.is_drop_in);
-    let is_wrong = tests.iter().any(|test| test.broke_stricter_rule.load(Ordering::Relaxed));
-    if exit == Exit::Valid && is_wrong && !first.settings.strict && is_for_people {
-        render::text(
-            "but the program is wrong, although Maelstrom would pass it: add --strict to see the evidence\n",
-        )?;
+    if first.seeds.as_ref().is_some_and(Seeds::is_part) {
+        return seeds::part(tests);
     }
-    Ok(exit)
+    let mut cases = Vec::new();
+    let run = if first.seeds.is_some() { seeds::command } else { in_real_time };
+    let result = run(tests, &mut cases);
+    let title =
+        first.title.clone().unwrap_or_else(|| format!("harness maelstrom: {}", first.settings.workload));
+    first.output.report(&title, cases, result)
 }
 
 fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refusal> {
@@ -208,16 +193,14 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
         if matches!(results.verdict, maelstrom_core::Verdict::Invalid(_)) && !case.ops().is_empty() {
             let path = CaseFile::of(&of_seed, &case).write(&folder)?;
             results.remarks.push(format!(
-                "to minimize this run, add `--replay {path} --shrink`; that is much faster without --real-time"
+                "to reduce this run, add `--replay {path} --shrink`; that is much faster without --real-time"
             ));
         }
         let report = last.insert(report::conclude(&test, &folder, &planned, &record, results)?);
         cases.push_mut(report.case()).took = began.elapsed();
         if !json {
-            render::text(&report.text())?;
-            if !test.is_drop_in {
-                render::text(&format!("{}verdict: {}\n", report.tried(), report.verdict))?;
-            }
+            report.print_edn(&test)?;
+            report::print(&test, report.verdict, &report.details(), &report.summary(report.verdict, None))?;
         }
         if report.verdict != Verdict::Valid {
             break;

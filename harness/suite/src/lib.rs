@@ -13,6 +13,7 @@ mod report;
 mod servers;
 mod shrunk;
 mod simulator;
+mod summary;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,6 +34,7 @@ use serde_json::Value;
 use sim::bug_search::{self, Visibility};
 
 use simulator::{Mutant, Search};
+use summary::Tally;
 
 pub use frontend::bugs::SUITES;
 pub use terminal::simulated;
@@ -42,7 +44,7 @@ pub use terminal::simulated;
 /// bugs-raft searches for every bug that can be enabled in raft. Each search tries the same sequence of
 /// workloads, faults and seeds, until a run fails or the budget is spent. As a control, raft is then tested
 /// in the same way with no bug enabled, for many times as long as the longest successful search; no control
-/// run may fail. With real processes, each search is one of `harness search`. The model checker explores the scenarios
+/// run may fail. With real processes, each search is a `harness search`. The model checker explores the scenarios
 /// of `harness model --bounds ci` instead.
 ///
 /// bugs-kv, bugs-event-store and bugs-cache do the same for watches and leases, the event store and the cache,
@@ -82,20 +84,20 @@ pub struct SuiteArgs {
     #[arg(long)]
     control_only: bool,
 
-    /// Also minimize each failure that the simulator finds, and replay it from its file
+    /// Also reduce each failure that the simulator finds, and replay it from its file
     #[arg(long, conflicts_with = "control_only")]
     shrink: bool,
 
-    /// Output folder to use in the printed commands that reproduce a failure [default: histories/runs]
+    /// Output directory to use in the printed commands that reproduce a failure [default: histories/runs]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Update the table in this Markdown file, and save the results in a folder next to it. Without --method,
+    /// Update the table in this Markdown file, and save the results in a directory next to it. Without --method,
     /// no search is run and the table is built from earlier results
     #[arg(long, value_name = "FILE", conflicts_with = "control_only")]
     table: Option<PathBuf>,
 
-    /// Number of runs or clusters in parallel [default: one per core; with processes, as many as fit]
+    /// Number of concurrent runs [default: one per core; with processes, as many as fit]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
@@ -193,8 +195,11 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
 
 /// What one method has found.
 struct Findings {
-    verdict: Verdict,
-    text: String,
+    tally: Tally,
+    /// A row for each bug.
+    table: String,
+    /// The text for `--verbose`.
+    details: String,
     object: Value,
     /// One for each bug, which fails if the bug was not found, and one for the code without a bug.
     cases: Vec<TestCase>,
@@ -205,9 +210,10 @@ impl Findings {
         if output.json {
             render::json(&self.object)?;
         } else {
-            render::text(&self.text)?;
+            render::text(&self.table)?;
+            output.print_summary(&self.details, &self.tally.summary())?;
         }
-        Ok(self.verdict.into())
+        Ok(self.tally.verdict.into())
     }
 }
 
@@ -313,8 +319,9 @@ fn of_raft(bugs: &[Bug], visibility: Visibility, budget: Option<Duration>, args:
 fn in_simulator(search: Search, args: &SuiteArgs) -> Findings {
     let outcome = simulator::run(search, args);
     Findings {
-        verdict: outcome.verdict(),
-        text: report::text(&outcome),
+        tally: report::tally(&outcome),
+        table: report::table(&outcome),
+        details: report::details(&outcome),
         object: report::object(&outcome),
         cases: outcome.cases(),
     }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use frontend::Board;
-use frontend::flags::count;
+use frontend::flags::{count, program};
 use frontend::signals::stop_on_signal;
 use frontend::threads;
 use model::{CI, End, Limits, Row, Verdict, check};
@@ -15,6 +15,7 @@ use raft::{Bug, Bugs};
 use serde_json::{Value, json};
 
 use super::report::shortened;
+use super::summary::Tally;
 use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
 /// The results.
@@ -91,10 +92,11 @@ impl Outcome {
         }
         let failed = self.control.0.join(", ");
         cases.push(case_of_control(Some(failed.as_str()).filter(|failed| !failed.is_empty()), self.took));
-        Findings { verdict: self.verdict(), text: self.text(), object: self.object(), cases }
+        let details = format!("the control test took {:.1} s\n", self.took.as_secs_f64());
+        Findings { tally: self.tally(), table: self.table(), details, object: self.object(), cases }
     }
 
-    fn text(&self) -> String {
+    fn table(&self) -> String {
         let mut out = String::new();
         for row in &self.rows {
             let number = row.bug.number().unwrap_or("");
@@ -118,29 +120,32 @@ impl Outcome {
                 let _ = writeln!(out, "{number:4} {name:25} not detectable by this method: {why}");
             }
         }
-        if !self.rows.is_empty() {
-            let _ =
-                writeln!(out, "found: {} of {}", self.found_count(), count(self.rows.len() as u64, "bug"));
-        }
-        let said = if self.control.0.is_empty() {
-            "all valid".to_owned()
-        } else {
-            format!("failed: {}", self.control.0.join(", "))
-        };
-        let _ = writeln!(
-            out,
-            "control: {} profiles without a bug, in {:.1} s: {said}",
-            self.control.1,
-            self.took.as_secs_f64()
-        );
-        if self.stopped {
-            out.push_str("stopped early\n");
-        }
-        if !self.missed().is_empty() {
-            let _ = writeln!(out, "not found: {}", self.missed().join(", "));
-        }
-        let _ = writeln!(out, "verdict: {}", self.verdict());
         out
+    }
+
+    fn tally(&self) -> Tally {
+        let (failed, profiles) = &self.control;
+        let missed = self.missed();
+        let mut doubts = Vec::new();
+        if !missed.is_empty() {
+            doubts.push(format!("not found: {}", missed.join(", ")));
+        }
+        if self.stopped {
+            doubts.push("stopped early".to_owned());
+        }
+        let verdict = self.verdict();
+        let false_alarm =
+            (verdict == engine::Verdict::Invalid).then(|| format!("failed profiles: {}", failed.join(", ")));
+        Tally {
+            verdict,
+            found: self.found_count(),
+            searched: self.rows.len(),
+            // An interrupt makes the remaining profiles fail.
+            control: (*profiles > failed.len()).then(|| count((profiles - failed.len()) as u64, "profile")),
+            command: false_alarm.as_ref().map(|_| format!("{} model --profile {}", program(), failed[0])),
+            false_alarm,
+            doubts,
+        }
     }
 
     fn object(&self) -> Value {

@@ -22,6 +22,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::report::shortened;
+use super::summary::Tally;
 use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
 /// Bugs that clients of real processes cannot show, and why.
@@ -114,8 +115,9 @@ pub(super) fn suite(search: &Search<'_>) -> Result<Findings, Refusal> {
     board.end();
     let outcome = Outcome { rows, control, all: search.all, stopped: is_interrupted() };
     Ok(Findings {
-        verdict: outcome.verdict(),
-        text: outcome.text(),
+        tally: outcome.tally(),
+        table: outcome.table(),
+        details: outcome.details(),
         object: outcome.object(),
         cases: outcome.cases(),
     })
@@ -214,7 +216,7 @@ impl Outcome {
         cases
     }
 
-    fn text(&self) -> String {
+    fn table(&self) -> String {
         let mut out = String::new();
         for row in &self.rows {
             let _ = writeln!(out, "{}", line(row));
@@ -229,6 +231,24 @@ impl Outcome {
                 );
             }
         }
+        out
+    }
+
+    fn tally(&self) -> Tally {
+        let Row { runs, found: false_alarm, .. } = &self.control;
+        Tally {
+            verdict: self.verdict(),
+            found: self.found_count(),
+            searched: self.rows.len(),
+            control: (*runs > 0).then(|| count(*runs, "run")),
+            false_alarm: false_alarm.as_ref().map(|found| format!("seed {}: {}", found.seed, found.sentence)),
+            doubts: self.doubts(),
+            command: false_alarm.as_ref().map(|found| found.repeat.clone()),
+        }
+    }
+
+    fn details(&self) -> String {
+        let mut out = String::new();
         if !self.rows.is_empty() {
             let [common, rare] = [false, true].map(|rare| {
                 let these = || self.rows.iter().filter(move |row| row.bug.is_some_and(is_rare) == rare);
@@ -250,10 +270,6 @@ impl Outcome {
             }
         }
         let _ = writeln!(out, "{}", line(&self.control));
-        for doubt in self.doubts() {
-            let _ = writeln!(out, "{doubt}");
-        }
-        let _ = writeln!(out, "verdict: {}", self.verdict());
         out
     }
 

@@ -12,6 +12,7 @@ use sim::bug_search::{Found, SearchResult, Visibility};
 use super::shrunk::{self, ShrunkCase};
 use super::simulated;
 use super::simulator::{Control, Mutant, Outcome, Row};
+use super::summary::Tally;
 
 /// Longer sentences are cut to this many characters.
 const SENTENCE: usize = 72;
@@ -26,14 +27,14 @@ pub(super) fn describe_result(result: &SearchResult) -> String {
     }
 }
 
-/// The results as text.
-pub(super) fn text(outcome: &Outcome) -> String {
+/// Returns a row for each bug.
+pub(super) fn table(outcome: &Outcome) -> String {
     let mut out = String::new();
     if !outcome.rows.is_empty() {
         let _ = writeln!(
             out,
-            "{:4} {:25} {:10} {:>6} {:>6} {:>10} {:>8}  because",
-            "", "bug", "found by", "seed", "runs", "virtual s", "s"
+            "{:4} {:25} {:10} {:>6} {:>6} {:>10} {:>8}  finding",
+            "", "bug", "found by", "seed", "runs", "virtual s", "real s"
         );
     }
     for row in &outcome.rows {
@@ -45,7 +46,15 @@ pub(super) fn text(outcome: &Outcome) -> String {
                 writeln!(out, "{:4} {name:25} not detectable by this method: {why}", number.unwrap_or(""));
         }
     }
-    let _ = write!(out, "{}", summary(outcome));
+    out + &shrunk_summary(outcome)
+}
+
+/// Returns the text for `--verbose`.
+pub(super) fn details(outcome: &Outcome) -> String {
+    let mut out = String::new();
+    if let (Some(took), Some(lasted)) = (median_seconds(outcome), median_virtual_seconds(outcome)) {
+        let _ = writeln!(out, "median search: {took:.2} s on one core, {lasted:.0} virtual s");
+    }
     for row in &outcome.rows {
         let _ = match &row.result.found {
             Some(found) => writeln!(out, "repeat {}: {}", row.bug.name, repeat_command(found, outcome)),
@@ -54,12 +63,33 @@ pub(super) fn text(outcome: &Outcome) -> String {
             }
         };
     }
-    let _ = write!(out, "{}", control(outcome));
-    for reason in outcome.unknown_reasons() {
-        let _ = writeln!(out, "{reason}");
-    }
-    let _ = writeln!(out, "verdict: {}", outcome.verdict());
+    let Control { swept, took, .. } = &outcome.control;
+    let lasted = swept.virtual_time().as_secs_f64();
+    let _ = writeln!(
+        out,
+        "control: {lasted:.0} virtual s in {:.1} s; digest {:016x}",
+        took.as_secs_f64(),
+        swept.digest
+    );
     out
+}
+
+pub(super) fn tally(outcome: &Outcome) -> Tally {
+    let Control { swept, false_alarm, .. } = &outcome.control;
+    let missed = outcome.rows.iter().find(|row| row.result.found.is_none());
+    let command = match false_alarm {
+        Some(found) => Some(repeat_command(found, outcome)),
+        None => missed.map(|row| for_longer(row.bug.name, outcome)),
+    };
+    Tally {
+        verdict: outcome.verdict(),
+        found: outcome.found().count(),
+        searched: outcome.rows.len(),
+        control: (swept.table.runs > 0).then(|| count(swept.table.runs, "run")),
+        false_alarm: false_alarm.as_ref().map(|found| format!("seed {}: {}", found.seed, found.sentence)),
+        doubts: outcome.unknown_reasons(),
+        command,
+    }
 }
 
 fn line(Row { bug, result, took, .. }: &Row) -> String {
@@ -78,23 +108,6 @@ fn line(Row { bug, result, took, .. }: &Row) -> String {
     row.trim_end().to_owned()
 }
 
-fn summary(outcome: &Outcome) -> String {
-    if outcome.rows.is_empty() {
-        return String::new();
-    }
-    let mut out =
-        format!("found: {} of {}", outcome.found().count(), count(outcome.rows.len() as u64, "bug"));
-    let undetectable = &outcome.search.undetectable;
-    if outcome.search.all && !undetectable.is_empty() {
-        let _ = write!(out, "; not detectable by this method: {}", undetectable.len());
-    }
-    out.push('\n');
-    if let (Some(took), Some(lasted)) = (median_seconds(outcome), median_virtual_seconds(outcome)) {
-        let _ = writeln!(out, "median search: {took:.2} s on one core, {lasted:.0} virtual s");
-    }
-    out + &shrunk_summary(outcome)
-}
-
 /// How many failures were reduced to a handful of ops and faults, and the size of each.
 fn shrunk_summary(outcome: &Outcome) -> String {
     let tried: Vec<(&str, &Result<ShrunkCase, NotShrunk>)> =
@@ -105,35 +118,15 @@ fn shrunk_summary(outcome: &Outcome) -> String {
     let is_small = |shrunk: &Result<ShrunkCase, NotShrunk>| shrunk.as_ref().is_ok_and(ShrunkCase::is_small);
     let enough = tried.iter().filter(|(_, shrunk)| is_small(shrunk)).count();
     let mut out = format!(
-        "minimized: {enough} of {} to at most {} and {}\n",
+        "reduced: {enough} of {} to at most {} and {}\n",
         tried.len(),
         count(shrunk::OPS as u64, "op"),
         count(shrunk::FAULTS as u64, "fault")
     );
     for (bug, shrunk) in tried {
         let describe_result = shrunk.as_ref().map_or_else(NotShrunk::to_string, ShrunkCase::text);
-        let _ = writeln!(out, "{bug} minimized: {describe_result}");
+        let _ = writeln!(out, "{bug} reduced: {describe_result}");
     }
-    out
-}
-
-fn control(outcome: &Outcome) -> String {
-    let Control { swept, false_alarm, took } = &outcome.control;
-    let said = match false_alarm {
-        None => "no failure".to_owned(),
-        Some(found) => format!("seed {} failed ({}): {}", found.seed, found.kind, found.sentence),
-    };
-    let runs = swept.table.runs;
-    let mut out = format!(
-        "control: {} without a bug, {:.0} virtual s, in {:.1} s: {said}\n",
-        count(runs, "run"),
-        swept.virtual_time().as_secs_f64(),
-        took.as_secs_f64()
-    );
-    if let Some(found) = false_alarm {
-        let _ = writeln!(out, "repeat the failure: {}", repeat_command(found, outcome));
-    }
-    let _ = writeln!(out, "digest of the control: {:016x}", swept.digest);
     out
 }
 

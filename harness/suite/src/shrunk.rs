@@ -48,7 +48,7 @@ pub(super) fn shrink_all(rows: &mut [Row], board: &Board, stop: &AtomicBool) {
             stop,
         );
         let result_text = shrink_found.as_ref().map_or_else(NotShrunk::to_string, ShrunkCase::text);
-        board.line(&format!("{bug} minimized: {result_text}"));
+        board.line(&format!("{bug} reduced: {result_text}"));
         row.shrunk = Some(shrink_found);
     }
 }

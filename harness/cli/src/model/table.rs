@@ -12,7 +12,7 @@ pub(super) const HEADING: &str =
     "profile                   states    generated  depth  seconds   states/s     MiB\n";
 
 /// `1,234,567`.
-fn grouped(number: u64) -> String {
+pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -128,22 +128,23 @@ impl Counterexample {
         })
     }
 
-    pub(super) fn text(&self) -> String {
-        let Counterexample { profile, property, message, initial_nodes, steps, script } = self;
-        let many = super::count(steps.len() as u64, "step");
-        let mut text = format!("\nviolation in {profile} after {many}; shortest path:\n");
-        for node in initial_nodes {
+    /// The steps that lead to the violation.
+    pub(super) fn path(&self) -> String {
+        let mut text = "\ncounterexample:\n".to_owned();
+        for node in &self.initial_nodes {
             let _ = writeln!(text, "     {node}");
         }
-        for (number, step) in (1..).zip(steps) {
+        for (number, step) in (1..).zip(&self.steps) {
             let _ = writeln!(text, "{number:3}. {}", step.command.replace('\n', "\n     "));
             for line in &step.effects {
                 let _ = writeln!(text, "       {line}");
             }
         }
-        let _ = writeln!(text, "violated: {property}: {message}");
-        let script: Vec<&str> = script.lines().filter(|line| !line.is_empty()).collect();
-        let _ = write!(text, "\nthe same path as a script:\n{}\n\n", script.join("\n"));
-        text
+        text + "\n"
+    }
+
+    pub(super) fn script_text(&self) -> String {
+        let lines: Vec<&str> = self.script.lines().filter(|line| !line.is_empty()).collect();
+        format!("the same path as a script:\n{}\n", lines.join("\n"))
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use checker::{Verdict, Writes};
-use frontend::flags::{count, quote};
+use frontend::flags::count;
 use frontend::render::Lines;
 use runner::recorder::Counts;
 use runner::report::Sent;
@@ -67,26 +67,6 @@ fn failover_wait(plan: &Plan, Settings { layout, overrides, .. }: &Settings) -> 
 pub(super) fn announce_many(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> String {
     let warnings = warnings(plan, settings).into_iter().map(|warning| format!("warning: {warning}\n"));
     format!("seeds: {seeds:?}\n{}{}", conditions(plan, settings), itertools::join(warnings, ""))
-}
-
-/// One run of a series: one line, and for a run that is not valid the reason, the page and the command that
-/// repeats it.
-pub(super) fn summary_line(report: &Report) -> String {
-    let Report { seed, verdict, figures, .. } = report;
-    let counts = figures.ops;
-    let mut out = Lines::default();
-    out.add(format_args!(
-        "seed {seed}: {verdict}; ok {}, fail {}, info {}",
-        counts.ok, counts.fail, counts.info
-    ));
-    if let Some(reason) = &report.reason {
-        let page = report.folder.join("report.html");
-        out.add(format_args!("  reason: {reason}"));
-        out.add(format_args!("  page: {}", quote(&page.to_string_lossy())));
-        let repeat = report.commands.same_faults.as_ref().unwrap_or(&report.commands.repeat);
-        out.add_whole(format_args!("  again: {repeat}"));
-    }
-    out.to_string()
 }
 
 fn conditions(plan: &Plan, settings: &Settings) -> String {
@@ -242,8 +222,7 @@ mod tests {
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
         let text =
-            details_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()])
-                + &summary_line(&run);
+            details_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()]);
         assert!(text.lines().all(|line| !line.starts_with("verdict:")), "{text}");
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");
     }

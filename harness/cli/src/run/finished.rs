@@ -22,10 +22,9 @@ pub(crate) struct Finished {
     pub(super) has_found_bug: bool,
     /// Why the run is not valid.
     pub(super) reason: String,
-    /// Its results for `--json` and the summary, its details for `--verbose`, and its line in a series.
+    /// Its results for `--json` and the summary, and its details for `--verbose`.
     pub(super) object: Value,
     pub(super) text: String,
-    pub(super) line: String,
     /// Whether `--check` is passed. The text is then the report of that.
     pub(super) can_be_tested: bool,
     /// What it has left behind.
@@ -60,7 +59,6 @@ impl Finished {
             reason: results.report.reason.clone().unwrap_or_default(),
             object: json!(results),
             text,
-            line: describe::summary_line(&results.report),
             can_be_tested,
             left: results.left.clone(),
             took: Duration::ZERO,
@@ -81,12 +79,8 @@ impl Finished {
         } else {
             object["doubts"] = json!([entry]);
         }
-        let mut line = Lines::default();
-        line.add(format_args!("seed {seed}: {verdict}"));
-        line.add(format_args!("  reason: {sentence}"));
 
-        let mut finished =
-            Finished { object, text: text.to_string(), line: line.to_string(), ..Finished::default() };
+        let mut finished = Finished { object, text: text.to_string(), ..Finished::default() };
         finished.reason.clone_from(sentence);
         finished.outcome.seed = seed;
         finished.outcome.set_findings([finding]);

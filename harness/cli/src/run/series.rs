@@ -10,13 +10,14 @@ use frontend::Output;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::quote;
 use frontend::render::{self, Lines};
-use frontend::series::{Definition, Engine, Part, Series, Summary};
+use frontend::series::{Definition, Engine, Part, Series};
 use itertools::Itertools as _;
 use runner::{Overrides, Plan, Results};
 use serde_json::json;
 
 use super::{Executor, Finished, describe, test_case_of_error};
 use crate::args::RunFlags;
+use crate::case::run_command;
 use crate::plan::Settings;
 
 struct Processes<'a> {
@@ -34,11 +35,12 @@ pub(super) fn run(
 ) -> Result<Exit, Refusal> {
     let Executor { settings, cancel, .. } = executor;
     let mut series = Series::open(&plan.out, definition(executor, plan, seeds.clone()), part)?;
+    series.set_command(command(executor, &seeds));
     output.print(&(describe::announce_many(plan, settings, &seeds) + &series.announcement()))?;
 
     let mut finished = Vec::new();
     let ended = series.run(&Processes { executor, plan }, &mut |_, run| {
-        output.print(&run.line)?;
+        output.print(&line(&run.outcome))?;
         let left = run.check_cleanup();
         if part.is_none() {
             finished.push(run);
@@ -70,17 +72,32 @@ pub(super) fn run(
             "series": summary.object(),
         }))?;
     } else {
-        render::text(&last_lines(&summary))?;
+        output.print_summary(&summary.details(), &summary.terminal())?;
     }
     let exit = output.report(&describe::title(plan, settings), cases, Ok(summary.verdict().into()))?;
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
 }
 
-fn last_lines(summary: &Summary) -> String {
+/// Returns the line that follows each run, such as `seed 2: invalid: stale read of k0`.
+fn line(outcome: &Outcome) -> String {
+    let result = match &outcome.finding {
+        None => Verdict::Valid.to_string(),
+        Some(finding) => format!("{}: {}", finding.verdict(), finding.synopsis().headline),
+    };
+    // Only a run in virtual time has a checksum.
+    let checksum =
+        if outcome.checksum == 0 { String::new() } else { format!("; checksum {:08x}", outcome.checksum) };
     let mut out = Lines::default();
-    summary.doubts().iter().for_each(|doubt| out.add(doubt));
-    out.add(summary.counts());
-    format!("{}{out}{}", summary.page_line(), summary.last_lines())
+    out.add(format_args!("seed {}: {result}{checksum}", outcome.seed));
+    out.to_string()
+}
+
+/// Returns the command that makes the same runs again, from any working directory.
+fn command(executor: &Executor, seeds: &Range<u64>) -> String {
+    let mut case = executor.job.case.with_absolute_paths();
+    case.chosen.seed = None;
+    case.generated.seed = None;
+    format!("{} --seeds {seeds:?}", run_command(&case.words()))
 }
 
 impl Engine for Processes<'_> {

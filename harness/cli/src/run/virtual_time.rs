@@ -226,8 +226,6 @@ fn describe(
         lines.add(format_args!("virtual time: checksum {checksum}"));
         finished.text.insert_str(0, &lines.to_string());
     }
-    let first_line = finished.line.find('\n').unwrap_or_default();
-    finished.line.insert_str(first_line, &format!("; {summary}"));
     let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
     let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
     for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {

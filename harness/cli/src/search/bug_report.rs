@@ -1,4 +1,4 @@
-//! Writes the folder of a reduced run, which is meant to be sent to the makers of the system.
+//! Writes the bug report of a reduced run: a directory to send to the maintainers of the system.
 //!
 //! All text of the system and of the user stands in code blocks, so that none becomes markup. Paths of this machine and the
 //! values of secret settings are replaced in every file.
@@ -15,7 +15,6 @@ use frontend::exit::Refusal;
 use frontend::flags::quote;
 use history::printable;
 use itertools::Itertools as _;
-use nemesis::{AnyStep, End, Start};
 use runner::{Disk, Overrides, Plan};
 
 use super::recorded::RecordedRun;
@@ -79,7 +78,7 @@ impl BugReport<'_> {
         // The evidence for a contradiction begins with its sentence, but a stack trace doesn't.
         let is_trace = matches!(self.finding.kind, Kind::Crash | Kind::Restart);
         let sentence = if evidence.is_empty() || is_trace { sentence.as_str() } else { "" };
-        section("Seen", vec![signature.clone(), sentence.to_owned(), evidence.clone()]);
+        section("Observed", vec![signature.clone(), sentence.to_owned(), evidence.clone()]);
         section("Versions", self.versions());
         section("Configuration", self.configuration());
         section("Steps", self.numbered_steps());
@@ -88,14 +87,14 @@ impl BugReport<'_> {
             section("Logs before the failure", logs);
         }
         let flags = self.flags.iter().map(|word| quote(&redactions.apply(word))).join(" ");
-        section("To repeat it, in this folder", vec![format!("harness run {flags}")]);
+        section("To repeat it, in this directory", vec![format!("harness run {flags}")]);
         text
     }
 
     fn expectation(&self) -> String {
         match self.finding.kind {
-            Kind::Crash => "No node ends by itself.".to_owned(),
-            Kind::Liveness => "The cluster serves again after all faults are healed.".to_owned(),
+            Kind::Crash => "No node crashes.".to_owned(),
+            Kind::Liveness => "The cluster serves requests again after all faults are healed.".to_owned(),
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
                 "All invariants hold, the nodes agree on their data, and none logs a violation.".to_owned()
@@ -137,19 +136,17 @@ impl BugReport<'_> {
 
     fn numbered_steps(&self) -> Vec<String> {
         let rate = if self.plan.rate > 0.0 {
-            format!("{} ops a second", self.plan.rate)
+            format!("{} operations per second", self.plan.rate)
         } else {
             "full speed".to_owned()
         };
         let clients = self.plan.concurrency();
         let load = if self.settings.overrides.script.is_none() {
-            format!("run the workload {} with {clients} clients at {rate}", self.settings.workload)
+            format!("Run the workload {} with {clients} clients at {rate}.", self.settings.workload)
         } else {
-            format!("connect {clients} clients, which make only the ops of case.json")
+            format!("Connect {clients} clients, which execute only the operations in case.json.")
         };
-        let steps = ["start the nodes".to_owned(), load].into_iter().chain(self.steps.iter().cloned());
-        let ending = "each fault is undone when its time is over: nodes restart, and links heal";
-        let steps = steps.chain((!self.steps.is_empty()).then(|| ending.to_owned()));
+        let steps = ["Start the nodes.".to_owned(), load].into_iter().chain(self.steps.iter().cloned());
         (1..).zip(steps).map(|(number, step)| format!("{number}. {step}")).collect()
     }
 
@@ -233,18 +230,4 @@ impl Redactions {
         }
         to.flush()
     }
-}
-
-/// Such as `kill all, at 2s, for 1s`.
-pub(super) fn in_words(step: &AnyStep) -> String {
-    let mut parts = vec![step.aim.to_string()];
-    parts.push(step.start_cue.map_or_else(|| step.start.to_string(), |cue| cue.to_string()));
-    parts.extend(step.moment.as_ref().map(|moment| format!("at {moment}")));
-    parts.push(match (step.heal_cue, step.start, step.end) {
-        (Some(cue), ..) => cue.to_string(),
-        (None, _, End::Lasting(wait)) => format!("for {wait}"),
-        (None, Start::At(at), End::Until(until)) => format!("for {:.1?}", until.since(at)),
-        (None, _, End::Until(until)) => format!("until {until}"),
-    });
-    parts.join(", ")
 }

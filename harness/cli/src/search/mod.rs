@@ -12,6 +12,7 @@ mod ops;
 mod output;
 mod passes;
 pub(crate) mod process;
+mod progress;
 mod recorded;
 pub(crate) mod reduce;
 mod reduction;
@@ -26,10 +27,11 @@ use std::time::{Duration, Instant};
 
 use engine::{Example, Finding, Folder, Kind, Outcome, Rule, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, seconds, writable_folder};
+use frontend::flags::{LONGEST, program, quote, seconds, writable_folder};
 use frontend::series::{Engine, Series, seeds};
 use frontend::signals::is_interrupted;
-use frontend::{Board, threads};
+use frontend::threads;
+use itertools::Itertools as _;
 use runner::Password;
 
 use self::admission::Admission;
@@ -37,6 +39,7 @@ use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
 use self::output::Reductions;
 use self::process::{Ended, Launcher, discount};
+use self::progress::Announcer;
 use self::reduce::Original;
 use self::tries::Target;
 use crate::args::{KeepArg, RunArgs, SearchArgs};
@@ -62,6 +65,7 @@ struct Search<'a> {
     mix: &'a Mix,
     launcher: &'a Launcher,
     admission: Admission,
+    announcer: Announcer,
     deadline: Instant,
     fails_fast: bool,
     /// The values of `--ignore`.
@@ -86,19 +90,21 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
-    let mix = Mix::new(case)?;
+    let mix = Mix::new(case.clone())?;
     use_threads(args.threads, mix.settings())?;
 
     // Parts must agree on their seeds. Any other search should try new ones each time.
     let given = args.run.seeds.as_deref().map(seeds).transpose()?;
     let part = part.part(given.as_ref().unwrap_or(&(0..SEEDS)))?;
     let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
-    let seeds = given.unwrap_or(first..first.saturating_add(SEEDS));
+    let seeds = given.clone().unwrap_or(first..first.saturating_add(SEEDS));
     let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule_for(&mix)).within(budget);
     // The series creates the directory of a part itself.
     let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
     let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
     let mut series = Series::open(out, definition, part)?;
+    let seeds_flag = given.map_or_else(|| format!("--seed {first}"), |seeds| format!("--seeds {seeds:?}"));
+    series.set_command(command(&case, args, &seeds_flag));
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
     // Search, and then reduce what was found.
@@ -107,6 +113,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
         mix: &mix,
         launcher: &launcher,
         admission: Admission::new(series.unfinished().start),
+        announcer: Announcer::default(),
         deadline: Instant::now() + series.time_left().unwrap_or(budget),
         fails_fast,
         ignored: &args.ignore,
@@ -120,12 +127,10 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     if ended.is_ok() && !args.no_shrink {
         ended = search.reduce_findings(&mut series, reduce_for, &mut reductions);
     }
-    if series.is_part() {
-        return series.conclude_part(ended, output);
-    }
+    let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
     // The findings before an error are reported.
-    let summary = series.saved_summary();
+    let summary = series.summary_saved_in(&directory);
     let error = match ended {
         Err(error) if summary.totals().failures.is_empty() => {
             return output.report(&summary.title(), Vec::new(), Err(error));
@@ -135,7 +140,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let printed = if output.json {
         output::print_json(&summary, &reductions, error.as_ref())
     } else {
-        output::print_text(&summary, &reductions, &novelty)
+        output::print_text(&summary, &novelty, output)
     };
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
@@ -163,6 +168,21 @@ fn rule_for(mix: &Mix) -> Rule {
     rule
 }
 
+/// Returns the command that makes the same runs again, from any working directory.
+fn command(case: &Case, args: &SearchArgs, seeds_flag: &str) -> String {
+    let mut case = case.with_absolute_paths();
+    case.chosen.seed = None;
+    let mut words = case.words();
+    for pattern in &args.ignore {
+        words.push(format!("--ignore={pattern}"));
+    }
+    if args.no_shrink {
+        words.push("--no-shrink".to_owned());
+    }
+    words.extend(["--for".to_owned(), format!("{}s", args.budget)]);
+    format!("{} search {} {seeds_flag}", program(), words.iter().map(|word| quote(word)).join(" "))
+}
+
 fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
     format!("seed {}: searching for {} s, with {mix}\n", seeds.start, budget.as_secs_f64())
 }
@@ -170,20 +190,14 @@ fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
 impl Search<'_> {
     /// Makes the runs of a series.
     fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
-        let board = Board::new();
-        let mut signatures = BTreeSet::new();
+        let mut has_finding = false;
         let mut errors = Vec::new();
         let has_earlier_results = series.totals().conclusive > 0;
-        series.run(self, &mut |seed, (ended, line_kinds)| {
+        series.run_on(&self.announcer.board, self, &mut |_, (ended, line_kinds)| {
             match ended {
                 Ended::Outcome(outcome) => {
                     novelty.add(&outcome.coverage, line_kinds);
-                    for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid)
-                    {
-                        if signatures.insert(finding.signature.clone()) {
-                            board.line(&format!("found with seed {seed}: {}", finding.signature));
-                        }
-                    }
+                    has_finding |= outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
                 }
                 // One of its faults may still be active.
                 Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(&failure)),
@@ -194,7 +208,7 @@ impl Search<'_> {
             if is_hopeless && !has_earlier_results {
                 return Err(self.abort(&errors[0]));
             }
-            let has_enough = self.fails_fast && !signatures.is_empty();
+            let has_enough = self.fails_fast && has_finding;
             Ok(if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         match errors.first() {
@@ -227,8 +241,8 @@ impl Search<'_> {
         self.ignored.iter().any(|pattern| finding.matches(pattern))
     }
 
-    /// Reduces one run of each finding, and adds the results to `reductions`. An interrupted reduction is not saved, so
-    /// that a part does it again.
+    /// Reduces one run of each finding, and adds the results to `reductions`. A part doesn't save an interrupted
+    /// reduction, so that it starts again when the part resumes.
     fn reduce_findings(
         &self,
         series: &mut Series,
@@ -264,9 +278,10 @@ impl Search<'_> {
                 }
                 reduction = reduce(other, &folder)?;
             }
-            if !is_interrupted() {
-                let folder = series.recorded_path(&reduction.folder);
-                series.update_finding(&signature, |example| reduction.update(example, folder));
+            if !(is_interrupted() && series.is_part()) {
+                let mut example = series.totals().failures[&signature].smallest.clone();
+                reduction.update(&mut example, |path| series.recorded_path(path));
+                series.update_finding(&signature, |old| *old = example);
                 series.update(|_| {})?;
             }
             reductions.insert(signature, reduction);
@@ -298,6 +313,7 @@ impl Engine for Search<'_> {
                 if !is_kept {
                     outcome.folder = None;
                 }
+                self.announcer.announce(seed, outcome, &folder.join(Folder::LATEST));
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }

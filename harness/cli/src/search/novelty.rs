@@ -43,20 +43,24 @@ impl Novelty {
         }
     }
 
-    fn line_kinds(&self) -> u64 {
-        self.line_kinds.len() as u64
+    /// Suggests a longer search if the second half of the runs has still reached something new.
+    pub(super) fn hint(&self) -> Option<String> {
+        let Novelty { runs, last_new_run, .. } = *self;
+        (2 * last_new_run > runs).then(|| {
+            format!(
+                "run {last_new_run} of {runs} still tested something new, so a longer --for may find more"
+            )
+        })
     }
 }
 
 impl fmt::Display for Novelty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Novelty { runs, last_new_run, .. } = *self;
-        let kinds = count(self.line_kinds(), "kind");
-        let is_saturated = 2 * last_new_run <= runs;
-        let advice = if is_saturated { "" } else { ", so a longer search may reach more" };
+        let messages = count(self.line_kinds.len() as u64, "distinct message");
         write!(
             f,
-            "{kinds} of log line; the last new fault, situation or kind of line came in run {last_new_run} of {runs}{advice}"
+            "the nodes logged {messages}; run {last_new_run} of {runs} was the last with a new message, fault or situation"
         )
     }
 }

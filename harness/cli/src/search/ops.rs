@@ -45,7 +45,7 @@ pub(super) fn suspects(run: &Path, results: &RecordedRun) -> Vec<Vec<ScriptedOp>
     lists
 }
 
-/// Such as `add 7 of key k0 by client 3, at 2.345s`.
+/// Such as "At 2.345 s, client 3 sends `add 7` for key k0."
 pub(super) fn in_words(
     ScriptedOp { time, process, key, f, value, .. }: &ScriptedOp,
     clients: usize,
@@ -53,6 +53,6 @@ pub(super) fn in_words(
     let client = process % clients as u64;
     let seconds = std::time::Duration::from_nanos(*time).as_secs_f64();
     let value = if value.is_null() { String::new() } else { format!(" {value}") };
-    let key = key.as_ref().map(|key| format!(" of key {key}")).unwrap_or_default();
-    format!("{f}{value}{key} by client {client}, at {seconds:.3}s")
+    let key = key.as_ref().map(|key| format!(" for key {key}")).unwrap_or_default();
+    format!("At {seconds:.3} s, client {client} sends `{f}{value}`{key}.")
 }

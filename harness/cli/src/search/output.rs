@@ -1,13 +1,13 @@
 //! Prints the results of a search, as text or as JSON.
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::path::Path;
 
-use engine::{Example, Folder, Group};
+use engine::{Example, Group, Verdict};
 use frontend::exit::Refusal;
-use frontend::flags::{count, quote};
-use frontend::render::{self, Lines};
 use frontend::series::Summary;
+use frontend::{Output, render};
 use serde_json::{Value, json};
 
 use super::novelty::Novelty;
@@ -45,52 +45,17 @@ pub(super) fn print_json(
     }))
 }
 
-pub(super) fn print_text(
-    summary: &Summary,
-    reductions: &Reductions,
-    novelty: &Novelty,
-) -> Result<(), Refusal> {
-    let totals = summary.totals();
-    let runs_of = |group: &Group| format!("in {} of {}", group.seeds.len(), count(totals.runs, "run"));
-    let mut out = Lines::default();
-    for (number, (signature, group)) in (1..).zip(&totals.failures) {
-        let reduction = reductions.get(signature);
-        let reduced = reduction.map(|reduction| format!("; {}", reduction.summary())).unwrap_or_default();
-        out.add(format_args!("finding {number}: {signature}, {}{reduced}", runs_of(group)));
-        out.add(format_args!("  {}", group.smallest.sentence));
-        match reduction {
-            Some(reduction) => reduction.add_lines(&mut out),
-            None => add_pointers(&mut out, &group.smallest),
+pub(super) fn print_text(summary: &Summary, novelty: &Novelty, output: &Output) -> Result<(), Refusal> {
+    let mut details = summary.details();
+    let mut terminal = summary.terminal();
+    // After a finding, nobody asks whether the search was long enough.
+    if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {
+        let _ = writeln!(details, "{novelty}");
+        if summary.verdict() == Verdict::Valid
+            && let Some(hint) = novelty.hint()
+        {
+            terminal.field("hint", hint);
         }
     }
-    for (signature, group) in &totals.unknown {
-        out.add(format_args!("suspicious: {signature}, {}", runs_of(group)));
-        out.add(format_args!("  seed {}: {}", group.smallest.seed, group.smallest.sentence));
-        add_pointers(&mut out, &group.smallest);
-    }
-
-    for line in summary.notes().into_iter().chain(summary.doubts()) {
-        out.add(line);
-    }
-    if let Some(first) = totals.first_inconclusive.as_ref().filter(|first| !first.repeat.is_empty()) {
-        out.add_whole(format_args!("repeat the first inconclusive run: {}", first.repeat));
-    }
-    out.add(summary.counts());
-    if novelty.last_new_run > 0 {
-        out.add(novelty);
-    }
-    // Other series leave this out after a failure. A search may have more to find.
-    totals.coverage.lines().iter().for_each(|line| out.add_whole(line));
-    render::text(&format!("{out}{}verdict: {}\n", summary.page_line(), summary.verdict()))
-}
-
-/// Adds the HTML report of a run, and the command that repeats it.
-fn add_pointers(out: &mut Lines, example: &Example) {
-    if let Some(folder) = &example.folder {
-        // A run whose cluster didn't start has no report.
-        let page = folder.join(Folder::PAGE);
-        let (label, path) = if page.exists() { ("page", &page) } else { ("folder", folder) };
-        out.add_whole(format_args!("  {label}: {}", quote(&path.to_string_lossy())));
-    }
-    out.add_whole(format_args!("  repeat: {}", example.repeat));
+    output.print_summary(&details, &terminal)
 }

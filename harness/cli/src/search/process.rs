@@ -86,7 +86,7 @@ impl Launcher {
         if let Ok(ended) = serde_json::from_str(&content(stdout)?) {
             return Ok(ended);
         }
-        let why = format!("the run has ended without a result ({status}): {}", content(stderr)?.trim());
+        let why = format!("the run exited without a result ({status}): {}", content(stderr)?.trim());
         Ok(Ended::Failure(Failure::new(why, false)))
     }
 }
@@ -140,6 +140,7 @@ pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(
     {
         outcome.notes.insert(finding.signature.clone(), format!("{why}: {}", finding.signature));
         finding.kind = Kind::Inconclusive;
+        finding.synopsis = None;
         finding.sentence = format!("it had only findings that don't count ({why}: {})", finding.signature);
     }
     outcome.set_findings(findings);

@@ -8,8 +8,9 @@ use std::path::Path;
 use engine::{Folder, Kind, Verdict};
 use frontend::exit::Refusal;
 use history::Key;
+use nemesis::Time;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde_json::Value;
 
 /// The results of a finished run.
 #[derive(Default, Deserialize)]
@@ -19,7 +20,7 @@ pub(super) struct RecordedRun {
     pub(super) findings: Vec<RecordedFinding>,
     pub(super) program: Program,
     pub(super) figures: Figures,
-    pub(super) faults: Vec<IgnoredAny>,
+    pub(super) faults: Vec<Value>,
     checks: Vec<Check>,
     diagnosis: Option<Diagnosis>,
 }
@@ -74,7 +75,7 @@ impl RecordedRun {
         let path = run.join(Folder::RESULTS);
         let wrong = |why: &dyn Display| {
             Refusal::wrong(format_args!(
-                "{}: {why}; expected the folder of a run of `harness run`",
+                "{}: {why}; expected the directory of a run of `harness run`",
                 path.display()
             ))
         };
@@ -84,6 +85,15 @@ impl RecordedRun {
 
     pub(super) fn verdict(&self) -> Verdict {
         Verdict::of_word(&self.verdict)
+    }
+
+    /// Returns when each fault was injected and healed, in the order of injection.
+    pub(super) fn fault_periods(&self) -> Vec<(Time, Time)> {
+        let time = |fault: &Value, key: &str| Time::deserialize(&fault[key]).ok();
+        let period = |fault| Some((time(fault, "began")?, time(fault, "heal_requested")?));
+        let mut periods: Vec<_> = self.faults.iter().filter_map(period).collect();
+        periods.sort_unstable();
+        periods
     }
 
     /// Returns the first contradiction in the history, if there is one.

@@ -5,28 +5,30 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use engine::{Finding, Folder, Kind, Reducer, Verdict};
+use engine::{Finding, Folder, Kind, Outcome, Reducer, Verdict};
 use frontend::exit::{Exit, Refusal};
-use frontend::flags::{LONGEST, count, seconds};
+use frontend::flags::{LONGEST, seconds};
 use frontend::formats::TestCase;
-use frontend::render::{self, Lines};
 use frontend::signals::is_interrupted;
-use frontend::{Board, threads};
+use frontend::{render, threads};
 use itertools::Itertools as _;
-use runner::Password;
+use nemesis::{Start, Time};
+use runner::{Password, Plan};
 use serde_json::json;
 
-use super::bug_report::{self, BugReport};
+use super::bug_report::BugReport;
 use super::candidate::{Candidate, SCHEDULE};
 use super::process::Launcher;
 use super::recorded::RecordedRun;
-use super::reduction::{Reduction, Size, count_of};
+use super::reduction::{Ending, Reduced, Reduction, Size};
 use super::tries::{Target, Tries};
-use super::{ops, passes, use_threads};
+use super::{ops, passes, progress, use_threads};
 use crate::args::{ReduceArgs, parse_schedule};
 use crate::case::{Case, run_command};
+use crate::fault_sentences::instruction;
 use crate::plan::{Settings, resolve};
 
 /// How often the result is run to measure it: in real time, and if it repeats exactly.
@@ -36,6 +38,8 @@ const FINAL_EXACT_TRIES: u64 = 2;
 /// a schedule changes the timing.
 const FIRST_TRIES: u64 = 2;
 const FIRST_EXACT_TRIES: u64 = 6;
+/// The steps of a reduced case include its operations if there are at most this many.
+const MAX_LISTED_OPS: usize = 20;
 
 /// A failed run, and the finding to keep.
 pub(super) struct Original<'a> {
@@ -68,7 +72,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     // `harness clean` must not delete the run meanwhile.
     let run = Folder::open(&args.folder)?.in_use();
     let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
-    let finding = reduction.after.as_ref().and_then(|(_, outcome)| outcome.finding.as_ref());
+    let finding = reduction.finding();
     let verdict = if finding.is_some() { Verdict::Invalid } else { Verdict::Unknown };
     if output.json {
         let finding = finding.map(|Finding { signature, kind, sentence, evidence, .. }| {
@@ -76,14 +80,9 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
         });
         render::json(&json!({ "verdict": verdict, "finding": finding, "reduction": reduction.object() }))?;
     } else {
-        let mut out = Lines::default();
-        let name = finding.map(|finding| format!("{}; ", finding.signature)).unwrap_or_default();
-        out.add(format_args!("{name}{}", reduction.summary()));
-        reduction.add_lines(&mut out);
-        out.add(format_args!("verdict: {verdict}"));
-        render::text(&out.to_string())?;
+        output.print_summary("", &reduction.summary(run.path()))?;
     }
-    let case = TestCase::new("the reduced run", verdict, &reduction.summary());
+    let case = TestCase::new("the reduced run", verdict, &reduction.sentence());
     output.report("harness reduce", vec![case], Ok(verdict.into()))
 }
 
@@ -103,7 +102,7 @@ fn choose_target(recorded: &RecordedRun, pattern: Option<&str>) -> Result<(Targe
     }
 }
 
-/// Reduces a run, and writes the directory `report`, or one with a number if that exists.
+/// Reduces a run, and writes its bug report into the directory `report`, or one with a number if that exists.
 pub(super) fn reduce_run(
     original: Original<'_>,
     report: &Path,
@@ -113,73 +112,124 @@ pub(super) fn reduce_run(
     let Original { mut case, folder: run, target } = original;
     case.generated.fail_on_crash = true;
     let recorded = RecordedRun::read(run)?;
-    let (candidate, settings) = first_candidate(&case, run, &recorded)?;
+    let (candidate, plan, settings) = first_candidate(&case, run, &recorded)?;
     let repeats_exactly = settings.place.repeats_exactly();
     let mut reduction = Reduction {
-        folder: run.to_owned(),
-        failures: None,
-        tries: if repeats_exactly { FINAL_EXACT_TRIES } else { FINAL_TRIES },
-        ops: None,
-        before: Size::from_run(&recorded),
+        before: Size::new(&candidate, &plan, &recorded),
         after: None,
-        steps: Vec::new(),
+        tries: if repeats_exactly { FINAL_EXACT_TRIES } else { FINAL_TRIES },
         repeat: run_command(&case.with_absolute_paths().words()),
-        ran_out_of_time: false,
+        ending: Ending::Finished,
     };
 
-    let board = Board::new();
-    board.line(&format!("reducing {}", run.display()));
     let name = report.file_name().unwrap_or_default().to_string_lossy();
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
-    // After an error, the tries stay: `harness heal` may need one of them.
-    let scratch = folder.file("tries");
+    // The tries are not redacted, so they stay outside the bug report. After an error, `harness heal` may need one of them.
+    let mut scratch = folder.path().to_owned();
+    scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target);
-
-    // Find the smallest case that has the same finding.
-    let mut progress = |candidate: &Candidate, _| {
-        let ops = count_of(candidate.base.ops.as_deref());
-        board.state(|| format!("fails with {ops}{}", count(candidate.steps.len() as u64, "fault")));
-    };
-    let first_tries = if repeats_exactly { FIRST_EXACT_TRIES } else { FIRST_TRIES };
-    let Some(mut reducer) = Reducer::start(&tries, candidate, first_tries, u64::MAX, &mut progress)? else {
-        board.end();
+    let faults_left = AtomicUsize::new(candidate.steps.len());
+    let smallest = progress::while_reducing(&faults_left, || {
+        find_smallest(&tries, candidate, &settings, budget, &faults_left, &mut reduction)
+    })?;
+    let Some(Smallest { candidate, outcome, failures }) = smallest else {
         drop(fs::remove_dir_all(folder.path()));
+        drop(fs::remove_dir_all(&scratch));
         return Ok(reduction);
     };
-    tries.start_budget(reducer.run(), budget);
-    passes::run_all(&mut reducer, &settings);
-    reduction.ran_out_of_time = tries.is_out_of_time();
-    let (candidate, batch) = reducer.finish()?;
+
+    let reduced_run = outcome.folder.clone().unwrap_or_default();
+    let results = RecordedRun::read(&reduced_run).unwrap_or_default();
+    let (plan, settings) = resolve(&candidate.to_case())?;
+    let words = candidate.save(&folder, repeats_exactly)?;
+    let steps = steps_in_words(&candidate, &plan, &results);
+    let report = BugReport {
+        plan: &plan,
+        settings: &settings,
+        flags: &words,
+        steps: &steps,
+        finding: outcome.finding.as_ref().expect("it has failed"),
+        frequency: &reduction.frequency(failures),
+        run: &reduced_run,
+        results: &results,
+    };
+    report.write(&folder)?;
+    remove_other_tries(&scratch, &reduced_run);
+
+    let size = Size::new(&candidate, &plan, &results);
+    // The bug report has all flags, which take several lines.
+    reduction.repeat = run_command(&candidate.to_case().with_absolute_paths().replay_words(folder.path()));
+    reduction.after = Some(Reduced { size, outcome, folder: folder.path().to_owned(), steps, failures });
+    Ok(reduction)
+}
+
+/// The smallest case that has the finding.
+struct Smallest {
+    candidate: Candidate,
+    /// One of its failed runs.
+    outcome: Outcome,
+    /// How many of the final tries have failed, unless they were interrupted.
+    failures: Option<u64>,
+}
+
+/// Returns None if the original case doesn't fail again. Notes in `reduction` why the search ended.
+fn find_smallest(
+    tries: &Tries<'_>,
+    original: Candidate,
+    settings: &Settings,
+    budget: Duration,
+    faults_left: &AtomicUsize,
+    reduction: &mut Reduction,
+) -> Result<Option<Smallest>, Refusal> {
+    let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
+    let first_tries = if settings.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
+    let mut reducer = Reducer::start(tries, original, first_tries, u64::MAX, &mut progress)?;
+    if let Some(reducer) = &mut reducer {
+        tries.start_budget(reducer.run(), budget);
+        passes::run_all(reducer, settings);
+    }
+    if is_interrupted() {
+        reduction.ending = Ending::Interrupted;
+    } else if tries.is_out_of_time() {
+        reduction.ending = Ending::OutOfTime;
+    }
+    let Some((candidate, batch)) = reducer.map(Reducer::finish).transpose()? else { return Ok(None) };
 
     // The tries that have chosen the case would flatter it, so new ones measure it.
     let measured = tries.measure(&candidate, reduction.tries)?;
-    board.end();
-    reduction.failures = (!is_interrupted()).then_some(measured.failed.len() as u64);
-    let example = measured.failed.into_iter().chain(batch.failed).next().expect("the case has failed");
-    let example_folder = example.folder.clone().unwrap_or_default();
-    let example_run = RecordedRun::read(&example_folder).unwrap_or_default();
+    let failures = (!is_interrupted()).then_some(measured.failed.len() as u64);
+    let outcome = measured.failed.into_iter().chain(batch.failed).next().expect("the case has failed");
+    Ok(Some(Smallest { candidate, outcome, failures }))
+}
 
-    let (plan, reduced_settings) = resolve(&candidate.to_case())?;
-    let words = candidate.save(&folder, repeats_exactly)?;
-    reduction.steps = candidate.steps.iter().map(bug_report::in_words).collect();
-    let in_words = |op| ops::in_words(op, plan.concurrency());
-    reduction.ops = candidate.base.ops.as_ref().map(|ops| ops.iter().map(in_words).collect());
-    reduction.repeat = run_command(&words);
-    folder.path().clone_into(&mut reduction.folder);
-    let report = BugReport {
-        plan: &plan,
-        settings: &reduced_settings,
-        flags: &words,
-        steps: &reduction.all_steps(),
-        finding: example.finding.as_ref().expect("it has failed"),
-        frequency: &reduction.frequency(),
-        run: &example_folder,
-        results: &example_run,
-    };
-    report.write(&folder)?;
-    drop(fs::remove_dir_all(&scratch));
-    reduction.after = Some((Size::from_run(&example_run), example));
-    Ok(reduction)
+/// Returns the faults of a case, and its operations if they are few, in the order of time.
+fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Vec<String> {
+    let ops = candidate.base.ops.as_deref().filter(|ops| ops.len() <= MAX_LISTED_OPS).unwrap_or_default();
+    let decimals = if ops.is_empty() { 1 } else { 3 };
+    // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say which.
+    let mut periods = run.fault_periods();
+    if periods.len() != candidate.steps.len() {
+        periods.clear();
+    }
+
+    let mut steps = Vec::new();
+    for (index, step) in candidate.steps.iter().enumerate() {
+        let observed = periods.get(index).copied();
+        let planned = if let Start::At(at) = step.start { at } else { Time::default() };
+        steps.push((observed.map_or(planned, |(began, _)| began), instruction(step, observed, decimals)));
+    }
+    steps.extend(ops.iter().map(|op| (Time(op.time), ops::in_words(op, plan.concurrency()))));
+    steps.sort_by_key(|(time, _)| *time);
+    steps.into_iter().map(|(_, step)| step).collect()
+}
+
+fn remove_other_tries(scratch: &Path, kept_run: &Path) {
+    for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
+        if !kept_run.starts_with(entry.path()) {
+            // A directory that can't be removed only takes space.
+            drop(fs::remove_dir_all(entry.path()));
+        }
+    }
 }
 
 /// Returns a case with the faults as they happened in the directory `run`, instead of those that it requests.
@@ -187,7 +237,7 @@ fn first_candidate(
     case: &Case,
     run: &Path,
     recorded: &RecordedRun,
-) -> Result<(Candidate, Settings), Refusal> {
+) -> Result<(Candidate, Plan, Settings), Refusal> {
     let (plan, settings) = resolve(case)?;
     let faults = settings.overrides.requested_faults(&plan);
     let steps = if !run.join("history.jsonl").exists() {
@@ -212,5 +262,5 @@ fn first_candidate(
     base.clear_faults();
     // A smaller case may well have a fault without an effect.
     base.chosen.common.strict = false;
-    Ok((Candidate { base, steps, time_limit }, settings))
+    Ok((Candidate { base, steps, time_limit }, plan, settings))
 }

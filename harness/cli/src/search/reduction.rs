@@ -1,144 +1,224 @@
 //! The result of reducing a run, in words and as JSON.
 
-use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use engine::{Example, Folder, Outcome};
-use frontend::flags::{count, quote};
-use frontend::render::Lines;
-use frontend::signals::is_interrupted;
+use engine::{Example, Finding, Folder, Outcome, Verdict};
+use frontend::TerminalSummary;
+use frontend::flags::count;
+use runner::Plan;
 use serde_json::{Value, json};
 
 use super::bug_report;
+use super::candidate::Candidate;
 use super::recorded::RecordedRun;
+use crate::fault_sentences::and_list;
 
-const MAX_LISTED_OPS: usize = 20;
 /// A run counts as shorter below this share of another's time, since two runs of one case differ a little.
 const SHORTER: f64 = 0.9;
 
 /// The result of reducing a run.
 pub(super) struct Reduction {
-    /// The folder with the report.
-    pub(super) folder: PathBuf,
-    /// How many of the final tries have failed, unless they were interrupted.
-    pub(super) failures: Option<u64>,
-    pub(super) tries: u64,
     pub(super) before: Size,
     /// None if the run did not fail again.
-    pub(super) after: Option<(Size, Outcome)>,
-    pub(super) steps: Vec<String>,
-    /// The only ops of the reduced run, if it has a list of them.
-    pub(super) ops: Option<Vec<String>>,
+    pub(super) after: Option<Reduced>,
+    /// How often the result was run to measure it.
+    pub(super) tries: u64,
     pub(super) repeat: String,
-    /// True if the time budget ended before all smaller cases were tried.
-    pub(super) ran_out_of_time: bool,
+    pub(super) ending: Ending,
 }
 
+/// The smallest case that still has the finding.
+pub(super) struct Reduced {
+    pub(super) size: Size,
+    /// One run of the case. Its directory is kept.
+    pub(super) outcome: Outcome,
+    /// The directory of the bug report.
+    pub(super) folder: PathBuf,
+    /// The faults, and the operations if they are few.
+    pub(super) steps: Vec<String>,
+    /// How many of the final tries have failed, unless they were interrupted.
+    pub(super) failures: Option<u64>,
+}
+
+/// Why no further case was tried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    Finished,
+    OutOfTime,
+    Interrupted,
+}
+
+/// Everything that the reducer can make smaller.
 #[derive(Clone, Copy)]
 pub(super) struct Size {
     faults: u64,
     seconds: f64,
-}
-
-/// Such as `4 ops, `. Empty if the workload draws the ops.
-pub(super) fn count_of<Op>(ops: Option<&[Op]>) -> String {
-    ops.map(|ops| format!("{}, ", count(ops.len() as u64, "op"))).unwrap_or_default()
+    nodes: u64,
+    clients: u64,
+    /// The number of operations, if the case has a list of them.
+    ops: Option<u64>,
+    /// The settings, latency and disk that a search has sampled.
+    sampled_settings: u64,
 }
 
 impl Size {
-    pub(super) fn from_run(run: &RecordedRun) -> Size {
-        Size { faults: run.faults.len() as u64, seconds: run.figures.seconds }
+    pub(super) fn new(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Size {
+        let sampled = &candidate.base.generated;
+        let has_latency = sampled.link_delay.is_some_and(|delay| delay > 0);
+        Size {
+            faults: candidate.steps.len() as u64,
+            seconds: run.figures.seconds,
+            nodes: plan.nodes.into(),
+            clients: plan.concurrency() as u64,
+            ops: candidate.base.ops.as_ref().map(|ops| ops.len() as u64),
+            sampled_settings: sampled.settings.len() as u64
+                + u64::from(has_latency)
+                + u64::from(sampled.disk.is_some()),
+        }
     }
-}
 
-impl fmt::Display for Size {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} and {:.1} s", count(self.faults, "fault"), self.seconds)
+    /// Such as `Reduced from 3 nodes and 40.0 s to 1 node and 6.0 s`. It names only what has become smaller.
+    fn compared_to(self, before: Size) -> String {
+        let counts = [
+            (before.faults, self.faults, "fault"),
+            (before.nodes, self.nodes, "node"),
+            (before.clients, self.clients, "client"),
+            (before.sampled_settings, self.sampled_settings, "varied setting"),
+        ];
+        let mut from = Vec::new();
+        let mut to = Vec::new();
+        for (before, after, what) in counts.into_iter().filter(|(before, after, _)| after < before) {
+            from.push(count(before, what));
+            to.push(count(after, what));
+        }
+        if self.seconds < before.seconds * SHORTER {
+            from.push(format!("{:.1} s", before.seconds));
+            to.push(format!("{:.1} s", self.seconds));
+        }
+        if let Some(ops) = self.ops.filter(|ops| before.ops.is_none_or(|before| *ops < before)) {
+            from.push(
+                before.ops.map_or_else(|| "the whole workload".to_owned(), |ops| count(ops, "operation")),
+            );
+            to.push(count(ops, "operation"));
+        }
+        if from.is_empty() {
+            return format!(
+                "Found no smaller case than {} and {:.1} s",
+                count(self.faults, "fault"),
+                self.seconds
+            );
+        }
+        format!("Reduced from {} to {}", and_list(from), and_list(to))
     }
 }
 
 impl Reduction {
-    /// Such as `reduced from 11 faults and 40.0 s to 1 fault and 6.0 s, which fails in 5 of 5 runs`.
-    pub(super) fn summary(&self) -> String {
-        let Some((after, _)) = &self.after else {
-            return if is_interrupted() { "not reduced" } else { "not reduced, since it did not fail again" }
-                .to_owned();
+    /// Says what was reduced, and how often the result fails.
+    pub(super) fn sentence(&self) -> String {
+        let Some(after) = &self.after else {
+            return match self.ending {
+                Ending::Interrupted => "Not reduced, because it was interrupted.".to_owned(),
+                _ => "Not reduced, because the run did not fail again.".to_owned(),
+            };
         };
-        let after = Size { faults: self.steps.len() as u64, ..*after };
-        let ops = count_of(self.ops.as_deref());
-        let is_smaller = self.ops.is_some()
-            || after.faults < self.before.faults
-            || after.seconds < self.before.seconds * SHORTER;
-        let result = if is_smaller {
-            format!("reduced from {} to {ops}{after}", self.before)
-        } else {
-            format!("no smaller case found than {after}")
+        let size = after.size.compared_to(self.before);
+        let limit = match self.ending {
+            Ending::Finished => "",
+            Ending::OutOfTime => " before time ran out",
+            Ending::Interrupted => " before the interrupt",
         };
-        let end = if is_interrupted() {
-            "; the reduction was interrupted"
-        } else if self.ran_out_of_time {
-            "; time ran out before all smaller cases were tried"
-        } else {
-            ""
-        };
-        format!("{result}, which fails in {}{end}", self.frequency())
+        match after.failures {
+            Some(_) => format!("{size}{limit}. It fails in {}.", self.frequency(after.failures)),
+            None => format!("{size}{limit}."),
+        }
     }
 
     pub(super) fn has_failed_again(&self) -> bool {
         self.after.is_some()
     }
 
-    pub(super) fn frequency(&self) -> String {
-        self.failures
+    /// The finding in the run of the reduced case.
+    pub(super) fn finding(&self) -> Option<&Finding> {
+        self.after.as_ref()?.outcome.finding.as_ref()
+    }
+
+    /// Such as `4 of 5 runs`.
+    pub(super) fn frequency(&self, failures: Option<u64>) -> String {
+        failures
             .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {} runs", self.tries))
     }
 
-    /// The faults, and the ops if they are few.
-    pub(super) fn all_steps(&self) -> Vec<String> {
-        let ops = self.ops.iter().filter(|ops| ops.len() <= MAX_LISTED_OPS).flatten();
-        self.steps.iter().chain(ops).cloned().collect()
-    }
-
-    /// Adds the steps, the report and the command.
-    pub(super) fn add_lines(&self, out: &mut Lines) {
-        for step in self.all_steps() {
-            out.add(format_args!("  {step}"));
+    /// Returns the summary of `harness reduce`. `original` is the directory of the run that it was given.
+    pub(super) fn summary(&self, original: &Path) -> TerminalSummary {
+        let (Some(after), Some(finding)) = (&self.after, self.finding()) else {
+            let mut summary = TerminalSummary::new(Verdict::Unknown);
+            if self.ending == Ending::Interrupted {
+                summary.section(Verdict::Unknown, "interrupted before the run had failed again");
+            } else {
+                summary.section(Verdict::Unknown, "the run did not fail again, so it can't be reduced");
+                summary.field(
+                    "hint",
+                    "the failure may depend on timing; try again, or reduce another run that has it",
+                );
+            }
+            if original.join(Folder::PAGE).is_file() {
+                summary.file_of_run("report", original, Folder::PAGE);
+            }
+            summary.command("repeat", &self.repeat);
+            return summary;
+        };
+        let mut summary = TerminalSummary::new(Verdict::Invalid);
+        summary.finding(Verdict::Invalid, &finding.synopsis());
+        if !after.steps.is_empty() {
+            summary.field("steps", after.steps.join(" "));
         }
-        let (name, file) =
-            if self.after.is_some() { ("report", bug_report::FILE) } else { ("page", Folder::PAGE) };
-        out.add_whole(format_args!("  {name}: {}", quote(&self.folder.join(file).to_string_lossy())));
-        out.add_whole(format_args!("  repeat: {}", self.repeat));
+        summary.sentence(self.sentence());
+        if let Some(report) = after.run_report() {
+            summary.path("report", &report);
+        }
+        summary.path("bug report", &after.folder.join(bug_report::FILE));
+        summary.command("repeat", &self.repeat);
+        summary
     }
 
     pub(super) fn object(&self) -> Value {
-        let after = self.after.as_ref().map(|(size, _)| {
-            let ops = self.ops.as_ref().map(Vec::len);
-            json!({ "faults": self.steps.len(), "seconds": size.seconds, "ops": ops })
-        });
-        let report = self.folder.join(bug_report::FILE);
+        let size = |Size { faults, seconds, nodes, clients, ops, .. }: Size| json!({ "faults": faults, "seconds": seconds, "nodes": nodes, "clients": clients, "ops": ops });
+        let text = |path: PathBuf| path.to_string_lossy().into_owned();
+        let after = self.after.as_ref();
         json!({
-            "before": { "faults": self.before.faults, "seconds": self.before.seconds },
-            "after": after,
+            "before": size(self.before),
+            "after": after.map(|after| size(after.size)),
+            "steps": after.map(|after| &after.steps),
             "runs": self.tries,
-            "failed_runs": self.failures,
-            "report": self.has_failed_again().then(|| report.to_string_lossy()),
+            "failed_runs": after.and_then(|after| after.failures),
+            "report": after.map(|after| text(after.folder.join(bug_report::FILE))),
+            "run_report": after.and_then(Reduced::run_report).map(text),
             "repeat": self.repeat,
-            "ran_out_of_time": self.ran_out_of_time,
+            "ran_out_of_time": self.ending == Ending::OutOfTime,
         })
     }
 
-    /// Makes the reduced run the example of its finding. `folder` is how the series records the folder of the report.
-    pub(super) fn update(&self, example: &mut Example, folder: PathBuf) {
-        let Some((_, outcome)) = &self.after else { return };
+    /// Makes the reduced run the example of its finding. `recorded_path` converts a path into the form that the series saves.
+    pub(super) fn update(&self, example: &mut Example, recorded_path: impl Fn(&Path) -> PathBuf) {
+        example.reduction = Some(self.sentence());
+        let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };
         example.minimized = true;
-        example.ops = outcome.ops;
-        example.faults = self.steps.len() as u64;
+        example.ops = after.outcome.ops;
+        example.faults = after.size.faults;
+        example.steps.clone_from(&after.steps);
         example.repeat.clone_from(&self.repeat);
-        example.folder = Some(folder);
-        if let Some(finding) = &outcome.finding {
-            example.sentence.clone_from(&finding.sentence);
-            example.evidence.clone_from(&finding.evidence);
-        }
+        example.folder = Some(recorded_path(&after.folder));
+        example.reduced_run = after.outcome.folder.as_deref().map(recorded_path);
+        example.sentence.clone_from(&finding.sentence);
+        example.evidence.clone_from(&finding.evidence);
+        example.synopsis.clone_from(&finding.synopsis);
+    }
+}
+
+impl Reduced {
+    /// A run whose cluster didn't start has no HTML report.
+    fn run_report(&self) -> Option<PathBuf> {
+        Some(self.outcome.folder.as_ref()?.join(Folder::PAGE)).filter(|report| report.is_file())
     }
 }
 
@@ -147,27 +227,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_smaller_case_is_called_reduced() {
-        let summary = |faults, seconds, ran_out_of_time| {
-            let reduction = Reduction {
-                folder: PathBuf::new(),
-                failures: Some(4),
-                tries: 5,
-                before: Size { faults: 2, seconds: 10.0 },
-                after: Some((Size { faults, seconds }, Outcome::default())),
-                steps: (0..faults).map(|_| "kill n1".to_owned()).collect(),
-                ops: None,
-                repeat: String::new(),
-                ran_out_of_time,
-            };
-            reduction.summary()
-        };
-        assert_eq!(
-            summary(2, 9.8, false),
-            "no smaller case found than 2 faults and 9.8 s, which fails in 4 of 5 runs"
-        );
-        assert!(summary(1, 10.0, false).starts_with("reduced from 2 faults and 10.0 s to 1 fault"));
-        assert!(summary(2, 5.0, false).starts_with("reduced"));
-        assert!(summary(2, 9.8, true).ends_with("; time ran out before all smaller cases were tried"));
+    fn only_what_has_become_smaller_is_named() {
+        let before = Size { faults: 2, seconds: 10.0, nodes: 3, clients: 6, ops: None, sampled_settings: 0 };
+        for (after, expected) in [
+            (Size { seconds: 9.8, ..before }, "Found no smaller case than 2 faults and 9.8 s"),
+            (Size { nodes: 1, ..before }, "Reduced from 3 nodes to 1 node"),
+            (
+                Size { faults: 1, seconds: 5.0, ..before },
+                "Reduced from 2 faults and 10.0 s to 1 fault and 5.0 s",
+            ),
+            (Size { ops: Some(4), ..before }, "Reduced from the whole workload to 4 operations"),
+        ] {
+            assert_eq!(after.compared_to(before), expected);
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Folder, Kind, Outcome, Reducible, Verdict, run_seeds};
+use engine::{Finding, Kind, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 
@@ -47,7 +47,8 @@ pub(super) struct Tries<'a> {
     signature: OnceLock<String>,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
-    batches: AtomicU64,
+    /// The number of tries so far.
+    started: AtomicU64,
     /// Set when the original case has failed again.
     deadline: OnceLock<Instant>,
 }
@@ -69,7 +70,7 @@ impl<'a> Tries<'a> {
             target,
             signature: OnceLock::new(),
             needed: 1.into(),
-            batches: 0.into(),
+            started: 0.into(),
             deadline: OnceLock::new(),
         }
     }
@@ -97,14 +98,14 @@ impl<'a> Tries<'a> {
         enough: usize,
         must_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Batch, Refusal> {
-        let folder = Folder::create(self.scratch, &self.batches.fetch_add(1, Ordering::Relaxed).to_string())?;
         let is_decided = AtomicBool::new(false);
         let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
-        let run = |number: u64| {
+        let run = |_| {
             if must_stop() {
                 return Ok(Ended::NotStarted);
             }
-            let job = Job::new(candidate.to_case(), folder.file(&number.to_string()), KeepArg::Never);
+            let out = self.scratch.join(format!("try-{}", self.started.fetch_add(1, Ordering::Relaxed)));
+            let job = Job::new(candidate.to_case(), out, KeepArg::Never);
             self.launcher.run(Job { repeats_failures: false, ..job }, &must_stop)
         };
 

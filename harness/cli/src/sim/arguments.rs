@@ -9,8 +9,8 @@ use frontend::exit::Refusal;
 use frontend::flags::{count, of, quote, writable_folder};
 use frontend::series::seeds;
 use nemesis::{Kind, Kinds, LinkConditions, Schedule};
-use sim::{AnyPlan, Plan, SweepResult, System};
-use suite::simulated::{command_of, only};
+use sim::{AnyPlan, Plan, System};
+use suite::simulated::command_of;
 
 use crate::args::{Common, SimArgs, left_out_of_all};
 
@@ -151,14 +151,6 @@ impl Arguments {
             words.push_str(" --strict");
         }
         words
-    }
-
-    /// The command that repeats the result: after a failure, its seed is enough.
-    pub(super) fn repeat(&self, swept: &SweepResult) -> String {
-        match &swept.failed {
-            Some((seed, _)) => self.command_for(only(*seed)),
-            None => self.command(),
-        }
     }
 }
 

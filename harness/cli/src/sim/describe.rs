@@ -1,58 +1,59 @@
-//! Descriptions of a run for people: outcome, ops, faults and trace.
+//! The steps and the trace of a simulated run, in words.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
-use checker::Verdict;
-use frontend::render::Lines;
-use sim::{Failure, ReplayFile, RunOutcome, RunResult};
+use nemesis::{Aim, AnyStep, End, Start, Time};
+use sim::{ReplayFile, RunResult};
+
+use super::settings;
+use crate::fault_sentences::instruction;
 
 /// The most lines of a trace that are printed.
 const LINES: usize = 60;
+/// The simulator's times differ by microseconds.
+const DECIMALS: usize = 6;
 
-/// The outcome: its kind and one sentence, and the evidence if clients saw the violation.
-pub(super) fn outcome(outcome: &RunOutcome) -> String {
-    let (mut out, start) = (Lines::default(), format!("{}: ", outcome.kind()));
-    match outcome {
-        RunOutcome::Invalid(witness) => {
-            out.add_evidence_after(&start, &Verdict::Invalid { witness: witness.clone() });
-        }
-        _ => out.add(format_args!("{start}{outcome}")),
+/// Returns the unusual settings of a replay file, and then its operations and faults in the order of time.
+pub(super) fn steps(file: &ReplayFile, result: &RunResult) -> Vec<String> {
+    let mut events = Vec::new();
+    for applied in &result.faults {
+        let step = AnyStep::once(
+            Start::At(applied.at),
+            End::Until(applied.until),
+            Aim::Exactly(applied.fault.clone()),
+        );
+        events.push((applied.at, instruction(&step, None, DECIMALS)));
     }
-    out.to_string()
-}
-
-/// Adds a line for each further failed check of a run.
-pub(super) fn add_other_failures<'a>(lines: &mut Lines, failures: impl Iterator<Item = &'a Failure>) {
-    for Failure { outcome, .. } in failures {
-        lines.add(format_args!("also failed ({}): {outcome}", outcome.kind()));
-    }
-}
-
-/// A time as in a trace, in seconds with microseconds.
-fn time(nanoseconds: u64) -> String {
-    let micros = nanoseconds / 1000;
-    format!("{}.{:06}s", micros / 1_000_000, micros % 1_000_000)
-}
-
-/// The ops of a replay file.
-pub(super) fn ops(file: &ReplayFile) -> String {
-    let mut out = Lines::default();
     for op in &file.ops {
-        let key = op.key.as_ref().map_or_else(String::new, |key| format!(" {key}"));
+        let seconds = Duration::from_nanos(op.time).as_secs_f64();
+        let key = op.key.as_ref().map_or_else(String::new, |key| format!(" for key {key}"));
         let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
-        let last = if op.is_final_read { ", after all faults were healed" } else { "" };
-        out.add(format_args!("  {}: client {}: {}{key}{value}{last}", time(op.time), op.client, op.f));
+        let request = format!("client {} sends `{}{value}`{key}", op.client, op.f);
+        if op.is_final_read {
+            events.push((Time(u64::MAX), format!("After all faults are healed, {request}.")));
+        } else {
+            events.push((Time(op.time), format!("At {seconds:.DECIMALS$} s, {request}.")));
+        }
     }
-    out.to_string()
+    events.sort_by_key(|(time, _)| *time);
+    settings::describe(&file.settings).into_iter().chain(events.into_iter().map(|(_, step)| step)).collect()
 }
 
-/// The faults of a run.
-pub(super) fn faults(result: &RunResult) -> String {
-    let mut out = String::new();
-    for fault in &result.faults {
-        let _ = writeln!(out, "  {} to {}: {}", time(fault.at.0), time(fault.until.0), fault.fault);
-    }
-    out
+/// Returns this many of the last events of a trace. It omits routine messages, and the faults, which a synopsis names.
+pub(super) fn last_events(trace: &str, count: usize) -> String {
+    let is_routine = |line: &str| is_heartbeat(line) || line.contains(" Matched ");
+    let is_fault = |line: &str| ["s fault: ", "s healed: "].iter().any(|mark| line.contains(mark));
+    let mut events: Vec<&str> =
+        trace.lines().rev().filter(|line| !is_routine(line) && !is_fault(line)).take(count).collect();
+    events.reverse();
+    events.join("\n")
+}
+
+/// A message looks like `2.5s n1@t3 → n2 Heartbeat round=7 commit=4`.
+fn is_heartbeat(line: &str) -> bool {
+    line.contains(" → ")
+        && [" Heartbeat ", " HeartbeatReply ", " Acked "].iter().any(|kind| line.contains(kind))
 }
 
 /// The last lines of a trace, without heartbeats; the whole trace is in `file`. Of the earlier lines, those about
@@ -96,9 +97,7 @@ fn collapse(trace: &str) -> Vec<String> {
         *heartbeats = 0;
     };
     for line in trace.lines() {
-        // A message: `2.5s n1@t3 → n2 Heartbeat round=7 commit=4`.
-        let is_heartbeat = |kind: &&str| line.contains(*kind);
-        if line.contains(" → ") && [" Heartbeat ", " HeartbeatReply ", " Acked "].iter().any(is_heartbeat) {
+        if is_heartbeat(line) {
             heartbeats += 1;
             continue;
         }
@@ -112,14 +111,6 @@ fn collapse(trace: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_have_microseconds() {
-        assert_eq!(
-            [time(999), time(2_500_000_000), time(472_863_251)],
-            ["0.000000s", "2.500000s", "0.472863s"]
-        );
-    }
 
     #[test]
     fn heartbeats_are_summarized() {

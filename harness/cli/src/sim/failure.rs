@@ -1,26 +1,25 @@
-//! A failed run: it is saved in a folder, minimized, and described.
+//! A failed run: it is saved in a directory, reduced, and described.
 
-use std::fmt::Write as _;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use engine::{Example, Folder, FolderError};
+use engine::{Example, Folder, FolderError, Synopsis};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::flags::{count, program, quote};
-use frontend::render::Lines;
+use frontend::render::{Lines, abridged};
 use frontend::signals::stop_on_signal;
-use history::printable;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
-use sim::{CheckedRun, NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
+use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 use suite::simulated::{faults_flag, only};
 
 use super::arguments::Arguments;
+use super::describe;
 use super::page::{Context, page};
-use super::{describe, settings};
+use super::synopsis::synopsis;
 
-/// The minimized run in the folder of a failure, and the name that earlier releases gave it.
+/// The reduced run in the directory of a failure, and the name that earlier releases gave it.
 const REPLAY_FILE: &str = "replay.json";
 const OLD_REPLAY_FILE: &str = "life.json";
 const TRACE_FILE: &str = "trace.txt";
@@ -30,9 +29,14 @@ const SMALL_TRACE_FILE: &str = "small-trace.txt";
 pub(super) struct Failure {
     folder: Folder,
     shrunk: Option<Shrunk>,
+    synopsis: Synopsis,
+    reduction: Option<String>,
+    steps: Vec<String>,
+    repeat: String,
     /// Why the verdict is invalid, in one sentence.
     pub(super) reason: String,
-    pub(super) text: String,
+    /// The text for `--verbose`.
+    pub(super) details: String,
     pub(super) object: Value,
 }
 
@@ -41,36 +45,36 @@ pub(super) fn investigate(
     arguments: &Arguments,
     out: &Path,
     seed: u64,
-    CheckedRun { result, failures, .. }: &CheckedRun,
+    result: &RunResult,
     selected: &sim::Failure,
 ) -> Result<Failure, Refusal> {
     let outcome = &selected.outcome;
     let kind = outcome.kind();
+    let reason = format!("seed {seed} failed ({kind}): {outcome}");
     let board = Board::new();
+    board.line(&format!("found with seed {seed}: {}", abridged(&outcome.to_string())));
 
-    // The run is saved first, since minimizing may be interrupted.
-    board.phase(&format!("seed {seed} failed ({kind}); repeating it with a trace"));
+    // The run is saved first, since reducing may be interrupted.
     let mut recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
-    if recorded.result.outcome.is_failure() {
-        recorded.result.outcome.clone_from(outcome);
+    if !recorded.result.outcome.is_failure() {
+        // An interrupt has cut the trace short, but the first run knows the failure.
+        recorded.result = result.clone();
     }
+    recorded.result.outcome.clone_from(outcome);
     let folder = save(arguments, out, seed, &recorded)?;
     let attempt =
-        if arguments.shrinks { Some(shrink(arguments, seed, selected, &folder, &board)?) } else { None };
-    let (shrunk, details) = match attempt {
-        Some(Ok(shrunk)) => {
-            let details = describe_shrunk(&shrunk, seed, &recorded.result, &folder);
-            (Some(shrunk), details)
-        }
-        Some(Err(why)) => {
-            (None, format!("not minimized: {why}\n{}", describe_events(&recorded.result, &folder)))
-        }
-        None => (None, describe_events(&recorded.result, &folder)),
-    };
-    let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder, &board)).transpose()?;
+        arguments.shrinks.then(|| shrink(arguments, seed, selected, &folder, &board)).transpose()?;
+    let reduction = attempt.as_ref().map(|attempt| describe_reduction(attempt, result));
+    let shrunk = attempt.and_then(Result::ok);
+    let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder)).transpose()?;
     board.end();
 
-    // The page shows the smallest run that is known.
+    // The summary and the report show the smallest run that is known.
+    let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
+    let synopsis =
+        synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(Refusal::broken)?;
+    let steps =
+        shrunk.as_ref().map(|shrunk| describe::steps(&shrunk.file, &shown.result)).unwrap_or_default();
     let repeat = arguments.command_for(only(seed));
     let replay = format!("{} sim --replay {}", program(), quoted_path(&folder, REPLAY_FILE));
     let context = Context {
@@ -79,24 +83,28 @@ pub(super) fn investigate(
             arguments.plan.base().system(),
             arguments.plan.workload()
         ),
-        cause: &shrunk.as_ref().map_or_else(|| describe::faults(result), cause),
-        is_minimized: shrunk.is_some(),
+        synopsis: &synopsis,
+        reduction: reduction.as_deref(),
+        steps: &steps,
         trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
         repeat: if shrunk.is_some() { &replay } else { &repeat },
     };
-    let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
     folder.write(Folder::PAGE, page(shown, &context).map_err(Refusal::broken)?)?;
 
-    let reason = format!("seed {seed} failed ({kind}): {outcome}");
-    let mut headline = Lines::default();
-    headline.add(&reason);
-    describe::add_other_failures(&mut headline, failures.iter().filter(|failure| *failure != selected));
-    let mut text = format!("\n{headline}\n{details}");
-    let _ = writeln!(text, "\nfolder: {}", printable(&folder.path().to_string_lossy()));
-    let _ = writeln!(text, "page: {}", quoted_path(&folder, Folder::PAGE));
-    if let Some(script_lines) = script_lines {
-        let _ = write!(text, "repeat the minimized run: {replay}\n{script_lines}");
+    let mut details = Lines::default();
+    details.add(&reason);
+    if let Some(shrunk) = &shrunk {
+        // Removing a step changes later random choices, so the reducer tries several seeds.
+        details.add(format_args!("steps of the reduced case, which has seed {}:", shrunk.file.seed));
+        for step in &steps {
+            details.add(format_args!("  {step}"));
+        }
+        details.add_whole(format_args!("repeat the reduced run: {replay}"));
     }
+    let trace_file = folder.file(context.trace_file);
+    let trace =
+        describe::trace(shown.result.trace.as_deref().unwrap_or_default(), &trace_file.to_string_lossy());
+    let details = format!("{details}{}trace:\n{trace}", script_lines.unwrap_or_default());
     let object = json!({
         "seed": seed,
         "kind": kind.to_string(),
@@ -109,10 +117,10 @@ pub(super) fn investigate(
         "repeat": repeat,
         "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &folder, &replay)),
     });
-    Ok(Failure { folder, shrunk, reason, text, object })
+    Ok(Failure { folder, shrunk, synopsis, reduction, steps, repeat, reason, details, object })
 }
 
-/// Minimizes the run of a seed, and saves the result.
+/// Reduces the run of a seed, and saves the result.
 fn shrink(
     arguments: &Arguments,
     seed: u64,
@@ -120,19 +128,18 @@ fn shrink(
     folder: &Folder,
     board: &Board,
 ) -> Result<Result<Shrunk, NotShrunk>, Refusal> {
-    board.phase(&format!("seed {seed}: saved in {}, minimizing it", folder.path().display()));
-    let mut progress = |ops, faults, events| {
-        let left = format!("{} and {} left", count(ops as u64, "op"), count(faults as u64, "fault"));
-        board.state(|| format!("{left}, after {}", count(events, "event")));
+    let mut progress = |ops: usize, faults, _| {
+        board.state(|| {
+            format!("reducing ({} left); press Ctrl-C to stop and keep the finding", size(ops as u64, faults))
+        });
     };
     let shrunk = arguments.plan.shrink_failure(seed, Some(failure), &mut progress, stop_on_signal());
     shrunk.iter().try_for_each(|shrunk| save_shrunk(folder, shrunk))?;
     Ok(shrunk)
 }
 
-/// Saves a minimized run as a Raft script if it can be one, and returns the lines that say so.
-fn export_script(shrunk: &Shrunk, folder: &Folder, board: &Board) -> Result<String, Refusal> {
-    board.phase(&format!("minimized case saved in {}; exporting it as a script", folder.path().display()));
+/// Saves a reduced run as a Raft script if it can be one, and returns the lines that say so.
+fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, Refusal> {
     let script = match shrunk.script(stop_on_signal()) {
         Ok(script) => script,
         Err(why) => return Ok(format!("no script: {why}\n")),
@@ -140,36 +147,33 @@ fn export_script(shrunk: &Shrunk, folder: &Folder, board: &Board) -> Result<Stri
     folder.write("script.txt", &script)?;
     let mut lines = format!("as a Raft script: {} script {}\n", program(), quoted_path(folder, "script.txt"));
     if !script.contains(&shrunk.recorded.result.outcome.to_string()) {
-        lines.push_str("the script violates the same property in another way\n");
+        lines.push_str("the script violates the same property in a different way\n");
     }
     Ok(lines)
 }
 
-fn describe_shrunk(shrunk: &Shrunk, seed: u64, original: &RunResult, folder: &Folder) -> String {
-    let Shrunk { file, recorded, ops, faults, stopped, out_of_budget, .. } = shrunk;
-    if *stopped && *ops as u64 == original.counts.all() && *faults == original.faults.len() {
-        let events = describe_events(original, folder);
-        return format!("not minimized: stopped before anything could be removed\n{events}");
-    }
-    let limit = match (stopped, out_of_budget) {
-        (true, _) => " (stopped early, so it may not be minimal)",
-        (_, true) => " (the search ended at its limit, so it may not be minimal)",
-        _ => "",
-    };
-    let cause = cause(shrunk);
-    let colon = if cause.is_empty() { "" } else { ":" };
-    format!(
-        "minimized to {} and {}{limit}{colon}\n{cause}{}{}",
-        count(*ops as u64, "op"),
-        count(*faults as u64, "fault"),
-        explain_seed(seed, file.seed),
-        describe_trace(&recorded.result, &folder.file(SMALL_TRACE_FILE))
-    )
+/// Such as `3 operations and 1 fault`.
+fn size(ops: u64, faults: usize) -> String {
+    format!("{} and {}", count(ops, "operation"), count(faults as u64, "fault"))
 }
 
-/// The ops, faults and unusual settings that are left.
-fn cause(Shrunk { file, recorded, .. }: &Shrunk) -> String {
-    describe::ops(file) + &describe::faults(&recorded.result) + &settings::describe(&file.settings)
+fn describe_reduction(attempt: &Result<Shrunk, NotShrunk>, original: &RunResult) -> String {
+    let Shrunk { ops, faults, stopped, out_of_budget, .. } = match attempt {
+        Ok(shrunk) => shrunk,
+        Err(why) => return format!("Not reduced: {why}."),
+    };
+    let before = size(original.counts.all(), original.faults.len());
+    let after = size(*ops as u64, *faults);
+    let limit = match (stopped, out_of_budget) {
+        (true, _) => " before the interrupt",
+        (_, true) => " before the reducer reached its limit",
+        _ => "",
+    };
+    if before == after {
+        format!("Found no smaller case than {after}{limit}.")
+    } else {
+        format!("Reduced from {before} to {after}{limit}.")
+    }
 }
 
 fn quoted_path(folder: &Folder, name: &str) -> String {
@@ -193,27 +197,20 @@ fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folde
     })
 }
 
-/// Why the minimized run has another seed, if it has.
-fn explain_seed(seed: u64, shrunk: u64) -> String {
-    if seed == shrunk {
-        return String::new();
-    }
-    format!(
-        "the minimized run has seed {shrunk}: removing an op or fault changes later random choices, so \
-         several seeds are tried\n"
-    )
-}
-
 impl Failure {
-    /// Gives the example of this failure its folder, and the minimized run.
+    /// Gives the example of this failure its directory and its synopsis, and replaces it by the reduced run.
     pub(super) fn describe_in(&self, example: &mut Example) {
         example.folder = Some(self.folder.path().to_owned());
+        example.synopsis = Some(self.synopsis.clone());
+        example.reduction.clone_from(&self.reduction);
+        example.repeat.clone_from(&self.repeat);
         if let Some(shrunk) = &self.shrunk {
             example.sentence = shrunk.recorded.result.outcome.to_string();
             example.ops = shrunk.ops as u64;
             example.faults = shrunk.faults as u64;
             example.minimized = true;
-            example.evidence = cause(shrunk);
+            example.evidence = self.steps.join("\n");
+            example.steps.clone_from(&self.steps);
         }
     }
 
@@ -230,16 +227,6 @@ fn witness(outcome: &RunOutcome) -> Value {
     }
 }
 
-/// The end of a run that was not minimized.
-fn describe_events(result: &RunResult, folder: &Folder) -> String {
-    describe_trace(result, &folder.file(TRACE_FILE))
-}
-
-fn describe_trace(result: &RunResult, file: &Path) -> String {
-    let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), &file.to_string_lossy());
-    format!("what happened:\n{trace}\n{}", describe::outcome(&result.outcome))
-}
-
 fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) -> Result<Folder, FolderError> {
     let faults = match &arguments.schedule {
         Some(_) => "schedule".to_owned(),
@@ -254,7 +241,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
     Ok(folder)
 }
 
-/// Saves the minimized run beside the original one.
+/// Saves the reduced run beside the original one.
 fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
     folder.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
     folder.write("small-schedule.toml", for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;

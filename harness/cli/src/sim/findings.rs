@@ -19,12 +19,26 @@ pub(super) fn findings(CheckedRun { result, failures, .. }: &CheckedRun) -> Vec<
 fn doubt(RunResult { outcome, unproven, .. }: &RunResult) -> Option<Finding> {
     match outcome {
         RunOutcome::Passed => {
-            unproven.as_ref().map(|why| Finding::new(Kind::Inconclusive, "nothing to check", why))
+            let finding = Finding::new(Kind::Inconclusive, "nothing to check", unproven.as_ref()?);
+            Some(with_hint(finding, "raise --time-limit or --rate, or inject fewer faults"))
         }
         // These reasons are constants, so they can serve as signatures.
-        RunOutcome::Unknown(why) => Some(Finding::new(Kind::Undecided, why, why)),
+        RunOutcome::Unknown(why) => Some(with_hint(
+            Finding::new(Kind::Undecided, why, why),
+            "lower --concurrency, --rate or --time-limit",
+        )),
         _ => Some(Finding::new(Kind::Undecided, outcome.kind().to_string(), outcome.to_string())),
     }
+}
+
+fn with_hint(mut finding: Finding, hint: &str) -> Finding {
+    let mut synopsis = finding.synopsis();
+    if finding.sentence == finding.signature {
+        synopsis.sentences.clear();
+    }
+    synopsis.hint = Some(hint.to_owned());
+    finding.synopsis = Some(synopsis);
+    finding
 }
 
 fn convert(failure: &Failure, result: &RunResult) -> Finding {

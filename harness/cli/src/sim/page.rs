@@ -1,57 +1,43 @@
-//! The page of a failed run: that of every history, and below it the cause and the trace.
+//! The HTML report of a failed run: the report of its history, followed by its steps and its trace.
 
-use checker::draw::html::{self, Commands, RunSummary};
-use checker::{Assessment, Budget, Checker as _, IsolationAnomaly, Why};
-use engine::Verdict;
+use checker::draw::html::{self, Commands, RunDetails, RunSummary};
+use engine::{Synopsis, Verdict};
 use frontend::page::escape_lines;
-use history::{Plain, ReadError, Reader, Txn};
-use sim::{RecordedRun, RunOutcome};
-use transactions::{Check, Isolation};
+use history::{Plain, ReadError, Reader};
+use sim::RecordedRun;
 
 use super::describe;
+use super::synopsis::assessment;
 
-/// What the page shows beside the run.
+/// What the report shows beside the run.
 pub(super) struct Context<'a> {
     pub(super) title: String,
-    /// The ops, faults and settings of a minimized run; otherwise only its faults.
-    pub(super) cause: &'a str,
-    pub(super) is_minimized: bool,
+    pub(super) synopsis: &'a Synopsis,
+    /// Says what was reduced, unless that wasn't tried.
+    pub(super) reduction: Option<&'a str>,
+    /// The operations, faults and settings of a reduced run. Empty for any other.
+    pub(super) steps: &'a [String],
     pub(super) trace_file: &'a str,
     pub(super) repeat: &'a str,
 }
 
-/// The cycle behind an invalid verdict on transactions. A run keeps only the witness, so the check is repeated.
-fn isolation_anomaly(lines: &[u8], verdict: &checker::Verdict) -> Option<IsolationAnomaly> {
-    if !matches!(verdict, checker::Verdict::Invalid { .. }) {
-        return None;
-    }
-    let history = Reader::<_, Txn>::new(lines).read_all().ok()?;
-    let assessment = Check::new(Isolation::StrictSerializable).assess(&history, &Budget::default());
-    if assessment.verdict == *verdict { assessment.isolation_anomaly } else { None }
-}
-
 pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<String, ReadError> {
-    let RecordedRun { result, history: lines } = recorded;
-    let history = Reader::<_, Plain>::new(lines.as_slice()).read_all()?;
-    // After any other failure, the history may not have been checked.
-    let of_history = match &result.outcome {
-        RunOutcome::Invalid(witness) => checker::Verdict::Invalid { witness: witness.clone() },
-        _ => checker::Verdict::Unknown { why: Why::OutOfTime },
-    };
+    let RecordedRun { result, history } = recorded;
+    let history = Reader::<_, Plain>::new(history.as_slice()).read_all()?;
     let summary = RunSummary {
         verdict: Verdict::Invalid.to_string(),
-        reason: Some(result.outcome.to_string()),
+        reason: Some(context.synopsis.sentences.join(" ")),
+        remarks: context.reduction.map(str::to_owned).into_iter().collect(),
         commands: Commands { repeat: context.repeat.to_owned(), ..Commands::default() },
         ..RunSummary::default()
     };
-    let mut assessment = Assessment::new(of_history, Vec::new());
-    assessment.isolation_anomaly = isolation_anomaly(lines, &assessment.verdict);
-    let mut page = html::report(&context.title, &history.untyped(), &assessment, &summary, None);
+    let details = RunDetails::default();
+    let mut page =
+        html::report(&context.title, &history.untyped(), &assessment(recorded), &summary, Some(&details));
 
     let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), context.trace_file);
-    let heading = if context.is_minimized { "What the failure needs" } else { "Faults" };
     page.push_str("<main style=\"padding-top: 0\">\n");
-    for (heading, text) in [(heading, context.cause), ("What happened", &trace)] {
+    for (heading, text) in [("Steps of the reduced case", &context.steps.join("\n")), ("Trace", &trace)] {
         if !text.is_empty() {
             page += &section(heading, text);
         }

@@ -8,26 +8,28 @@ use engine::{Finding, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{count, program, quote};
 use frontend::formats::TestCase;
-use frontend::render;
+use frontend::render::{self, Lines};
 use frontend::signals::stop_on_signal;
+use frontend::{Output, TerminalSummary};
 use serde_json::{Value, json};
-use sim::{OutcomeKind, ReplayError, ReplayFile, RunOptions, RunOutcome};
+use sim::{ReplayError, ReplayFile, RunOptions, RunOutcome};
 
 use super::findings::findings;
-use super::{describe, print_trace, series, settings};
+use super::synopsis::synopsis;
+use super::{describe, print_trace, series};
 
 /// Repeats the run, prints its outcome, and adds its test case.
 pub(super) fn replay(
     path: &Path,
     trace: bool,
-    as_json: bool,
+    output: &Output,
     cases: &mut Vec<TestCase>,
 ) -> Result<Exit, Refusal> {
     let name = path.display().to_string();
     let wrong = |why: &ReplayError| {
         // Errors in single fields need no hint: the file is of the right kind.
         let hint = match why {
-            ReplayError::Json(_) => "; a replay file is the replay.json in the folder of a failed run",
+            ReplayError::Json(_) => "; a replay file is the replay.json in the directory of a failed run",
             _ => "",
         };
         Refusal::wrong(format_args!("--replay {name}: {why}{hint}"))
@@ -41,14 +43,13 @@ pub(super) fn replay(
         print_trace(result.trace.as_deref());
     }
     let kind = result.outcome.kind();
-    let unproven = result.unproven.as_ref().filter(|_| kind == OutcomeKind::Passed);
     let finding = findings(&checked).into_iter().next();
     let verdict = finding.as_ref().map_or(Verdict::Valid, Finding::verdict);
-    cases.push(TestCase::new(&name, verdict, &finding.map(|finding| finding.sentence).unwrap_or_default()));
+    cases.push(TestCase::new(&name, verdict, finding.as_ref().map_or("", |finding| &finding.sentence)));
     let system = file.simulated().expect("a file that has run names a system");
     let coverage = series::coverage(system, file.nodes, result);
     let repeat = format!("{} sim --replay {}", program(), quote(&name));
-    if as_json {
+    if output.json {
         let witness =
             if let RunOutcome::Invalid(witness) = &result.outcome { json!(witness) } else { Value::Null };
         render::json(&json!({
@@ -74,38 +75,50 @@ pub(super) fn replay(
             "verdict": verdict,
         }))?;
     } else {
-        let reason = unproven.map_or_else(String::new, |why| format!("{why}\n"));
-        let text = describe(&file, result, unproven.is_some());
-        let mut others = render::Lines::default();
-        describe::add_other_failures(&mut others, checked.failures.iter().skip(1));
-        let mut tried = render::Lines::default();
-        tried.add_coverage(&coverage, verdict);
-        render::text(&format!("{text}{others}repeat: {repeat}\n{tried}{reason}verdict: {verdict}\n"))?;
+        let mut summary = TerminalSummary::new(verdict);
+        match finding {
+            None => {
+                summary.section(
+                    verdict,
+                    format_args!("no violation in {}", count(result.counts.all(), "operation")),
+                );
+                summary.coverage(&coverage);
+            }
+            Some(doubt) if verdict == Verdict::Unknown => summary.finding(verdict, &doubt.synopsis()),
+            Some(_) => {
+                // Only a recorded run has its history. It repeats exactly, so it must not be interrupted.
+                let recorded = file.run(RunOptions::traced()).map_err(|error| wrong(&error))?;
+                summary
+                    .finding(verdict, &synopsis(&recorded, Some(&file.settings)).map_err(Refusal::broken)?);
+            }
+        }
+        for other in checked.failures.iter().skip(1) {
+            summary.field("also failed", &other.outcome);
+        }
+        output.print(&announcement(&file))?;
+        output.print_summary(&details(&file, result), &summary)?;
     }
     Ok(verdict.into())
 }
 
-fn describe(file: &ReplayFile, result: &sim::RunResult, is_inconclusive: bool) -> String {
+fn announcement(file: &ReplayFile) -> String {
     let with_bugs =
         if file.bugs.is_empty() { String::new() } else { format!(", with {}", file.bugs.join(", ")) };
-    let faults = count(result.faults.len() as u64, "fault");
+    let nodes = count(file.nodes.into(), "node");
+    let clients = count(file.concurrency as u64, "client");
+    format!("seed: {}\n{} on {nodes}{with_bugs}; {} with {clients}\n", file.seed, file.system, file.workload)
+}
+
+/// Returns the text for `--verbose`.
+fn details(file: &ReplayFile, result: &sim::RunResult) -> String {
+    let mut out = Lines::default();
     let counts = result.counts;
-    format!(
-        "seed: {}\n{} on {}{with_bugs}; {} with {}\n{} and {faults}:\n{}{}{}what happened:\n{}\n{}ops: ok {}, fail {}, info {}\ndigest: {:016x}\n",
-        file.seed,
-        file.system,
-        count(file.nodes.into(), "node"),
-        file.workload,
-        count(file.concurrency as u64, "client"),
-        count(file.ops.len() as u64, "op"),
-        describe::ops(file),
-        describe::faults(result),
-        settings::describe(&file.settings),
-        describe::trace(result.trace.as_deref().unwrap_or_default(), "the output of --trace"),
-        if is_inconclusive { String::new() } else { describe::outcome(&result.outcome) },
-        counts.ok,
-        counts.fail,
-        counts.info,
-        result.digest,
-    )
+    out.add(format_args!("ops: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info));
+    out.add(format_args!("digest: {:016x}", result.digest));
+    out.add("steps:");
+    for step in describe::steps(file, result) {
+        out.add(format_args!("  {step}"));
+    }
+    let trace = describe::trace(result.trace.as_deref().unwrap_or_default(), "the output of --trace");
+    format!("{out}trace:\n{trace}")
 }

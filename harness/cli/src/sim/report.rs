@@ -67,7 +67,7 @@ impl<'a> Report<'a> {
         core_seconds(self.took) * 1e6 / approximately(self.swept.table.events.max(1))
     }
 
-    /// The report as text.
+    /// The figures and tables for `--verbose`.
     pub(super) fn text(&self) -> String {
         let Report { swept, took, .. } = self;
         let mut out = String::new();
@@ -106,9 +106,6 @@ impl<'a> Report<'a> {
             if !names.is_empty() && swept.failed.is_none() {
                 let _ = writeln!(out, "{what}: {}", names.join(", "));
             }
-        }
-        for no_verdict in &self.unknown_reasons {
-            let _ = writeln!(out, "{no_verdict}");
         }
         let _ = writeln!(out, "digest: {:016x}", swept.digest);
         out

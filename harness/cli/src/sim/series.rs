@@ -61,7 +61,7 @@ impl Engine for Arguments {
         let Some(selected) = run.failures.iter().find(|failure| failure.signature() == signature) else {
             return Ok(());
         };
-        let failure = investigate(self, out, example.seed, &run, selected)?;
+        let failure = investigate(self, out, example.seed, &run.result, selected)?;
         failure.describe_in(example);
         failure.save(&json!({
             "workload": self.plan.workload(),

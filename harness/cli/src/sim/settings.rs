@@ -1,22 +1,16 @@
 //! The unusual settings of a run, in words.
 //!
-//! A minimized run has few ops and faults, or none. The rest of its cause is in the settings: membership changes,
+//! A reduced run has few ops and faults, or none. The rest of its cause is in the settings: membership changes,
 //! frequent snapshots, reordered messages. Plain settings do not matter for the failure, and are left out.
-
-use std::fmt::Write as _;
 
 use frontend::flags::count;
 use nemesis::Span;
 use sim::{LinkDelay, OperatorRequest, Settings};
 
-/// One line with all settings that are not plain; empty if there are none.
-pub(super) fn describe(settings: &Settings) -> String {
+/// Returns a sentence with all settings that are not plain, if there are any.
+pub(super) fn describe(settings: &Settings) -> Option<String> {
     let remarks = remarks(settings);
-    let mut out = String::new();
-    if !remarks.is_empty() {
-        let _ = writeln!(out, "  settings: {}", remarks.join("; "));
-    }
-    out
+    (!remarks.is_empty()).then(|| format!("Settings: {}.", remarks.join("; ")))
 }
 
 fn remarks(settings: &Settings) -> Vec<String> {
@@ -127,7 +121,7 @@ mod tests {
 
     #[test]
     fn only_unusual_settings_are_described() {
-        assert_eq!(describe(&Settings::plain()), "");
+        assert_eq!(describe(&Settings::plain()), None);
         let odd = Settings {
             operator_interval: Some(Span::millis(700)),
             snapshots: Some((1, 0, 3, 400)),
@@ -136,10 +130,10 @@ mod tests {
             ..Settings::plain()
         };
         assert_eq!(
-            describe(&odd),
-            "  settings: membership changes or leader transfers about every 700ms; a snapshot after 1 entry, 0 to 3 \
+            describe(&odd).unwrap(),
+            "Settings: membership changes or leader transfers about every 700ms; a snapshot after 1 entry, 0 to 3 \
              retained in the log, sent in chunks of 400 bytes; messages take 50us to 1.05ms, or longer, and may \
-             be reordered; at most one entry per append\n"
+             be reordered; at most one entry per append."
         );
     }
 

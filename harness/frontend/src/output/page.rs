@@ -22,7 +22,7 @@ pub fn frame_without_verdict(title: &str, headline: &str, style: &str, body: &st
 /// A card with what was tried, and what was not. It is empty if the coverage is.
 pub fn coverage_card(coverage: &Coverage) -> String {
     let mut columns = String::new();
-    for (heading, line) in [("Tried", coverage.tried()), ("Not tried", coverage.not_tried())] {
+    for (heading, line) in [("Tested", coverage.tried()), ("Not tested", coverage.not_tried())] {
         if let Some(line) = line {
             let _ = write!(
                 columns,

@@ -171,7 +171,7 @@ fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Opt
     })
 }
 
-/// A search keeps its results in a directory below `series`. Everything else keeps them at its top.
+/// A search of an earlier release has its results in a directory below `series`. Everything else has them at its top.
 fn results_directory(directory: &Path) -> PathBuf {
     let series = directory.join("series");
     let has_series = !series.is_symlink() && !directory.join(Folder::RESULTS).exists();

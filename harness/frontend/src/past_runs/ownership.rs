@@ -167,11 +167,11 @@ fn is_own_file(name: &str, parent: &str) -> bool {
 fn is_own_directory(path: &Path, parent: &str) -> bool {
     let name = file_name(path);
     // Searches and second runs contain whole output directories, in which a group can have any name.
-    let is_group = is_numbered(parent, "seed-") || parent == "second-run";
+    let is_group = is_numbered(parent, "seed-") || is_numbered(parent, "try-") || parent == "second-run";
     contains(FOREIGN_CONTENT, name)
         || matches!(name, "series" | "second-run")
-        || is_bug_report(name)
-        || ["seed-", "failure-"].iter().any(|prefix| is_numbered(name, prefix))
+        || is_bug_report(name.strip_suffix("-runs").unwrap_or(name))
+        || ["seed-", "try-", "failure-"].iter().any(|prefix| is_numbered(name, prefix))
         || has_generated_name(path)
         || is_group
 }

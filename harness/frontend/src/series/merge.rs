@@ -9,6 +9,7 @@ use clap::Args;
 use engine::Folder;
 use itertools::Itertools as _;
 
+use super::doubts::Gap;
 use super::page::page;
 use super::record::{Definition, FILE, Record, version};
 use super::summary::Summary;
@@ -19,20 +20,20 @@ use crate::flags::{count, writable_file};
 /// How many levels of folders are searched for parts.
 const MAX_DEPTH: usize = 4;
 
-/// Merge the parts of a series into one verdict, one page and one JUnit file.
+/// Merge the parts of a series into one verdict, one HTML report and one JUnit file.
 ///
-/// Parts are produced by the flag --part of `run`, `search`, `sim` and `maelstrom test`, and may still be running. By default,
-/// report.html and junit.xml are written to the first folder.
+/// To create parts, pass --part to `run`, `search`, `sim` or `maelstrom test`. They may still be running when you merge them.
+/// By default, report.html and junit.xml are written to the first directory.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
            If no run failed, the verdict is unknown when a part is missing, unfinished, duplicated,
-           or from a different search.
+           or from a different series.
 Example:   harness merge results/"
 )]
 pub struct MergeArgs {
-    /// Folders with the results: the --out folders of the parts, or copies of them
-    #[arg(value_name = "FOLDER", required = true)]
+    /// The --out directories of the parts, or copies of them
+    #[arg(value_name = "DIR", required = true)]
     folders: Vec<PathBuf>,
 
     /// Write the HTML report to this file
@@ -80,7 +81,7 @@ pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
     }
     if records.is_empty() {
         let folders = folders.iter().map(|folder| folder.display()).join(", ");
-        summary.add_gap(format!("no results of any part were found in {folders}"));
+        summary.add_gap(Gap::NoParts, format!("no parts were found in {folders}"));
     } else {
         let records = of_one_series(records, &mut summary);
         add_each_once(records, &mut summary);
@@ -95,7 +96,7 @@ fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
         return Some(file);
     }
     let file = file.display();
-    let _ = writeln!(io::stderr(), "note: {file} cannot be written; use {flag} to choose another file");
+    let _ = writeln!(io::stderr(), "note: {file} cannot be written; use {flag} to choose a different file");
     None
 }
 
@@ -106,7 +107,10 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
         // Such as `lost+found` on a volume. If it is a part, that is reported as missing.
         Err(_) if fs::read_dir(folder).is_err() => {}
         Err(error) if error.kind() != ErrorKind::NotFound => {
-            summary.add_gap(format!("{} cannot be read: {error}", folder.join(FILE).display()));
+            summary.add_gap(
+                Gap::MissingPart,
+                format!("{} cannot be read: {error}", folder.join(FILE).display()),
+            );
         }
         Err(_) => {
             let entries = fs::read_dir(folder).into_iter().flatten().filter_map(io::Result::ok);
@@ -139,11 +143,14 @@ fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
         if let Some(other) = record.mismatch(&kept[0].0) {
             let runs = count(record.totals.runs, "run");
             let invalid = record.totals.invalid_runs();
-            summary.add_gap(format!(
-                "part {} in {} belongs to {other}, with {runs}, {invalid} invalid",
-                record.part,
-                folder.display()
-            ));
+            summary.add_gap(
+                Gap::ForeignPart,
+                format!(
+                    "part {} in {} belongs to {other}, with {runs}, {invalid} invalid",
+                    record.part,
+                    folder.display()
+                ),
+            );
             if record.definition.has_same_runs(&kept[0].0.definition) {
                 summary.add_failures(record, &folder);
             }
@@ -152,7 +159,7 @@ fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
         }
     }
     if let Some(sentence) = missing(numbers, kept[0].0.part.count) {
-        summary.add_gap(sentence);
+        summary.add_gap(Gap::MissingPart, sentence);
     }
     kept
 }
@@ -179,11 +186,10 @@ fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
         let (record, counted) = copies.next().expect("a chunk is not empty");
         summary.add_part(record, &counted);
         for (copy, folder) in copies {
-            summary.add_gap(format!(
-                "part {part} is given twice, in {} and in {}",
-                counted.display(),
-                folder.display()
-            ));
+            summary.add_gap(
+                Gap::DuplicatePart,
+                format!("part {part} is given twice, in {} and in {}", counted.display(), folder.display()),
+            );
             summary.add_failures(copy, &folder);
         }
     }

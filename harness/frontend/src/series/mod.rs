@@ -4,15 +4,19 @@
 //! as the parts and as `harness merge`, so they cannot disagree. Parts never talk to each other: the seeds of a [`Part`]
 //! follow from its number.
 
+mod doubts;
+mod finding;
 mod merge;
 mod page;
 mod part;
 mod part_folder;
 mod record;
+mod run_list;
 mod seeds;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -26,6 +30,7 @@ pub use self::part::{Part, PartArgs};
 use self::part_folder::PartFolder;
 pub use self::record::Definition;
 use self::record::Record;
+use self::run_list::ListedRun;
 pub use self::seeds::seeds;
 pub use self::summary::Summary;
 use crate::exit::{Exit, Refusal};
@@ -90,6 +95,11 @@ impl Series {
         Ok(series)
     }
 
+    /// Sets the command that the HTML report offers to repeat the whole series. Unlike the [`Definition`], it has paths.
+    pub fn set_command(&mut self, command: String) {
+        self.record.repeat = Some(command);
+    }
+
     /// Whether `--part` has chosen it. A part goes on after a failure, and ends with [`Series::conclude_part`].
     pub fn is_part(&self) -> bool {
         self.part_folder.is_some()
@@ -133,7 +143,19 @@ impl Series {
         engine: &E,
         take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, Refusal>,
     ) -> Result<(), Refusal> {
-        let board = Board::new();
+        self.run_on(&Board::new(), engine, take)
+    }
+
+    /// Runs the remaining seeds like [`Series::run`], and shows the progress on a board that the engine prints to as well.
+    pub fn run_on<E: Engine>(
+        &mut self,
+        board: &Board,
+        engine: &E,
+        take: &mut dyn FnMut(u64, E::Run) -> Result<ControlFlow<()>, Refusal>,
+    ) -> Result<(), Refusal> {
+        if E::IS_PARALLEL {
+            board.state(|| self.progress());
+        }
         let threads = if E::IS_PARALLEL { threads::count() } else { 1 };
         let out = self.out.clone();
         let run = |seed| engine.run(seed, &out);
@@ -166,7 +188,11 @@ impl Series {
 
     fn count(&mut self, mut outcome: Outcome) -> Result<(), Refusal> {
         outcome.folder = outcome.folder.take().map(|folder| self.recorded_path(&folder));
-        let totals = self.record.definition.rule().count(outcome);
+        let rule = self.record.definition.rule();
+        if run_list::has_room(&self.record.listed_runs, &outcome) {
+            self.record.listed_runs.push(ListedRun::new(&outcome, rule));
+        }
+        let totals = rule.count(outcome);
         self.record.totals.add(totals);
         if self.saved.elapsed() >= SAVE_INTERVAL { self.save() } else { Ok(()) }
     }
@@ -256,7 +282,7 @@ impl Series {
         summary
     }
 
-    /// The same, after it was saved as a page and as JSON: in the folder of the part, or in a new one in `OUT/series`.
+    /// Returns the summary, and saves its HTML report and JSON: in the directory of the part, or in a new one in `OUT/series`.
     pub fn saved_summary(&self) -> Summary {
         let folder = if self.is_part() {
             Folder::open(&self.out)
@@ -267,6 +293,13 @@ impl Series {
         };
         let mut summary = self.summary();
         summary.save(folder);
+        summary
+    }
+
+    /// Returns the summary, and saves its HTML report and JSON in a directory that belongs to this series alone.
+    pub fn summary_saved_in(&self, folder: &Folder) -> Summary {
+        let mut summary = self.summary();
+        summary.save(Ok(folder.clone()));
         summary
     }
 

@@ -1,70 +1,178 @@
-//! The summary of a series as a page for a browser.
+//! The HTML report of a series: the evidence for each finding, then all runs, then what they have tested.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf, absolute};
 
-use engine::{Folder, Group, Verdict};
+use engine::{Folder, Synopsis, Verdict};
 use itertools::Itertools as _;
 
-use super::summary::{Summary, file_of, runs_of, size_of};
-use crate::page::{coverage_card, escape, escape_lines, frame};
+use super::finding::{GroupedFinding, file_of, runs_of};
+use super::run_list::{self, ListedRun, Status};
+use super::summary::Summary;
+use crate::flags::{count, quote};
+use crate::page::{coverage_card, escape, frame};
 use crate::render::abridged;
 
-/// The files of an example that the page links to.
-const LINKED: [&str; 6] =
-    [Folder::PAGE, "small-trace.txt", "replay.json", "case.json", "script.txt", "history.jsonl"];
+/// Further files of an example that the report links to.
+const OTHER_FILES: [&str; 7] = [
+    "small-trace.txt",
+    "replay.json",
+    "case.json",
+    "schedule.toml",
+    "script.txt",
+    "history.jsonl",
+    "nodes.log",
+];
 
-/// The page that is saved at `path`.
+/// Renders the report. Its links are relative to `path`, where it is saved.
 pub(super) fn page(summary: &Summary, path: &Path) -> String {
-    let mut body = format!("<p class=\"facts\">{}</p>\n", escape(&summary.facts()));
+    let headline = abridged(&summary.headline()).into_owned();
+    let mut body = format!("<p class=\"sentence\">{}.</p>\n", escape(&summary.counts()));
+    for finding in summary.findings() {
+        let synopsis = finding.synopsis();
+        let content = account(&synopsis) + &describe(summary, &finding, path);
+        body += &card(finding.verdict, &synopsis, &headline, &content);
+    }
+    if let Some(doubts) = summary.synopsis_of_doubts() {
+        body += &card(Verdict::Unknown, &doubts, &headline, &account(&doubts));
+    }
     for note in summary.notes() {
-        let _ = writeln!(body, "<p>{}</p>", escape(&abridged(&note)));
-    }
-    let doubts = summary.doubts();
-    if !doubts.is_empty() {
-        let list = format!("<ul><li>{}</ul>", doubts.iter().map(|doubt| escape(doubt)).join("<li>"));
-        body.push_str(&card(Verdict::Unknown, "The runs prove too little", &list));
-    }
-    for (verdict, signature, group) in summary.groups() {
-        body.push_str(&card(verdict, signature, &describe(group, path)));
+        let _ = writeln!(body, "<p>Note: {}</p>", text(&note));
     }
 
-    body.push_str(&coverage_card(&summary.totals().coverage));
-    body.push_str("<div class=\"coverage\">\n");
+    body += &coverage_card(&summary.totals().coverage);
+    body += &match &summary.repeat {
+        Some(repeat) => command("To repeat all runs", repeat),
+        None => command("The flags of all runs, without paths", &summary.title()),
+    };
+    body += &all_runs(summary, path);
+    body += &tallies(summary);
+    let _ = writeln!(body, "<p class=\"foot\">{}</p>", escape(&summary.facts()));
+    let title = format!("harness {}", summary.subcommand());
+    frame(&abridged(&title), summary.verdict(), &headline, include_str!("page.css"), &body)
+}
+
+fn text(text: &str) -> String {
+    escape(&abridged(text))
+}
+
+fn command(label: &str, command: &str) -> String {
+    format!("<dl class=\"commands\"><dt>{label}</dt><dd><code>{}</code></dd></dl>\n", escape(command))
+}
+
+/// A card has a heading unless the report's own `headline` is the same.
+fn card(verdict: Verdict, synopsis: &Synopsis, headline: &str, content: &str) -> String {
+    let header = if abridged(&synopsis.headline) == headline {
+        String::new()
+    } else {
+        format!(
+            "<header><span class=\"badge {verdict}\">{verdict}</span><h2>{}</h2></header>\n",
+            text(&synopsis.headline)
+        )
+    };
+    format!("<section class=\"card group\">{header}{content}</section>\n")
+}
+
+fn account(synopsis: &Synopsis) -> String {
+    let mut out = String::new();
+    for sentence in &synopsis.sentences {
+        let _ = writeln!(out, "<p>{}</p>", text(sentence));
+    }
+    if !synopsis.figure.is_empty() {
+        let _ = writeln!(out, "<pre>{}</pre>", synopsis.figure.lines().map(text).join("\n"));
+    }
+    if let Some(hint) = &synopsis.hint {
+        let _ = writeln!(out, "<p><b>Hint:</b> {}</p>", text(hint));
+    }
+    out
+}
+
+/// The reduced case of a finding, its files, and the command that repeats it.
+fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> String {
+    let example = finding.example();
+    let mut out = String::new();
+    if !example.steps.is_empty() {
+        let steps = example.steps.iter().map(|step| text(step)).join("<li>");
+        let _ = writeln!(out, "<h3>Steps of the reduced case</h3>\n<ol><li>{steps}</ol>");
+    }
+    if let Some(reduction) = finding.reduction() {
+        let _ = writeln!(out, "<p>{}</p>", text(&reduction));
+    }
+
+    let run = if example.minimized { "Report of the reduced run" } else { "Report of the run" };
+    let reports = [(run, finding.run_report()), ("Bug report", finding.bug_report())];
+    let files = OTHER_FILES.map(|name| (name, file_of(example, name)));
+    let links = reports.into_iter().chain(files).filter_map(|(label, file)| link(label, &file?, page));
+    let _ = writeln!(out, "<p class=\"links\">{}</p>", links.format(" "));
+    out += &command("To repeat it", &example.repeat);
+
+    let mut seen = format!("Seen in {}.", runs_of(finding.group));
+    if summary.subcommand() == "search" && finding.verdict == Verdict::Invalid {
+        let _ = write!(seen, " To skip this finding: --ignore {}", quote(finding.signature));
+    }
+    let _ = writeln!(out, "<p class=\"facts\">{}</p>", text(&seen));
+    out
+}
+
+fn all_runs(summary: &Summary, page: &Path) -> String {
+    // A simulated run gets its directory only when its failure is reduced.
+    let of_examples: BTreeMap<u64, PathBuf> = summary
+        .findings()
+        .filter_map(|finding| Some((finding.example().seed, file_of(finding.example(), Folder::PAGE)?)))
+        .collect();
+    let link_of = |run: &ListedRun| {
+        let own = run.folder.as_ref().and_then(|folder| link("report", &folder.join(Folder::PAGE), page));
+        own.or_else(|| link("report", of_examples.get(&run.seed)?, page))
+    };
+    let runs = run_list::select(&summary.listed_runs, |run| link_of(run).is_some());
+    if runs.is_empty() {
+        return String::new();
+    }
+
+    let mut out = "<h2>Runs</h2>\n".to_owned();
+    let omitted = summary.totals().runs.saturating_sub(runs.len() as u64);
+    if omitted > 0 {
+        let omitted = count(omitted, "run");
+        let _ = writeln!(out, "<p class=\"facts\">This list omits {omitted} without a report.</p>");
+    }
+    out.push_str("<div class=\"card runs\"><table>\n<tr><th>Seed<th>Verdict<th>Finding<th>Faults that took effect<th>\n");
+    for run in runs {
+        let class = match run.status {
+            Status::Invalid | Status::Valid => run.status.word(),
+            Status::Unknown | Status::Inconclusive | Status::Passed => "unknown",
+        };
+        let faults = run.faults.iter().flatten().map(|(kind, times)| format!("{times} × {kind}")).join(", ");
+        let _ = writeln!(
+            out,
+            "<tr><td>{}<td class=\"{class}\">{}<td>{}<td>{}<td>{}",
+            run.seed,
+            run.status.word(),
+            text(&run.findings),
+            text(&faults),
+            link_of(run).unwrap_or_default()
+        );
+    }
+    out + "</table></div>\n"
+}
+
+/// The tables that say in how many runs each fault and situation occurred.
+fn tallies(summary: &Summary) -> String {
+    let mut out = "<div class=\"coverage\">\n".to_owned();
     for table in summary.tables() {
-        body.push_str("<section class=\"card\"><table>\n");
+        out.push_str("<section class=\"card\"><table>\n");
         for (number, cells) in table.iter().enumerate() {
             let cell = if number == 0 { "<th>" } else { "<td>" };
-            let _ = writeln!(body, "<tr>{cell}{}", cells.iter().map(|text| escape(text)).join(cell));
+            let _ = writeln!(out, "<tr>{cell}{}", cells.iter().map(|text| escape(text)).join(cell));
         }
-        body.push_str("</table></section>\n");
+        out.push_str("</table></section>\n");
     }
-    body.push_str("</div>\n");
-    frame(&summary.title(), summary.verdict(), &summary.counts(), include_str!("page.css"), &body)
+    out + "</div>\n"
 }
 
-fn card(verdict: Verdict, heading: &str, content: &str) -> String {
-    format!(
-        "<section class=\"card group\"><header><span class=\"badge {verdict}\">{verdict}</span><h2>{}</h2></header>\n\
-         {content}</section>\n",
-        escape(&abridged(heading))
-    )
-}
-
-fn describe(group: &Group, page: &Path) -> String {
-    let example = &group.smallest;
-    let link =
-        |name: &&str| Some(format!("<a href=\"{}\">{name}</a>", address(&file_of(example, name)?, page)?));
-    format!(
-        "<p class=\"facts\">{}</p>\n<p>The smallest is {}: {}</p>\n<pre>{}</pre>\n\
-         <dl class=\"commands\"><dt>Repeat it</dt><dd><code>{}</code></dd></dl>\n<p>{}</p>",
-        runs_of(group),
-        size_of(example),
-        escape(&abridged(&example.sentence)),
-        escape_lines(&example.evidence),
-        escape(&example.repeat),
-        LINKED.iter().filter_map(link).join(" · "),
-    )
+/// Returns None if the file doesn't exist. The label must not need escaping.
+fn link(label: &str, file: &Path, page: &Path) -> Option<String> {
+    Some(format!("<a href=\"{}\">{label}</a>", address(file, page)?))
 }
 
 /// The link from a page to a file. It is relative, so that both can be moved together.

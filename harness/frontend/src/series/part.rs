@@ -78,9 +78,8 @@ impl TryFrom<String> for Part {
 /// The flag `--part`.
 #[derive(Args, Clone, Debug)]
 pub struct PartArgs {
-    /// Run one share of --seeds, such as 3/64, and save the results in --out for `harness merge`. A part
-    /// keeps going after failures, and resumes if it was interrupted [default: the task index in a Slurm
-    /// array or Kubernetes indexed job; otherwise none]
+    /// Run one resumable part of --seeds, such as 3/64, and save its results in --out for `harness merge`
+    /// [default: the task index in a Slurm array or a Kubernetes indexed job; otherwise none]
     #[arg(long, value_name = "N/COUNT|none", allow_hyphen_values = true)]
     part: Option<String>,
 }

@@ -47,7 +47,10 @@ impl PartFolder {
                 None => return Ok(old),
             },
         };
-        Err(Refusal::wrong(format_args!("{} {why}: delete it, or choose another --out", self.path.display())))
+        Err(Refusal::wrong(format_args!(
+            "{} {why}: delete it, or choose a different --out",
+            self.path.display()
+        )))
     }
 
     pub(super) fn save(&self, record: &Record) -> Result<(), Refusal> {
@@ -65,7 +68,7 @@ fn refuse_other_division(out: &Path, part: Part) -> Result<(), Refusal> {
     other.map_or(Ok(()), |count| {
         Err(Refusal::wrong(format_args!(
             "this is part {part}, but {} has parts of {count}: continue them with --part N/{count} or \
-             HARNESS_PARTS={count}, or choose another --out",
+             HARNESS_PARTS={count}, or choose a different --out",
             out.display()
         )))
     })

@@ -11,9 +11,12 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use super::part::{Part, length};
+use super::run_list::ListedRun;
 
 pub(crate) const FILE: &str = "part.json";
 const FORMAT: u32 = 1;
+/// A series with a time budget and this many seeds never reaches its last seed.
+const UNLIMITED_SEEDS: u64 = 1_000_000_000;
 
 /// What all parts of a series have in common.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -62,6 +65,20 @@ impl Definition {
         self.command == other.command && self.files == other.files && self.seeds == other.seeds
     }
 
+    /// The command without its flags, such as `maelstrom test`.
+    pub(super) fn subcommand(&self) -> &str {
+        self.command.split_once(" -").map_or(&self.command, |(subcommand, _)| subcommand)
+    }
+
+    /// The flag that selects the seeds, as a user would write it.
+    pub(super) fn seeds_flag(&self) -> String {
+        if self.budget_millis.is_some() && length(&self.seeds) >= UNLIMITED_SEEDS {
+            format!("--seed {}", self.seeds.start)
+        } else {
+            format!("--seeds {:?}", self.seeds)
+        }
+    }
+
     pub(crate) fn rule(&self) -> Rule {
         let mut rule = Rule::default();
         rule.enough_runs = self.enough_runs;
@@ -85,11 +102,26 @@ pub(crate) struct Record {
     /// The totals of the part's first seeds.
     #[serde(rename = "results")]
     pub(crate) totals: Totals,
+    /// The command that repeats the whole series. Earlier releases wrote none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) repeat: Option<String>,
+    /// The runs that the HTML report lists. Earlier releases wrote none.
+    #[serde(default)]
+    pub(super) listed_runs: Vec<ListedRun>,
 }
 
 impl Record {
     pub(crate) fn new(definition: Definition, part: Part) -> Record {
-        Record { format: FORMAT, version: version(), definition, part, millis: 0, totals: Totals::default() }
+        Record {
+            format: FORMAT,
+            version: version(),
+            definition,
+            part,
+            millis: 0,
+            totals: Totals::default(),
+            repeat: None,
+            listed_runs: Vec::new(),
+        }
     }
 
     pub(crate) fn read(folder: &Path) -> io::Result<Record> {
@@ -137,7 +169,7 @@ impl Record {
         self.definition.budget_millis.map(|budget| Duration::from_millis(budget.saturating_sub(self.millis)))
     }
 
-    /// Why its results cannot be added to those of the other one, such as `another version (2, not 1)`.
+    /// Why two records can't be merged, such as `a different version (2, not 1)`.
     pub(crate) fn mismatch(&self, other: &Record) -> Option<String> {
         let flags = |record: &Record| {
             let Definition { command, seeds, .. } = &record.definition;
@@ -151,13 +183,13 @@ impl Record {
             (!flags.is_empty()).then(|| format!("{word} `{flags}`"))
         };
         if self.version != other.version {
-            Some(format!("another version ({}, not {})", self.version, other.version))
+            Some(format!("a different version ({}, not {})", self.version, other.version))
         } else if own != others {
             let both = [only(&own, &others, "with"), only(&others, &own, "without")];
-            Some(format!("another search ({})", both.iter().flatten().join(", ")))
+            Some(format!("a different series ({})", both.iter().flatten().join(", ")))
         } else {
             (self.definition != other.definition)
-                .then(|| "another search (its schedule, system file or program differs)".to_owned())
+                .then(|| "a different series (its schedule, system file or program differs)".to_owned())
         }
     }
 }

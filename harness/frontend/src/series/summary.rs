@@ -1,24 +1,24 @@
-//! The verdict on a series, a part or many parts: as text, as JSON and as test cases.
+//! The verdict on a series, a part or many parts, and its JSON and test cases. `text` and `page` render it for people.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{Doubt, Example, Folder, FolderError, Group, Note, Rule, Tally, Totals, Verdict};
+use engine::{Doubt, Example, Folder, FolderError, Group, Note, Rule, Synopsis, Tally, Totals, Verdict};
 use itertools::Itertools as _;
 use serde_json::{Value, json};
 
+use super::doubts::{self, Gap};
+use super::finding::{GroupedFinding, file_of, runs_of};
 use super::page::page;
 use super::part::length;
 use super::record::{Definition, Record};
+use super::run_list::{self, ListedRun};
 use crate::exit::{Exit, Refusal};
 use crate::flags::{count, program, quote};
 use crate::formats::TestCase;
-use crate::render::{self, Lines};
+use crate::render;
 use crate::{Board, Output};
-
-/// How many seeds of a group are shown to people.
-const SEEDS_SHOWN: usize = 10;
 
 /// The results of a series, or of some of its parts.
 #[derive(Default)]
@@ -29,10 +29,15 @@ pub struct Summary {
     durations: Vec<Duration>,
     totals: Totals,
     doubts: Vec<Doubt>,
+    /// The cause of each [`Doubt::Incomplete`].
+    gaps: Vec<Gap>,
+    pub(super) listed_runs: Vec<ListedRun>,
+    /// The command that repeats the whole series, if a part has recorded it.
+    pub(super) repeat: Option<String>,
     /// Whether a failure has made the remaining seeds needless.
     ended_at_failure: bool,
     /// The files and folders that have the results, by their name in the output.
-    files: Vec<(&'static str, PathBuf)>,
+    pub(super) files: Vec<(&'static str, PathBuf)>,
     /// Why a file that a flag names could not be written. That does not keep the verdict from being printed.
     error: Option<Refusal>,
 }
@@ -42,9 +47,15 @@ impl Summary {
     pub(super) fn add_part(&mut self, mut record: Record, folder: &Path) {
         let left = record.unfinished();
         if !left.is_empty() {
-            self.add_gap(format!("part {} has not finished: seeds {left:?} are left", record.part));
+            self.add_gap(
+                Gap::UnfinishedPart,
+                format!("part {} has not finished: seeds {left:?} are left", record.part),
+            );
         }
         relocate(&mut record.totals, folder);
+        for run in &mut record.listed_runs {
+            run.folder = run.folder.take().map(|own| folder.join(own));
+        }
         self.add(record);
     }
 
@@ -58,13 +69,15 @@ impl Summary {
                 Some(time) => format!("{} s of the budget were left", time.as_secs()),
                 None => format!("{} of {all} seeds did not finish, from seed {}", length(&left), left.start),
             };
-            self.add_gap(format!("stopped early: {missing}"));
+            self.add_gap(Gap::Stopped, format!("stopped early: {missing}"));
         }
         self.add(record);
     }
 
     fn add(&mut self, record: Record) {
         self.durations.push(Duration::from_millis(record.millis));
+        self.listed_runs.extend(run_list::of_record(&record));
+        self.repeat = self.repeat.take().or(record.repeat);
         self.origin = Some((record.definition, record.version));
         self.totals.add(record.totals);
     }
@@ -78,7 +91,8 @@ impl Summary {
     }
 
     /// Notes that some results are missing, or cannot be used.
-    pub(super) fn add_gap(&mut self, sentence: String) {
+    pub(super) fn add_gap(&mut self, gap: Gap, sentence: String) {
+        self.gaps.push(gap);
         self.doubts.push(Doubt::Incomplete(sentence));
     }
 
@@ -110,7 +124,7 @@ impl Summary {
             folder.write_json(Folder::RESULTS, &self.object())
         });
         if let Err(error) = saved {
-            Board::new().line(&format!("note: the page of the series was not written: {error}"));
+            Board::new().line(&format!("note: the HTML report of the series was not written: {error}"));
         }
     }
 
@@ -123,7 +137,7 @@ impl Summary {
         if output.json {
             render::json(&self.object())?;
         } else {
-            render::text(&self.text())?;
+            output.print_summary(&self.details(), &self.terminal())?;
         }
         let verdict = self.verdict();
         Ok(self.error.map_or(verdict.into(), Refusal::tell))
@@ -147,23 +161,15 @@ impl Summary {
     /// A line for each kind of note on the runs, and the reason of the first inconclusive run unless a doubt gives it.
     pub fn notes(&self) -> Vec<String> {
         let line = |Note { runs, seed, sentence, .. }: &Note| match runs.saturating_sub(1) {
-            0 => format!("note on seed {seed}: {sentence}"),
-            more => format!("note on seed {seed} and {more} more: {sentence}"),
+            0 => format!("seed {seed}: {sentence}"),
+            more => format!("seed {seed} and {more} more: {sentence}"),
         };
         let mut lines: Vec<String> = self.totals.notes.values().map(line).collect();
         let is_explained = self.doubts.iter().any(|doubt| matches!(doubt, Doubt::Inconclusive { .. }));
         if let Some(first) = self.totals.first_inconclusive.as_ref().filter(|_| !is_explained) {
-            lines.push(format!("first inconclusive run, seed {}: {}", first.seed, first.sentence));
+            lines.push(format!("seed {} was inconclusive: {}", first.seed, first.sentence));
         }
         lines
-    }
-
-    /// What the runs have tried, and the verdict.
-    pub fn last_lines(&self) -> String {
-        let mut out = Lines::default();
-        out.add_coverage(&self.totals.coverage, self.verdict());
-        out.add(format_args!("verdict: {}", self.verdict()));
-        out.to_string()
     }
 
     /// A line for each group of unknown runs, and for each doubt.
@@ -174,18 +180,47 @@ impl Summary {
         lines.chain(self.doubts()).collect()
     }
 
-    /// The verdict and the signature of each group, the failures first.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (Verdict, &str, &Group)> {
+    /// The findings of all runs, grouped by their signature. The failures come first.
+    pub(super) fn findings(&self) -> impl Iterator<Item = GroupedFinding<'_>> {
         let both = [(Verdict::Invalid, &self.totals.failures), (Verdict::Unknown, &self.totals.unknown)];
         both.into_iter().flat_map(|(verdict, groups)| {
-            groups.iter().map(move |(signature, group)| (verdict, signature.as_str(), group))
+            groups.iter().map(move |(signature, group)| GroupedFinding { verdict, signature, group })
         })
+    }
+
+    /// The findings that decide the verdict. Beside a failure, suspicious runs hardly matter.
+    pub(super) fn deciding_findings(&self) -> Vec<GroupedFinding<'_>> {
+        self.findings().filter(|finding| finding.verdict == self.verdict()).collect()
+    }
+
+    /// Explains the doubts about the series as a whole, if there are any.
+    pub(super) fn synopsis_of_doubts(&self) -> Option<Synopsis> {
+        doubts::synopsis(&self.doubts, &self.gaps, &self.totals)
+    }
+
+    /// A few words that name the result, such as `no violation in 20 runs` or `stale read of k0`.
+    pub(super) fn headline(&self) -> String {
+        let runs = count(self.totals.runs, "run");
+        match (&self.deciding_findings()[..], self.synopsis_of_doubts()) {
+            ([], None) => format!("no violation in {runs} with {}", count(self.totals.ops, "operation")),
+            ([], Some(doubts)) => doubts.headline,
+            ([finding], _) => finding.synopsis().headline,
+            (findings, _) if self.verdict() == Verdict::Invalid => {
+                format!("{} findings in {runs}", findings.len())
+            }
+            _ => format!("no verdict on {} of {runs}", self.totals.unknown_runs()),
+        }
+    }
+
+    /// The command without its flags, such as `search`.
+    pub(super) fn subcommand(&self) -> &str {
+        self.origin.as_ref().map_or("merge", |(definition, _)| definition.subcommand())
     }
 
     /// The command of the series.
     pub fn title(&self) -> String {
         match &self.origin {
-            Some((Definition { command, seeds, .. }, _)) => format!("harness {command} --seeds {seeds:?}"),
+            Some((definition, _)) => format!("harness {} {}", definition.command, definition.seeds_flag()),
             None => "no results".to_owned(),
         }
     }
@@ -206,16 +241,7 @@ impl Summary {
         )
     }
 
-    /// The line that names the page; empty if it has none.
-    pub fn page_line(&self) -> String {
-        let mut out = Lines::default();
-        if let Some(path) = self.page_path() {
-            out.add_whole(format_args!("page of all runs: {}", quote(&path.to_string_lossy())));
-        }
-        out.to_string()
-    }
-
-    fn page_path(&self) -> Option<&PathBuf> {
+    pub(crate) fn page_path(&self) -> Option<&PathBuf> {
         self.files.iter().find(|(name, _)| *name == "page").map(|(_, path)| path)
     }
 
@@ -226,7 +252,7 @@ impl Summary {
         let seconds = ends.map(|took| format!("{:.1}", took.as_secs_f64())).dedup().join(" to ");
         let Totals { ops, checksum, .. } = self.totals;
         let checksum = if checksum == 0 { String::new() } else { format!("; checksum {checksum:08x}") };
-        format!("{parts} took {seconds} s; {}; version {version}{checksum}", count(ops, "op"))
+        format!("{parts} took {seconds} s; {}; version {version}{checksum}", count(ops, "operation"))
     }
 
     /// The tables of faults and of situations, each with its heading as the first row.
@@ -235,39 +261,6 @@ impl Summary {
         let tables = [(["fault", "runs", "effective"], faults), (["situation", "runs", "times"], situations)];
         let filled = tables.into_iter().filter(|(_, tallies)| !tallies.is_empty());
         filled.map(|(heading, tallies)| table(heading, tallies, *runs)).collect()
-    }
-
-    fn text(&self) -> String {
-        let mut out = Lines::default();
-        out.add_whole(format_args!("search: {}", self.title()));
-        out.add(self.facts());
-        let rows = self.tables().concat();
-        let width = rows.iter().map(|[name, ..]| name.len()).max().unwrap_or_default();
-        for [name, runs, times] in rows {
-            out.add(format_args!("{name:width$} {runs:>7} {times:>11}"));
-        }
-
-        for (verdict, signature, group) in self.groups() {
-            let example = &group.smallest;
-            out.add("");
-            out.add(format_args!("{verdict}: {signature}"));
-            out.add(format_args!("  {}", runs_of(group)));
-            out.add(format_args!("  smallest: {}", size_of(example)));
-            out.add(format_args!("  {}", example.sentence));
-            if let Some(folder) = &example.folder {
-                out.add_whole(format_args!("  folder: {}", quote(&folder.to_string_lossy())));
-            }
-            out.add_whole(format_args!("  repeat: {}", example.repeat));
-        }
-
-        out.add("");
-        for (name, path) in &self.files {
-            out.add_whole(format_args!("{name}: {}", quote(&path.to_string_lossy())));
-        }
-        self.notes().iter().for_each(|note| out.add(note));
-        self.doubts.iter().for_each(|doubt| out.add(doubt));
-        out.add(self.counts());
-        format!("{out}{}", self.last_lines())
     }
 
     /// The summary as JSON. Parts and `merge` print it; other commands have it under the key `series`.
@@ -300,11 +293,11 @@ impl Summary {
         if !self.ended_at_failure {
             cases.push(self.case_of_series());
         }
-        for (verdict, signature, group) in self.groups() {
-            let example @ Example { sentence, repeat, .. } = &group.smallest;
-            let reason = format!("{}; {}: {sentence}; repeat: {repeat}", runs_of(group), size_of(example));
-            let mut case = TestCase::new(signature, verdict, &reason);
-            case.page = file_of(example, Folder::PAGE);
+        for finding in self.findings() {
+            let Example { seed, sentence, repeat, .. } = finding.example();
+            let reason = format!("{}; seed {seed}: {sentence}; repeat: {repeat}", runs_of(finding.group));
+            let mut case = TestCase::new(finding.signature, finding.verdict, &reason);
+            case.page = finding.run_report();
             cases.push(case);
         }
         cases
@@ -315,6 +308,7 @@ impl Summary {
 fn relocate(totals: &mut Totals, folder: &Path) {
     for Group { smallest, .. } in totals.failures.values_mut().chain(totals.unknown.values_mut()) {
         smallest.folder = smallest.folder.take().map(|own| folder.join(own));
+        smallest.reduced_run = smallest.reduced_run.take().map(|own| folder.join(own));
         if let Some(replay) = file_of(smallest, "replay.json") {
             smallest.repeat = format!("{} sim --replay {}", program(), quote(&replay.to_string_lossy()));
         }
@@ -329,24 +323,4 @@ fn table(heading: [&str; 3], tallies: &BTreeMap<String, Tally>, runs: u64) -> Ve
         rows.push([name.clone(), format!("{share:.1}%"), tally.times.to_string()]);
     }
     rows
-}
-
-/// Such as `2 runs (seeds 4, 17)`.
-pub(super) fn runs_of(group: &Group) -> String {
-    let first = group.seeds.iter().take(SEEDS_SHOWN).join(", ");
-    match group.seeds.len() {
-        1 => format!("1 run (seed {first})"),
-        runs => format!("{runs} runs (seeds {first}{})", if runs > SEEDS_SHOWN { ", …" } else { "" }),
-    }
-}
-
-/// Such as `seed 4, minimized to 2 ops and 1 fault`.
-pub(super) fn size_of(Example { seed, ops, faults, minimized, .. }: &Example) -> String {
-    let how = if *minimized { "minimized to" } else { "with" };
-    format!("seed {seed}, {how} {} and {}", count(*ops, "op"), count(*faults, "fault"))
-}
-
-/// The file of this name in the folder of an example, if there is one.
-pub(super) fn file_of(example: &Example, name: &str) -> Option<PathBuf> {
-    Some(example.folder.as_ref()?.join(name)).filter(|path| path.is_file())
 }

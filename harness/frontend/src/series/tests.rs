@@ -101,11 +101,7 @@ fn coverage_and_notes_are_summed_over_parts() {
             .unwrap();
     }
     let merged = merge::summarize(&[out.path().to_owned()]).unwrap();
-    assert_eq!(merged.last_lines(), "tested: 4 kills\nnot tested: pauses\nverdict: valid\n");
-    assert_eq!(
-        merged.notes(),
-        ["note on seed 3 and 1 more: <idle 3>", "first inconclusive run, seed 1: <sentence>"]
-    );
+    assert_eq!(merged.notes(), ["seed 3 and 1 more: <idle 3>", "seed 1 was inconclusive: <sentence>"]);
     assert_eq!(merged.object()["coverage"]["faults"], serde_json::json!({ "kill": 4, "pause": 0 }));
     let page = page::page(&merged, &out.path().join("page"));
     assert!(page.contains(">4 kills<") && page.contains("&lt;idle 3&gt;"), "{page}");
@@ -144,8 +140,46 @@ fn series_writes_a_page_on_which_text_stays_text() {
     run(&mut series, &engine).unwrap();
     let object = series.saved_summary().object();
     let page = std::fs::read_to_string(object["page"].as_str().unwrap()).unwrap();
-    assert!(page.contains("<h1>2 runs: 1 valid, 1 invalid, 0 unknown</h1>"), "{page}");
     assert!(
         page.contains("&lt;signature&gt;") && !page.contains("<signature>") && !page.contains("<sentence>")
     );
+}
+
+/// The seed and the verdict in each row of a report.
+fn rows(summary: &Summary, out: &Path) -> Vec<String> {
+    let page = page::page(summary, &out.join("page"));
+    let rows = page.lines().filter_map(|line| line.strip_prefix("<tr><td>")?.split_once("<td class="));
+    rows.map(|(seed, rest)| format!("{seed} {}", rest.split(['>', '<']).nth(1).unwrap())).collect()
+}
+
+#[test]
+fn report_lists_every_run_even_of_an_earlier_release() {
+    let out = tempdir().unwrap();
+    let engine = Recorded("vfiuiv");
+    run(&mut open(out.path(), &engine, Rule::default(), Some(Part::WHOLE)), &engine).unwrap();
+    let merged_rows = || rows(&merge::summarize(&[out.path().to_owned()]).unwrap(), out.path());
+    assert_eq!(
+        merged_rows(),
+        ["0 valid", "1 invalid", "2 inconclusive", "3 unknown", "4 inconclusive", "5 valid"]
+    );
+
+    // Earlier releases recorded only the totals, which don't say that seed 4 was inconclusive.
+    let file = out.path().join("part-1-of-1/part.json");
+    let mut record: serde_json::Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    record.as_object_mut().unwrap().retain(|key, _| key != "listed_runs");
+    std::fs::write(&file, record.to_string()).unwrap();
+    assert_eq!(merged_rows()[1..5], ["1 invalid", "2 inconclusive", "3 unknown", "4 valid or inconclusive"]);
+}
+
+#[test]
+fn long_series_lists_a_late_failure_but_not_every_valid_run() {
+    let out = tempdir().unwrap();
+    let engine = Recorded(format!("{}f", "v".repeat(5000)).leak());
+    let mut series = open(out.path(), &engine, Rule::default(), None);
+    run(&mut series, &engine).unwrap();
+
+    let rows = rows(&series.summary(), out.path());
+    assert_eq!((rows.len(), rows.last().unwrap().as_str()), (1000, "5000 invalid"));
+    assert_eq!(series.record.listed_runs.len(), 1000);
+    assert!(page::page(&series.summary(), &out.path().join("page")).contains("omits 4001 runs"));
 }

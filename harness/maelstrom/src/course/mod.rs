@@ -22,13 +22,13 @@ use crate::test::{self, Test};
 /// Grade a step of the course in which you write a node.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The program is ./STEP.py, unless --bin names another. `harness init course` writes the skeletons.
+    after_help = "The program is ./STEP.py, unless you pass --bin. `harness init course` writes the skeletons.
 
 Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness course gossip"
 )]
 pub struct CourseArgs {
-    /// The step, by name or number; without one, all are listed
+    /// Step to grade, by name or number [default: list all steps]
     #[arg(value_name = "STEP")]
     step: Option<String>,
 
@@ -41,7 +41,7 @@ pub struct CourseArgs {
 #[command(after_help = "Exit code: 0 the input has ended, 254 wrong arguments, 255 a message cannot be read.
 Example:   harness maelstrom test --bin harness --seeds 0..20 --nemesis all -- maelstrom example-node")]
 pub(crate) struct ExampleArgs {
-    /// Known bugs of Raft to enable; `harness list bugs` shows them [default: none]
+    /// Known Raft bugs to enable [see: harness list bugs] [default: none]
     #[arg(long, value_name = "BUGS", value_delimiter = ',')]
     bug: Vec<String>,
 }
@@ -173,8 +173,8 @@ fn own_file(step: &Step) -> Result<PathBuf, Refusal> {
     if path.exists() {
         return Ok(path);
     }
-    let remedy = "go to the folder that `harness init course` writes, or name your program with --bin";
-    Err(Refusal::wrong(format_args!("there is no {}: {remedy}", path.display())))
+    let hint = "change to the directory that `harness init course` creates, or pass your program with --bin";
+    Err(Refusal::wrong(format_args!("there is no {}: {hint}", path.display())))
 }
 
 fn list(json: bool) -> Result<Exit, Refusal> {

@@ -12,11 +12,10 @@ mod text;
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker::Witness;
-use engine::{Coverage, Folder};
+use engine::{Coverage, Folder, Synopsis};
 use frontend::exit::Refusal;
 use frontend::formats::TestCase;
 use history::{Plain, Writer};
@@ -25,7 +24,7 @@ use maelstrom_core::{
 };
 use serde::Serialize;
 
-pub(crate) use self::text::{announcement, last_words};
+pub(crate) use self::text::{announcement, print};
 use crate::challenges::Grade;
 use crate::coverage::coverage;
 use crate::test::Test;
@@ -76,6 +75,9 @@ pub(crate) struct Report {
     /// What the drop-in prints for scripts.
     #[serde(skip)]
     edn: Option<String>,
+    /// The explanation of the rule that was broken.
+    #[serde(skip)]
+    synopsis: Option<Synopsis>,
 }
 
 #[derive(Debug, Serialize)]
@@ -108,11 +110,8 @@ struct Commands {
     repeat: String,
 }
 
-/// Applies the targets of a challenge and the rules of a step to the verdict, and notes in the test if a stricter rule
-/// is broken. Returns the figures for the targets.
+/// Applies the targets of a challenge and the rules of a step to the verdict. Returns the figures for the targets.
 pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<Grade> {
-    test.broke_stricter_rule.fetch_or(!results.stricter.is_empty(), Ordering::Relaxed);
-
     // A broken rule of a step is nearer to the mistake than what clients see of it.
     if record.ending == Ending::Complete {
         let majority = test.majority.and_then(|duty| duty.check(record));
@@ -130,7 +129,7 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
         && results.verdict == Verdict::Valid
     {
         let sentence = format!(
-            "the answers are right, but a target is missed: {name} {value:.1}{unit}, not below {below}{unit}"
+            "the results are correct, but a target was missed: {name} {value:.1}{unit}, not below {below}{unit}"
         );
         results.verdict = Verdict::Invalid(Finding::new("target", sentence));
     }
@@ -211,7 +210,7 @@ impl Report {
         }
         if journal.left_out > 0 {
             remarks.push(format!(
-                "the journal is full, and lacks {} later messages or lines of logs",
+                "the journal is full, so it omits {} later messages or log lines",
                 journal.left_out
             ));
         }
@@ -246,6 +245,7 @@ impl Report {
             folder: folder.path().to_owned(),
             commands: Commands { repeat: test.repeat() },
             edn: None,
+            synopsis: finding.map(|finding| crate::finding::convert(finding, record).synopsis()),
         }
     }
 
@@ -284,7 +284,7 @@ fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&
     if journal.messages().any(|sent| is_node(&sent.from) && is_node(&sent.dest)) {
         Some("no fault affected a message between nodes, so this run says nothing about faults")
     } else {
-        Some("the nodes sent each other no messages, which is fine: faults of the network cannot harm them")
+        Some("the nodes sent each other no messages, which is fine: network faults can't affect them")
     }
 }
 

@@ -31,10 +31,10 @@ pub(super) fn page(
         report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
     );
     remarks.extend(report.remarks.iter().cloned());
-    remarks.extend(report.tried().to_string().lines().map(str::to_owned));
+    remarks.extend(report.coverage.lines());
     if let Some(first) = history.attempts.first() {
         remarks.push(format!(
-            "times on this page count from the first op; the progress lines and messages.jsonl count from the start \
+            "times in this report count from the first operation; the progress lines and messages.jsonl count from the start \
              of the nodes, {:.3} s earlier",
             seconds(first.invoked.time)
         ));

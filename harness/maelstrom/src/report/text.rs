@@ -1,8 +1,8 @@
 //! The report for a terminal.
 
-use std::path::Path;
-
-use engine::{Folder, Verdict};
+use engine::{Folder, Synopsis, Verdict};
+use frontend::TerminalSummary;
+use frontend::exit::Refusal;
 use frontend::flags::count as counted;
 use frontend::render::Lines;
 use itertools::Itertools as _;
@@ -24,7 +24,8 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
 
     let mut lines = Lines::default();
     if test.draws_settings() {
-        lines.add(format_args!("{seeds}: {workload}; faults: {faults}; each seed draws what no flag names"));
+        lines
+            .add(format_args!("{seeds}: {workload}; faults: {faults}; settings without a flag vary by seed"));
     } else {
         lines.add(format_args!("{seeds}: {workload} on {nodes}, {clients}, {time} s; faults: {faults}"));
     }
@@ -34,8 +35,18 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     lines.to_string()
 }
 
-/// The last line that Maelstrom prints.
-pub(crate) fn last_words(verdict: Verdict) -> &'static str {
+/// Prints the result of a test. The drop-in adds the last line that Maelstrom prints, because scripts look for it.
+pub(crate) fn print(
+    test: &Test,
+    verdict: Verdict,
+    details: &str,
+    summary: &TerminalSummary,
+) -> Result<(), Refusal> {
+    test.output.print_summary(details, summary)?;
+    if test.is_drop_in { test.output.print(last_words(verdict)) } else { Ok(()) }
+}
+
+fn last_words(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "Everything looks good!\n",
         Verdict::Invalid => "Analysis invalid!\n",
@@ -44,65 +55,82 @@ pub(crate) fn last_words(verdict: Verdict) -> &'static str {
 }
 
 impl Report {
-    /// What is printed after it.
-    pub(crate) fn text(&self) -> String {
-        let mut lines = Lines::default();
-        lines.add("");
-        self.figures().into_iter().for_each(|(name, text)| lines.add(format_args!("{name:9} {text}")));
-        lines.add("");
-        self.add_verdict(&mut lines);
+    /// Prints Maelstrom's own figures if the harness stands in for it, because scripts search its output for them.
+    pub(crate) fn print_edn(&self, test: &Test) -> Result<(), Refusal> {
+        self.edn.iter().try_for_each(|edn| test.output.print(&format!("\n{edn}\n")))
+    }
 
+    /// Returns the summary of this run. `verdict` is the verdict of its series, and `reduction` says what was reduced.
+    pub(crate) fn summary(&self, verdict: Verdict, reduction: Option<&str>) -> TerminalSummary {
+        let mut out = TerminalSummary::new(verdict);
+        out.finding(self.verdict, &self.synopsis());
+        if let Some(sentence) = reduction {
+            out.sentence(sentence);
+        }
         for other in &self.other_findings {
-            lines.add(format_args!("also invalid: {}", other.sentence));
+            out.field("also", &other.sentence);
         }
         for stricter in &self.stricter {
-            let effect = if self.strict { "also" } else { "with --strict" };
-            lines.add(format_args!("{effect} invalid: {}", stricter.sentence));
+            out.field(if self.strict { "also" } else { "with --strict" }, &stricter.sentence);
         }
-        for remark in &self.remarks {
-            lines.add(format_args!("note: {remark}"));
-        }
-        let here = std::env::current_dir().unwrap_or_default();
-        let folder: &Path = self.folder.strip_prefix(here).unwrap_or(&self.folder);
-        lines.add("");
-        lines.add_whole(format_args!("page:   {}", folder.join(Folder::PAGE).display()));
-        lines.add_whole(format_args!("logs:   {}", folder.join("node-logs").display()));
-        lines.add_whole(format_args!("repeat: {}", self.commands.repeat));
 
-        // Scripts search Maelstrom's output for its figures and for its last words.
-        let Some(edn) = &self.edn else { return lines.to_string() };
-        format!("\n{edn}{lines}{}\n{}", self.tried(), last_words(self.verdict))
+        // Those who solve a challenge compare these figures.
+        let is_shown = |name: &str| match name {
+            "target" => true,
+            "messages" | "latency" => self.targets.is_empty() && self.verdict == Verdict::Valid,
+            _ => false,
+        };
+        for (name, text) in self.figures().into_iter().filter(|(name, _)| is_shown(name)) {
+            out.field(name, text);
+        }
+        if self.verdict == Verdict::Valid {
+            out.coverage(&self.coverage);
+        }
+        self.remarks.iter().for_each(|remark| out.field("note", remark));
+
+        out.file_of_run("report", &self.folder, Folder::PAGE);
+        if self.verdict != Verdict::Valid {
+            out.file_of_run("logs", &self.folder, "node-logs");
+        }
+        out.command("repeat", &self.commands.repeat);
+        out
     }
 
-    /// The lines about its coverage.
-    pub(crate) fn tried(&self) -> Lines {
+    pub(crate) fn synopsis(&self) -> Synopsis {
+        if let Some(synopsis) = &self.synopsis {
+            return synopsis.clone();
+        }
+        let Some(reason) = &self.reason else {
+            let ops = counted(self.ops.count, "operation");
+            let passed = if self.stricter.is_empty() {
+                format!("no violation in {ops}")
+            } else {
+                "by Maelstrom's rules, but the program is wrong; add --strict to see the evidence".to_owned()
+            };
+            return Synopsis::new(passed);
+        };
+        let mut synopsis = Synopsis::new("the run can't show whether the program is correct");
+        synopsis.add_sentence(reason);
+        synopsis
+    }
+
+    /// Returns the text for `--verbose`: the figures, the faults, and the log of a node that has failed.
+    pub(crate) fn details(&self) -> String {
         let mut lines = Lines::default();
-        lines.add_coverage(&self.coverage, self.verdict);
-        lines
-    }
-
-    fn add_verdict(&self, lines: &mut Lines) {
-        match (&self.witness, &self.reason) {
-            // The drawing explains a wrong answer, so it would mislead about a missing one.
-            (Some(witness), _) if self.rule != Some("unanswered") => {
-                lines
-                    .add_evidence_after("invalid: ", &checker::Verdict::Invalid { witness: witness.clone() });
-            }
-            (_, Some(reason)) => lines.add(format_args!("{}: {reason}", self.verdict)),
-            (_, None) if self.stricter.is_empty() => lines.add("valid"),
-            (_, None) => lines.add("valid by Maelstrom's rules"),
-        }
+        self.figures().into_iter().for_each(|(name, text)| lines.add(format_args!("{name:9} {text}")));
+        self.faults.iter().for_each(|fault| lines.add(format_args!("{:9} {}", "fault", fault.text)));
         if !self.node_output.is_empty() {
-            lines.add("the end of its log:");
+            lines.add("the end of the node's log:");
             self.node_output.iter().for_each(|line| lines.add(format_args!("  | {line}")));
         }
+        lines.to_string()
     }
 
     /// The figures of the run, each with a name.
     pub(super) fn figures(&self) -> Vec<(&'static str, String)> {
         let Counts { count, ok, fail, info, .. } = self.ops;
         let mut figures =
-            vec![("ops", format!("{count} invoked: {ok} ok, {fail} failed, {info} without a known outcome"))];
+            vec![("ops", format!("{count} invoked: {ok} ok, {fail} failed, {info} with an unknown outcome"))];
         let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
         figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
         if self.missing_values > 0 {

@@ -23,7 +23,7 @@ const SELECTING: [&str; 5] = ["--seed", "--seeds", "--part", "--threads", "--tes
 #[derive(Args, Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct SeedArgs {
-    /// Run these seeds in virtual time, such as 0..200 (end excluded), up to the first that is invalid
+    /// Run these seeds in virtual time, such as 0..200 (end excluded), and stop at the first invalid run
     #[arg(long, value_name = "RANGE", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
@@ -31,23 +31,23 @@ pub(crate) struct SeedArgs {
     #[arg(long, conflicts_with_all = ["seeds", "part"])]
     real_time: bool,
 
-    /// Let the seed draw neither settings nor a mix of faults, as in a test without a seed
+    /// Don't vary the settings and faults by seed, as in a test without --seed
     #[arg(long)]
     no_mix: bool,
 
-    /// Run the case that an invalid run has saved as case.json
+    /// Run the case.json that an invalid run has saved
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "part"])]
     replay: Option<PathBuf>,
 
-    /// Report an invalid run as it is, without minimizing it
+    /// Report an invalid run without reducing it
     #[arg(long)]
     no_shrink: bool,
 
-    /// Minimize the case of --replay
+    /// Reduce the case of --replay
     #[arg(long, requires = "replay", conflicts_with = "no_shrink")]
     shrink: bool,
 
-    /// How many seeds run at a time [default: one for each core]
+    /// Number of concurrent runs [default: one per core]
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
@@ -67,7 +67,7 @@ pub(crate) struct Seeds {
     pub(super) threads: Option<usize>,
 }
 
-/// The content of `case.json`: what was drawn, and what minimizing has changed. All other settings come from the command line.
+/// The content of `case.json`: what was drawn, and what reducing has changed. All other settings come from the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseFile {
@@ -170,7 +170,7 @@ impl CaseFile {
     /// Its name in the folder of a run.
     const NAME: &str = "case.json";
 
-    /// The file of a case of this test. Minimizing may have given the case another seed than that of the test.
+    /// The file of a case of this test. Reducing may have given the case another seed than that of the test.
     pub(crate) fn of(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
         let drawn = match test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
             Some(replayed) => replayed.drawn.clone(),

@@ -1,12 +1,10 @@
 //! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in `maelstrom-search`.
 //!
 //! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
-//! - `finding` converts a broken rule into a finding of the series.
 //! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.
-//! - `save` minimizes an invalid run, and writes its folder.
+//! - `save` reduces an invalid run, and writes its folder.
 
 mod args;
-mod finding;
 mod progress;
 mod save;
 mod trials;
@@ -27,11 +25,12 @@ use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
 pub(crate) use self::args::{CaseFile, SeedArgs, Seeds, without_flags};
+use self::save::Saved;
 use self::trials::{Trial, Trials};
 use crate::report;
 use crate::test::Test;
 
-/// Runs all seeds of one `--part`, and then minimizes the smallest run of each finding.
+/// Runs all seeds of one `--part`, and then reduces the smallest run of each finding.
 pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
     let [test] = tests else {
         return Err(Refusal::wrong("--part needs a single test, and this challenge has several"));
@@ -67,7 +66,10 @@ fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     // A program need not be readable.
     let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
     let definition = Definition::new(command, files, seeds.range.clone(), seeds.rule);
-    let series = Series::open(&test.out, definition, seeds.part)?;
+    let mut series = Series::open(&test.out, definition, seeds.part)?;
+    let (mut flags, rest) = without_flags(&test.argv, &[]);
+    flags.push(format!("--seeds {:?}", seeds.range));
+    series.set_command([flags, rest].concat().join(" "));
     test.output.print(&(trials.announcement() + &series.announcement()))?;
     Ok(series)
 }
@@ -107,11 +109,9 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         Ok(ControlFlow::Continue(()))
     })?;
     effort.real_time = started.elapsed();
-    test.output.print(&describe(trials, &series.summary(), &effort, shown.is_some()))?;
 
     // One run gets a report of its own: the only one, the invalid one, or the first that got stuck.
-    let mut object = json!({});
-    let has_report = shown.is_some();
+    let mut shown_run = None;
     if let Some(mut trial) = shown {
         let doubts = series.summary().doubts();
         if trial.run.results.verdict == Verdict::Valid && !doubts.is_empty() {
@@ -126,12 +126,12 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
             }
             None => series.update_example(seed, |example| saved.describe_in(example)),
         }
-        test.output.print(&saved.text)?;
-        object = saved.object;
+        shown_run = Some(saved);
     }
 
     let summary = if is_single { series.summary() } else { series.saved_summary() };
     let verdict = summary.verdict();
+    let mut object = shown_run.as_ref().map_or_else(|| json!({}), |saved| saved.object.clone());
     object["verdict"] = json!(verdict);
     object["coverage"] = json!(summary.totals().coverage);
     object["series"] = summary.object();
@@ -144,45 +144,44 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
         "seconds_of_runs": effort.virtual_time.as_secs_f64(),
         "traced_calls": effort.calls,
     });
-    if !test.is_drop_in {
-        test.output.print(&(summary.page_line() + &summary.last_lines()))?;
-    } else if !has_report {
-        let mut tried = Lines::default();
-        tried.add_coverage(&summary.totals().coverage, verdict);
-        test.output.print(&format!("{}{tried}{}", summary.page_line(), report::last_words(verdict)))?;
-    }
+    print(trials, &summary, &effort, shown_run.as_ref())?;
     cases.extend(summary.cases());
     Ok((summary.verdict().into(), object))
 }
 
-fn describe(trials: &Trials<'_>, summary: &Summary, effort: &Effort, has_report: bool) -> String {
-    let Totals { runs, ops, checksum, faults, situations, .. } = summary.totals();
-    let mut lines = Lines::default();
-    lines.add(summary.counts());
+/// Prints the result of a search. If one of its runs has a report of its own, the summary explains that run.
+fn print(
+    trials: &Trials<'_>,
+    summary: &Summary,
+    effort: &Effort,
+    shown_run: Option<&Saved>,
+) -> Result<(), Refusal> {
+    let Totals { runs, ops, checksum, situations, .. } = summary.totals();
+    let mut details = Lines::default();
     if trials.is_virtual {
-        lines.add(format_args!(
+        details.add(format_args!(
             "{} and {:.0} s of virtual time in {:.1} s; checksum {checksum:08x}",
-            count(*ops, "op"),
+            count(*ops, "operation"),
             effort.virtual_time.as_secs_f64(),
             effort.real_time.as_secs_f64()
         ));
     }
-    summary.reasons_for_unknown().iter().for_each(|reason| lines.add(reason));
-
-    let idle = faults.iter().filter(|(_, tally)| tally.runs == 0).map(|(kind, _)| kind).join(", ");
-    if !idle.is_empty() && summary.verdict() == engine::Verdict::Valid && *runs > 1 {
-        lines.add(format_args!("note: these faults had no effect in any run: {idle}"));
-    }
-    // The report on the only run has its notes.
-    if *runs > 1 || !has_report {
-        summary.notes().iter().for_each(|note| lines.add(note));
-    }
+    let (mut terminal, more_details) = match shown_run {
+        None => (summary.terminal(), summary.details()),
+        Some(saved) => {
+            saved.report.print_edn(trials.test)?;
+            let mut terminal = saved.summary(summary.verdict());
+            if *runs > 1 {
+                terminal.sentence(format_args!("{}.", summary.counts()));
+                summary.notes().iter().for_each(|note| terminal.field("note", note));
+                summary.point_to_report(&mut terminal, "all runs");
+            }
+            (terminal, saved.details())
+        }
+    };
     for (situation, tally) in situations {
-        lines.add(format_args!(
-            "note: {situation}: {} in {}",
-            count(tally.times, "time"),
-            count(tally.runs, "run")
-        ));
+        let how_often = format!("{} in {}", count(tally.times, "time"), count(tally.runs, "run"));
+        terminal.field("note", format_args!("{situation} ({how_often})"));
     }
-    lines.to_string()
+    report::print(trials.test, summary.verdict(), &format!("{details}{more_details}"), &terminal)
 }

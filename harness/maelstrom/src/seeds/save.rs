@@ -1,14 +1,15 @@
-//! Minimizes the run of a seed if it is invalid, and writes the folder of what is left.
+//! Reduces the run of a seed if it is invalid, and writes the directory of the result.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use engine::{Example, Folder};
-use frontend::Board;
+use engine::{Example, Folder, Verdict};
 use frontend::exit::Refusal;
 use frontend::flags::count;
 use frontend::render::Lines;
 use frontend::signals::stop_on_signal;
+use frontend::{Board, TerminalSummary};
+use itertools::Itertools as _;
 use maelstrom_core::{Entry, Fate, Finding, Notice, Observer as _, Record};
 use maelstrom_search::{Case, Run, Shrunk};
 use serde_json::{Value, json};
@@ -16,32 +17,72 @@ use serde_json::{Value, json};
 use super::args::CaseFile;
 use super::trials::{Repetition, Trial, Trials};
 use crate::live::Live;
-use crate::report::{self, seconds};
+use crate::report::{self, Report, seconds};
 use crate::test::Test;
 
-/// How many ops and faults of a minimized case are printed.
-const MAX_LISTED: usize = 30;
+/// A summary has the steps of a reduced case if they are this few. Otherwise, only `--verbose` prints them.
+const MAX_STEPS_IN_SUMMARY: usize = 2;
 
-/// A run whose folder has been written.
+/// A run whose directory has been written.
 pub(super) struct Saved {
     folder: PathBuf,
-    pub(super) text: String,
+    pub(super) report: Report,
     pub(super) object: Value,
-    /// The smaller case, and why it is invalid.
-    minimized: Option<(Case, String)>,
+    reduced: Option<Reduced>,
+}
+
+struct Reduced {
+    case: Case,
+    /// Why the reduced run is invalid.
+    reason: String,
+    /// Says what was reduced.
+    sentence: String,
+    /// Why the original run was invalid, if that differs. Removing steps can lead to another violation of the same rule.
+    original_reason: Option<String>,
 }
 
 impl Saved {
-    /// Gives the example of this run its folder, and the minimized case.
+    /// Gives the example of this run its directory, and replaces it by the reduced case.
     pub(super) fn describe_in(&self, example: &mut Example) {
         example.folder = Some(self.folder.clone());
-        if let Some((case, sentence)) = &self.minimized {
+        if let Some(Reduced { case, reason, sentence, .. }) = &self.reduced {
             example.ops = case.ops().len() as u64;
             example.faults = case.script.faults.len() as u64;
-            example.evidence = timeline(case).join("\n");
-            example.sentence.clone_from(sentence);
+            example.steps = steps(case);
+            example.evidence = example.steps.join("\n");
+            example.sentence.clone_from(reason);
+            example.synopsis = Some(self.report.synopsis());
+            example.reduction = Some(sentence.clone());
             example.minimized = true;
         }
+    }
+
+    /// Returns the summary of the run, in a series with this verdict.
+    pub(super) fn summary(&self, verdict: Verdict) -> TerminalSummary {
+        let reduction = self.reduced.as_ref().map(|Reduced { case, sentence, .. }| {
+            let steps = steps(case);
+            let shown = if steps.len() <= MAX_STEPS_IN_SUMMARY { &steps[..] } else { &[] };
+            [sentence].into_iter().chain(shown).join(" ")
+        });
+        self.report.summary(verdict, reduction.as_deref())
+    }
+
+    /// Returns the text for `--verbose`.
+    pub(super) fn details(&self) -> String {
+        let mut lines = Lines::default();
+        if let Some(Reduced { case, original_reason, .. }) = &self.reduced {
+            if let Some(reason) = original_reason {
+                lines.add(format_args!("before reducing: {reason}"));
+            }
+            let steps = steps(case);
+            if steps.len() > MAX_STEPS_IN_SUMMARY {
+                lines.add("steps of the reduced case:");
+                for step in steps {
+                    lines.add(format_args!("  {step}"));
+                }
+            }
+        }
+        format!("{}{lines}", self.report.details())
     }
 }
 
@@ -54,11 +95,10 @@ pub(super) fn save(
 ) -> Result<Saved, Refusal> {
     let of_seed = trials.test.with_seed(trial.seed);
     let test = Test { out: out.to_owned(), ..of_seed.for_case(&trial.case) };
-    let mut lines = Lines::default();
     let mut remarks = Vec::from_iter(of_seed.drawn_settings(&trial.case));
     if let Some(repetition) = trial.repetition {
         let sentence = format!("seed {} is invalid, and {}", trial.seed, repetition.text());
-        // Minimizing takes a while, so this is said first. The page has it only if it is a warning.
+        // Reducing takes a while, so this is printed first. The report has it only if it is a warning.
         if trials.seeds.part.is_none() {
             test.output.print(&format!("{sentence}\n"))?;
         }
@@ -75,18 +115,26 @@ pub(super) fn save(
     };
     let folder = test.create_folder()?;
 
-    let (mut run, mut planned, mut minimized) = (trial.run, trial.case.script, None);
+    let mut run = trial.run;
+    let mut planned = trial.case.script;
+    let mut reduced = None;
     put_first(&mut run, finding);
     if let Some(Shrunk { case, run: mut smaller, is_finished, .. }) = shrunk {
         put_first(&mut smaller, finding);
-        describe_minimizing(&mut lines, &run, &case, &smaller, is_finished);
-
         let path = CaseFile::of(&of_seed, &case).write(&folder)?;
-        remarks.push(format!("this is the minimized run; add `--replay {path}` to repeat only that"));
+        remarks.push(format!("to repeat only the reduced run, add `--replay {path}`"));
         remarks.extend(lost_by_reducing(&run, &smaller));
-        run = smaller;
         planned = case.script.clone();
-        minimized = run.finding().map(|finding| (case, finding.sentence.clone()));
+        reduced = smaller.finding().map(|finding| Reduced {
+            case,
+            reason: finding.sentence.clone(),
+            sentence: describe_reduction(&run, &smaller, is_finished),
+            original_reason: run
+                .finding()
+                .map(|original| original.sentence.clone())
+                .filter(|reason| *reason != finding.sentence),
+        });
+        run = smaller;
     }
 
     write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
@@ -94,9 +142,8 @@ pub(super) fn save(
     let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
     let mut object = json!(report);
     object["repetition"] = json!(trial.repetition);
-    object["minimized"] = json!(minimized.as_ref().map(|(case, _)| CaseFile::of(&of_seed, case)));
-    let text = format!("{lines}{}", report.text());
-    Ok(Saved { folder: folder.path().to_owned(), text, object, minimized })
+    object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::of(&of_seed, &reduced.case)));
+    Ok(Saved { folder: folder.path().to_owned(), report, object, reduced })
 }
 
 /// Makes the finding with the same signature the reason for the verdict.
@@ -111,12 +158,12 @@ fn lost_by_reducing(original: &Run, reduced: &Run) -> Vec<String> {
     let mut remarks = Vec::new();
     for finding in original.results.findings() {
         if reduced.finding_named(&finding.signature()).is_none() {
-            remarks.push(format!("before minimizing, the run was also invalid: {}", finding.sentence));
+            remarks.push(format!("before reducing, the run was also invalid: {}", finding.sentence));
         }
     }
     for (signature, remark) in &original.results.stack_traces {
         if !reduced.results.stack_traces.contains_key(signature) {
-            remarks.push(format!("before minimizing, {remark}"));
+            remarks.push(format!("before reducing, {remark}"));
         }
     }
     remarks
@@ -137,39 +184,26 @@ fn doubt(Trial { seed, run, .. }: &Trial) -> Option<String> {
     ))
 }
 
-fn describe_minimizing(lines: &mut Lines, whole: &Run, case: &Case, smaller: &Run, is_finished: bool) {
-    // Leaving things out can lead to another failure of the same rule, so the reader gets to compare.
-    if let (Some(before), Some(after)) = (whole.finding(), smaller.finding())
-        && before.sentence != after.sentence
-    {
-        lines.add(format_args!("before minimizing: {}", before.sentence));
-    }
-
-    let (before, after) = (size(&whole.record), size(&smaller.record));
-    let timeline = timeline(case);
-    if timeline.is_empty() {
-        lines.add(format_args!("minimized from {before}: the failure needs none of them"));
+fn describe_reduction(original: &Run, reduced: &Run, is_finished: bool) -> String {
+    let before = size(&original.record);
+    let after = size(&reduced.record);
+    let limit = if is_finished { "" } else { ", but stopped early" };
+    let listed_ops = reduced.record.script.ops.as_ref().map_or(0, Vec::len) as u64;
+    let final_reads = match reduced.results.ops.count.saturating_sub(listed_ops) {
+        0 => String::new(),
+        reads => format!(", plus {}", count(reads, "final read")),
+    };
+    if before == after {
+        format!("Found no smaller case than {after}{final_reads}{limit}.")
     } else {
-        let limit = if is_finished { "" } else { ", until the search was stopped" };
-        lines.add(format_args!("minimized from {before} to {after}{limit}; times count from the first:"));
-    }
-    for line in timeline.iter().take(MAX_LISTED) {
-        lines.add(format_args!("  {line}"));
-    }
-    if timeline.len() > MAX_LISTED {
-        lines.add(format_args!("  and {} more", timeline.len() - MAX_LISTED));
-    }
-    let final_reads = smaller.results.ops.count.saturating_sub(case.ops().len() as u64);
-    if final_reads > 0 {
-        let reads = count(final_reads, "final read");
-        lines.add(format_args!("  then time to settle, and {reads}, which every run of this workload has"));
+        format!("Reduced from {before} to {after}{final_reads}{limit}.")
     }
 }
 
 fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, Refusal> {
     // A missed target is an average over all ops.
     let has_cause = finding.rule != "target";
-    // Minimizing in real time takes minutes, so it must be asked for.
+    // Reducing in real time takes minutes, so it must be asked for.
     let is_wanted = trials.seeds.shrinks && (trials.is_virtual || trials.seeds.is_real_time);
     let cannot_repeat = trials.is_virtual && trial.repetition == Some(Repetition::NoFailure);
     if !is_wanted || !has_cause || cannot_repeat {
@@ -186,8 +220,8 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
         board.state(|| {
             shown = Some((ops, faults));
             format!(
-                "minimizing: {} and {} are left; Ctrl-C stops here",
-                count(ops, "op"),
+                "reducing ({} and {} left); press Ctrl-C to stop and keep the finding",
+                count(ops, "operation"),
                 count(faults, "fault")
             )
         });
@@ -199,29 +233,29 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
     shrunk
 }
 
-/// Such as `3 ops and 1 fault`, without the final reads.
+/// Such as `3 operations and 1 fault`, without the final reads.
 fn size(Record { script, .. }: &Record) -> String {
     let ops = script.ops.as_ref().map_or(0, Vec::len);
-    format!("{} and {}", count(ops as u64, "op"), count(script.faults.len() as u64, "fault"))
+    format!("{} and {}", count(ops as u64, "operation"), count(script.faults.len() as u64, "fault"))
 }
 
-/// The ops and faults of a case in the order of their times, a line for each.
-fn timeline(case: &Case) -> Vec<String> {
+/// Returns a sentence for each operation and fault of a case, in the order of time.
+fn steps(case: &Case) -> Vec<String> {
     let nodes = &case.settings.nodes;
     let mut events = Vec::new();
     for planned in &case.script.faults {
         let length = seconds(planned.until - planned.from);
-        events.push((planned.from, format!("{}, for {length:.3} s", planned.fault)));
+        events.push((planned.from, format!("inject `{}` for {length:.3} s", planned.fault)));
     }
     for op in case.ops() {
         let value = if op.value.is_null() { String::new() } else { format!(" {}", op.value) };
-        let key = op.key.as_ref().map(|key| format!(" of key {key}")).unwrap_or_default();
-        events.push((op.time, format!("{}{value}{key} at {}", op.f, nodes[op.client % nodes.len()])));
+        let key = op.key.as_ref().map(|key| format!(" for key {key}")).unwrap_or_default();
+        events.push((op.time, format!("send `{}{value}`{key} to {}", op.f, nodes[op.client % nodes.len()])));
     }
     events.sort_by_key(|(time, _)| *time);
-    // As on the page, times count from the first event.
+    // As in the report, times count from the first event.
     let first = events.first().map_or(0, |(time, _)| *time);
-    events.into_iter().map(|(time, text)| format!("{:7.3} s  {text}", seconds(time - first))).collect()
+    events.into_iter().map(|(time, text)| format!("At {:.3} s, {text}.", seconds(time - first))).collect()
 }
 
 /// Writes the logs of the nodes, and prints what the flags `--log-…` ask for, as during a run in real time.

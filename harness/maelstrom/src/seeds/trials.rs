@@ -15,17 +15,20 @@ use frontend::{Board, Scratch};
 use maelstrom_core::{Ending, Entry, Record, Results, Settings, Verdict};
 use maelstrom_search::{Case, Program, Run, Subject};
 
-use super::{Seeds, finding, save};
+use super::{Seeds, save};
 use crate::coverage::coverage;
 use crate::pipes::Pipes;
-use crate::report;
 use crate::test::Test;
+use crate::{finding, report};
 
 /// The situation of a run that broke no rule, but proves little.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
 /// The situation of a run that was ended so that the search could go on.
 const TOO_COSTLY: &str = "a run was cut short by its budget";
-/// How many runs a case from another time gets to fail again, before it is minimized.
+/// The note on a run that breaks only the stricter rules.
+const WRONG_PROGRAM: &str =
+    "the program is wrong, although Maelstrom would pass it; add --strict to see the evidence";
+/// How many runs a case from another time gets to fail again, before it is reduced.
 const REPLAY_TRIES: u64 = 8;
 
 /// What the runs of one test share.
@@ -62,7 +65,7 @@ impl Repetition {
     pub(super) fn text(self) -> &'static str {
         match self {
             Repetition::Exact => "a second run repeated it exactly",
-            Repetition::SameFailure => "a second run failed in the same way, but with other messages",
+            Repetition::SameFailure => "a second run failed in the same way, but with different messages",
             Repetition::NoFailure => "a second run did not repeat the failure",
         }
     }
@@ -205,6 +208,10 @@ impl Engine for Trials<'_> {
         if let Some(sentence) = report::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
+        // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
+        if results.verdict == Verdict::Valid && !results.stricter.is_empty() {
+            outcome.notes.insert("invalid with --strict".to_owned(), WRONG_PROGRAM.to_owned());
+        }
         Some(outcome)
     }
 
@@ -257,7 +264,7 @@ impl Trial {
             return None;
         }
         let sentence = if self.case.script.ops.is_some() {
-            "some kind of op never succeeded, so this replay shows nothing".to_owned()
+            "an operation never succeeded, so this replay shows nothing".to_owned()
         } else {
             format!("{OVERWHELMED}; name fewer faults, or raise --time-limit")
         };

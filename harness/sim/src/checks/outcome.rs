@@ -99,10 +99,9 @@ impl fmt::Display for Breach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Breach::Invariant(violation) => write!(f, "{violation}"),
-            Breach::StaleRead { node, applied, needs } => write!(
-                f,
-                "{node} served a read at log index {applied} after index {needs} was committed"
-            ),
+            Breach::StaleRead { node, applied, needs } => {
+                write!(f, "{node} served a read at log index {applied} after index {needs} was committed")
+            }
             // After a restart or with a snapshot, a node is compared with itself.
             Breach::DifferentExecution { node, first, entry } if node == first => {
                 write!(f, "{node} got a different result when it applied log entry {} again", entry.index)
@@ -126,9 +125,16 @@ impl fmt::Display for Breach {
                 write!(f, "{node} and {first} have different contents in event file {number}")
             }
             Breach::ExecutedTwice { node, first, again, .. } => {
-                write!(f, "{node} executed one request twice, at log indexes {} and {}", first.index, again.index)
+                write!(
+                    f,
+                    "{node} executed one request twice, at log indexes {} and {}",
+                    first.index, again.index
+                )
             }
-            Breach::Runaway { events } => write!(f, "the cluster never came to rest: it processed {events} events in one virtual second"),
+            Breach::Runaway { events } => write!(
+                f,
+                "the cluster never came to rest: it processed {events} events in one virtual second"
+            ),
             Breach::Diverged { node, why } => write!(f, "{node} halted: {why}"),
             Breach::Projection { node, why } => write!(f, "a projection on {node} is wrong: {why}"),
             Breach::Cache { node, why } => write!(f, "{node}: {why}"),

@@ -111,7 +111,11 @@ fn log_matching() {
     let mut other = node(N2, 3, &[]);
     let command = Entry { payload: Payload::OpenSession, ..entries(1, &[1])[0].clone() };
     other.log.replace(Suffix::new(EntryId::default(), vec![command]).unwrap());
-    refused(seen(&[node(N1, 3, &[1]), other]), Property::LogMatching, "n2 and n1 have different contents for entry 1 of term 1");
+    refused(
+        seen(&[node(N1, 3, &[1]), other]),
+        Property::LogMatching,
+        "n2 and n1 have different contents for entry 1 of term 1",
+    );
 }
 
 #[test]
@@ -193,13 +197,22 @@ fn no_way_back() {
     let held = node(N2, 3, &[1]);
     for (steps, sentence) in [
         (vec![node(N1, 3, &[1]), node(N1, 2, &[1])], "n1 went back from term 3 to term 2"),
-        (vec![voted(N2), voted(N3)], "n1 voted for n2 in term 3, but later had a vote for n3 in the same term"),
-        (vec![voted(N2), node(N1, 3, &[1])], "n1 voted for n2 in term 3, but later had no vote in the same term"),
+        (
+            vec![voted(N2), voted(N3)],
+            "n1 voted for n2 in term 3, but later had a vote for n3 in the same term",
+        ),
+        (
+            vec![voted(N2), node(N1, 3, &[1])],
+            "n1 voted for n2 in term 3, but later had no vote in the same term",
+        ),
         (
             vec![held, commits(node(N1, 3, &[1]), 1), node(N1, 3, &[1])],
             "the commit index of n1 went back from 1 to 0",
         ),
-        (vec![commits(node(N1, 3, &[1]), 2)], "n1 committed log index 2, but its log ends with entry 1 of term 1"),
+        (
+            vec![commits(node(N1, 3, &[1]), 2)],
+            "n1 committed log index 2, but its log ends with entry 1 of term 1",
+        ),
     ] {
         refused(seen(&steps), Property::NoWayBack, sentence);
     }
@@ -246,13 +259,21 @@ fn promises_kept() {
     for (messages, then, sentence) in [
         (vec![vote(), vote()], node(N1, 3, &[1]), "n1 voted for both n2 and n3 in term 3"),
         (vec![vote()], node(N1, 3, &[1]), "n1 voted for n2 in term 3, but had no vote after a restart"),
-        (vec![heard()], node(N1, 2, &[1]), "n1 sent messages in term 3, but was back in term 2 after a restart"),
+        (
+            vec![heard()],
+            node(N1, 2, &[1]),
+            "n1 sent messages in term 3, but was back in term 2 after a restart",
+        ),
         (
             vec![acknowledgement(1)],
             node(N1, 3, &[]),
             "n1 acknowledged entry 1 of term 1, but no longer had it after a restart",
         ),
-        (vec![acknowledgement(2)], node(N1, 3, &[1]), "n1 acknowledged log index 2, but its log ends with entry 1 of term 1"),
+        (
+            vec![acknowledgement(2)],
+            node(N1, 3, &[1]),
+            "n1 acknowledged log index 2, but its log ends with entry 1 of term 1",
+        ),
     ] {
         refused(said(&messages, &then), Property::PromisesKept, sentence);
     }

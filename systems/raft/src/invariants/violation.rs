@@ -352,7 +352,9 @@ struct Committed(Option<EntryId>);
 impl fmt::Display for Committed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some(entry) => write!(f, "a different entry, of term {}, is committed at that index", entry.term.0),
+            Some(entry) => {
+                write!(f, "a different entry, of term {}, is committed at that index", entry.term.0)
+            }
             None => f.write_str("that index is not committed"),
         }
     }

@@ -76,7 +76,8 @@ const STEPS: usize = 1000;
 
 /// The violation or fenced node that shows a bug.
 fn evidence(cluster: &Cluster) -> Option<String> {
-    let broken = cluster.violation.as_ref().map(|broken| format!("violation of {}: {broken}", broken.property()));
+    let broken =
+        cluster.violation.as_ref().map(|broken| format!("violation of {}: {broken}", broken.property()));
     broken.or_else(|| cluster.halted.as_ref().map(|(node, why)| format!("{node} halts: {why}")))
 }
 

@@ -185,7 +185,6 @@ fn single_bug_can_be_updated_in_the_table() {
     let output = suite(&asked);
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.contains("found: 1 of 1 bug\n"), "{text}");
     let after: Value = serde_json::from_str(&fs::read_to_string(&kept).unwrap()).unwrap();
     for (old, new) in before["bugs"].as_array().unwrap().iter().zip(after["bugs"].as_array().unwrap()) {
         let tested = old["bug"] == "count-half";

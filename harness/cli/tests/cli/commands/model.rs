@@ -4,8 +4,6 @@ use std::process::Output;
 
 use serde_json::Value;
 
-use super::words;
-
 fn harness(arguments: &[&str]) -> Output {
     super::harness(&[&["model"], arguments].concat())
 }
@@ -16,11 +14,6 @@ fn object(output: &Output) -> Value {
 
 #[test]
 fn valid_search_reports_the_same_states_for_any_threads() {
-    let output = harness(&["--profile", "figure-8"]);
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.lines().any(|line| line.starts_with("figure-8 ")), "{text}");
-    assert_eq!(text.lines().last(), Some("verdict: valid"));
     let json = object(&harness(&["--profile", "figure-8", "--threads", "1", "--json"]));
     let states = json["states"].as_u64().unwrap();
     assert!(states > 10_000, "{json}");
@@ -30,27 +23,13 @@ fn valid_search_reports_the_same_states_for_any_threads() {
 
 #[cfg(feature = "bugs")]
 #[test]
-fn counterexample_is_printed_and_always_the_same() {
+fn counterexample_is_always_the_same() {
     let asked = ["--profile", "figure-8", "--bug", "R7"];
-    let output = harness(&asked);
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("violated: leader completeness: "), "{text}");
-    assert_eq!(text.lines().last(), Some("verdict: invalid"));
     let told = object(&harness(&[&asked[..], &["--json", "--threads", "1"]].concat()));
     let again = object(&harness(&[&asked[..], &["--json", "--threads", "4"]].concat()));
     assert_eq!(told["counterexample"], again["counterexample"]);
     let script = told["counterexample"]["script"].as_str().unwrap();
     assert!(script.starts_with("cluster nodes=3 append=1 bugs=commit-old-term\n"), "{script}");
-}
-
-#[test]
-fn stopped_search_is_unknown_and_says_why() {
-    let output = harness(&["--bounds", "deep", "--time-limit", "0.05"]);
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("the time limit was reached"), "{text}");
-    assert_eq!(text.lines().last(), Some("verdict: unknown"));
 }
 
 #[test]

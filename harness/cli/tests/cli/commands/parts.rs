@@ -95,7 +95,7 @@ fn simulator_has_one_verdict_alone_and_in_parts() {
         assert_same_runs(&one, &json(folder.path(), "merge three"));
         for file in ["junit.xml", "summary.md", alone["series"]["page"].as_str().unwrap()] {
             let text = fs::read_to_string(folder.path().join(file)).unwrap();
-            assert_eq!(text.contains("bit-flip had no effect"), verdict == "unknown", "{text}");
+            assert_eq!(text.contains(" had no effect in any run"), verdict == "unknown", "{text}");
         }
     }
 }
@@ -106,7 +106,7 @@ fn simulated_failure_has_a_page_also_if_it_is_not_minimized() {
     let found = json(folder.path(), "sim --time-limit 1 --bug ack-before-quorum --seeds 0..4 --no-shrink");
     assert!(found["bad"]["shrunk"].is_null(), "{found:#}");
     let page = fs::read_to_string(folder.path().join("histories/runs/latest/report.html")).unwrap();
-    assert!(page.contains("badge invalid") && page.contains("What happened"), "{page}");
+    assert!(page.contains("badge invalid") && page.contains("<h2>Trace</h2>"), "{page}");
     let series = fs::read_to_string(found["series"]["page"].as_str().unwrap()).unwrap();
     assert!(series.contains("<a href=\"../../sim-raft-register-none/"), "{series}");
 }
@@ -156,7 +156,7 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
         assert!(merged["verdict"] == "unknown" && merged["runs"] == runs, "{merged:#}");
         assert!(merged["doubts"][0].as_str().unwrap().starts_with(expected), "{merged:#}");
     };
-    doubt(".", 0, "no results of any part were found in .");
+    doubt(".", 0, "no parts were found in .");
     run("2/4 --out a");
     doubt("a", 2, "parts 1,3-4 of 4 have no results");
     for flags in ["3/4 --out a", "4/4 --out a", "1/4 --out b", "1/4 --out c --nodes 5"] {
@@ -169,12 +169,14 @@ fn parts_that_do_not_fit_make_the_verdict_unknown() {
     assert!(run("1/3 --out a")["error"].as_str().unwrap().contains("HARNESS_PARTS=4"));
     doubt("a", 6, "part 1/4 has no results");
     doubt("a b b", 8, "part 1/4 is given twice");
-    doubt("c a", 6, "part 1/4 in c/part-1-of-4 belongs to another search (with `--nodes 5");
-    assert!(run("1/4 --out c")["error"].as_str().unwrap().ends_with("delete it, or choose another --out"));
+    doubt("c a", 6, "part 1/4 in c/part-1-of-4 belongs to a different series (with `--nodes 5");
+    assert!(
+        run("1/4 --out c")["error"].as_str().unwrap().ends_with("delete it, or choose a different --out")
+    );
     let file = folder.join("b/part-1-of-4/part.json");
     let text = fs::read_to_string(&file).unwrap();
     fs::write(&file, text.replace("\"version\":\"", "\"version\":\"9")).unwrap();
-    doubt("a b", 6, "part 1/4 in b/part-1-of-4 belongs to another version (9");
+    doubt("a b", 6, "part 1/4 in b/part-1-of-4 belongs to a different version (9");
     fs::write(&file, &text[..100]).unwrap();
     doubt("a b", 6, "b/part-1-of-4/part.json cannot be read");
 }

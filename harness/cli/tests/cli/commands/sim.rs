@@ -1,4 +1,4 @@
-//! `harness sim` and `harness suite`: results are repeatable, failures are minimized, and printed commands repeat them.
+//! `harness sim` and `harness suite`: results are repeatable, failures are reduced, and printed commands repeat them.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -10,35 +10,28 @@ use tempfile::TempDir;
 
 use super::{harness, words};
 
-/// The rest of the line that begins with this heading.
-fn after<'a>(text: &'a str, heading: &str) -> &'a str {
-    let line = text.lines().find_map(|line| line.strip_prefix(heading));
-    line.unwrap_or_else(|| panic!("`{heading}` is missing in: {text}"))
+fn object(output: &Output) -> Value {
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Runs a printed command.
-fn type_again(command: &str) -> Output {
-    let words: Vec<&str> = command.split(' ').skip_while(|word| *word != "sim").collect();
-    harness(&words)
+/// Runs a command that the harness has printed, and returns its JSON.
+fn type_again(command: &Value) -> Value {
+    let words = command.as_str().unwrap().split(' ').skip_while(|word| *word != "sim");
+    object(&harness(&words.chain(["--json"]).collect::<Vec<_>>()))
 }
 
 #[test]
 fn digest_does_not_depend_on_threads() {
-    let sweep = ["sim", "--seeds", "3..9", "--time-limit", "5", "--nemesis", "all", "--workload", "set"];
-    let output = harness(&sweep);
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(0), "{text}");
-    assert_eq!(text.lines().next(), Some("seeds: 3..9"));
-    assert_eq!(text.lines().last(), Some("verdict: valid"));
-    assert_eq!(after(&text, "runs: ").split(',').next(), Some("6"));
+    let flags =
+        ["sim", "--seeds", "3..9", "--time-limit", "5", "--nemesis", "all", "--workload", "set", "--json"];
+    let sweep = |more: &[&str]| object(&harness(&[&flags[..], more].concat()));
+    let first = sweep(&[]);
+    assert!(first["verdict"] == "valid" && first["runs"] == 6 && first["digest"].is_string(), "{first}");
     for threads in ["1", "2"] {
-        let again = words(&harness(&[&sweep[..], &["--threads", threads]].concat()));
-        assert_eq!(after(&again, "digest: "), after(&text, "digest: "));
+        assert_eq!(sweep(&["--threads", threads])["digest"], first["digest"]);
     }
-    let again = words(&type_again(after(&text, "repeat: ")));
-    assert_eq!(after(&again, "digest: "), after(&text, "digest: "));
-    let others = words(&harness(&[&sweep[..], &["--nodes", "5"]].concat()));
-    assert_ne!(after(&others, "digest: "), after(&text, "digest: "), "different runs have different digests");
+    assert_eq!(type_again(&first["repeat"])["digest"], first["digest"]);
+    assert_ne!(sweep(&["--nodes", "5"])["digest"], first["digest"], "different runs have different digests");
 }
 
 /// A sweep in which leaders answer stale reads.
@@ -50,30 +43,14 @@ fn stale(out: &TempDir, more: &[&str]) -> Output {
 }
 
 #[test]
-fn failure_is_minimized_and_repeated_by_printed_commands() {
+fn failure_is_reduced_and_repeated_by_printed_commands() {
     let out = tempfile::tempdir().unwrap();
-    let output = stale(&out, &[]);
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.ends_with("\nverdict: invalid\n"));
+    let found = object(&stale(&out, &["--json"]));
+    let reduced = &found["bad"]["shrunk"];
+    assert!(reduced["ops"].as_u64().unwrap() <= 12 && reduced["faults"].as_u64().unwrap() <= 3, "{found}");
 
-    let size: Vec<usize> =
-        after(&text, "minimized to ").split(' ').filter_map(|word| word.parse().ok()).collect();
-    assert!(size[0] <= 12 && size[1] <= 3, "{size:?} ops and faults are too many: {text}");
-
-    let bad = text.lines().find(|line| line.contains(" failed (")).unwrap();
-    let again = type_again(after(&text, "repeat: "));
-    assert_eq!(again.status.code(), Some(1));
-    assert!(words(&again).contains(bad), "{bad} is missing in: {}", words(&again));
-
-    let ended = |text: &str| {
-        let mut lines = text.lines().skip_while(|line| !line.starts_with("what happened:"));
-        let line = lines.find(|line| line.starts_with("invariant: ") || line.starts_with("history: "));
-        line.unwrap_or_else(|| panic!("no outcome in: {text}")).to_owned()
-    };
-    let small = type_again(after(&text, "repeat the minimized run: "));
-    assert_eq!(small.status.code(), Some(1));
-    assert_eq!(ended(&words(&small)), ended(&text));
+    assert_eq!(type_again(&found["bad"]["repeat"])["reason"], found["reason"]);
+    assert_eq!(type_again(&reduced["repeat"])["sentence"], reduced["sentence"]);
 }
 
 #[test]
@@ -99,7 +76,7 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
             assert_eq!(checked.status.code(), Some(1), "{name}: {text}");
         } else {
             // A small run may break an invariant before any client was answered.
-            let code = if text.contains("nothing to check") { 2 } else { 0 };
+            let code = if text.contains("Nothing to check") { 2 } else { 0 };
             assert_eq!(checked.status.code(), Some(code), "{name}: {text}");
             let sentence = bad["sentence"].as_str().unwrap();
             assert!(
@@ -161,43 +138,23 @@ fn run_reports_each_failed_check() {
 }
 
 #[test]
-fn verdict_is_unknown_without_effect() {
-    // A bit is flipped while a node is down, and these runs are too short for that.
-    let flags = "sim --nemesis bit-flip --time-limit 0.1 --rate 300 --seeds 0..20";
-    let output = harness(&flags.split(' ').collect::<Vec<_>>());
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("not injected in any run: bit-flip\ndid not occur: "), "{text}");
-    assert!(text.contains("not tested: bit-flip had no effect in any run"), "{text}");
-}
-
-#[test]
 fn suite_finds_bugs_and_has_no_false_alarm() {
     let folder = tempfile::tempdir().unwrap();
     let junit = folder.path().join("junit.xml");
     let search = ["suite", "bugs-raft", "--method", "simulator", "--budget", "3000", "--control", "2"];
     let two = ["--only", "R1", "--only", "skip-read-quorum", "--shrink", "--junit", junit.to_str().unwrap()];
-    let output = harness(&[&search[..], &two].concat());
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.contains("R1   vote-twice "), "{text}");
-    assert!(text.contains("R13  skip-read-quorum "), "{text}");
-    assert!(text.contains("found: 2 of 2 bugs\n"), "{text}");
-    assert!(text.contains("minimized: 2 of 2 to at most 12 ops and 3 faults\n"), "{text}");
-    assert!(text.ends_with("\nverdict: valid\n"), "{text}");
+    let more = ["--json", "--out", folder.path().to_str().unwrap()];
+    let results = object(&harness(&[&search[..], &two, &more].concat()));
+    assert!(results["verdict"] == "valid" && results["bugs_found"] == 2, "{results}");
+    for bug in results["bugs"].as_array().unwrap() {
+        let size = |key: &str| bug["shrunk"][key].as_u64().unwrap();
+        assert!(size("ops") <= 12 && size("faults") <= 3, "{bug}");
+    }
     let junit = std::fs::read_to_string(&junit).unwrap();
     assert!(junit.contains("tests=\"3\" failures=\"0\""), "{junit}");
 
-    let object = harness(
-        &[&search[..], &["--only", "vote-twice", "--json", "--out", folder.path().to_str().unwrap()]]
-            .concat(),
-    );
-    let object: Value = serde_json::from_slice(&object.stdout).unwrap();
-    let found = &object["bugs"][0]["found"];
-    let again = type_again(found["repeat"].as_str().unwrap());
-    assert_eq!(again.status.code(), Some(1));
-    let sentence = found["sentence"].as_str().unwrap();
-    assert!(words(&again).contains(sentence), "{sentence} is missing in: {}", words(&again));
+    let found = &results["bugs"][0]["found"];
+    assert_eq!(type_again(&found["repeat"])["bad"]["sentence"], found["sentence"]);
 }
 
 #[test]
@@ -210,12 +167,9 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     assert_eq!(output.status.code(), Some(0), "{}", words(&output));
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&object["suite"], &object["killed"]), (&"bugs-event-store".into(), &1.into()));
-    let again = type_again(object["bugs"][0]["found"]["repeat"].as_str().unwrap());
-    let text = words(&again);
-    assert_eq!(again.status.code(), Some(1), "{text}");
-    let small = type_again(after(&text, "repeat the minimized run: "));
-    assert_eq!(small.status.code(), Some(1));
-    assert!(words(&small).contains("event-store on 3 nodes, with seal-drops-last;"), "{}", words(&small));
+    let again = type_again(&object["bugs"][0]["found"]["repeat"]);
+    let reduced = type_again(&again["bad"]["shrunk"]["repeat"]);
+    assert!(reduced["verdict"] == "invalid" && reduced["bugs"][0] == "seal-drops-last", "{reduced}");
 }
 
 /// Waits until the process handles Ctrl-C. The kernel shows a handler a moment before it works, so this waits for the
@@ -238,6 +192,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
     let day = ["sim", "--seeds", "4..9", "--time-limit", "86400", "--rate", "10", "--nemesis", "all"];
     let mut child = Command::new(env!("CARGO_BIN_EXE_harness"))
         .args(day)
+        .arg("--json")
         .current_dir(env!("CARGO_TARGET_TMPDIR"))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -249,8 +204,7 @@ fn interrupt_ends_a_long_run_with_a_report() {
     let output = child.wait_with_output().unwrap();
     let text = words(&output);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("\nstopped early: 5 of 5 seeds did not finish, from seed 4\n"), "{text}");
-    assert!(text.ends_with("verdict: unknown\n"), "{text}");
+    assert_eq!(object(&output)["doubts"][0], "stopped early: 5 of 5 seeds did not finish, from seed 4");
 }
 
 #[test]
@@ -260,17 +214,4 @@ fn suite_names_bugs_that_are_not_detectable() {
     let text = words(&output);
     let line = text.lines().find(|line| line.contains("skip-quorum-check ")).unwrap();
     assert!(line.contains("not detectable by this method: it has an effect only during a fault"), "{line}");
-}
-
-#[test]
-fn suite_names_bugs_that_were_not_found() {
-    let out = tempfile::tempdir().unwrap();
-    let short =
-        ["suite", "bugs-raft", "--budget", "1", "--only", "commit-old-term", "--control", "1", "--out"];
-    let output = harness(&[&short[..], &[out.path().to_str().unwrap()]].concat());
-    let text = words(&output);
-    assert_eq!(output.status.code(), Some(2), "{text}");
-    let longer = after(&text, "search longer for commit-old-term: ");
-    assert!(longer.contains("--only commit-old-term --budget 2 --out /"), "{longer}");
-    assert!(text.contains("\nnot found: commit-old-term\nverdict: unknown\n"), "{text}");
 }

@@ -114,20 +114,20 @@ fn stricter_rules_decide_only_on_request() {
 }
 
 #[test]
-fn wrong_program_that_maelstrom_passes_is_told_so_last() {
+fn summary_warns_of_a_wrong_program_that_maelstrom_passes() {
     // n0 shows no value, but the last read asks n1.
     for flags in [SHORT.to_owned(), SHORT.replace("--seed 1", "--seeds 1..3")] {
         let (text, code) = printed("broadcast blind", &flags);
-        assert!(code == Some(0) && text.lines().last().unwrap().contains("the program is wrong"), "{text}");
+        assert!(code == Some(0) && text.contains("the program is wrong"), "{text}");
     }
     let (text, _) = printed("echo", SHORT);
-    assert!(text.lines().last().unwrap().starts_with("verdict: "), "{text}");
+    assert!(!text.contains("the program is wrong"), "{text}");
 }
 
 #[test]
 fn values_that_never_arrive_have_no_latency() {
     for node in ["broadcast local", "broadcast blind"] {
-        let (text, _) = printed(node, SHORT);
+        let (text, _) = printed(node, &format!("{SHORT} --verbose"));
         assert!(text.contains("never reached every node") && !text.contains("median"), "{text}");
         assert!(text.contains("acknowledged the value "), "{text}");
     }
@@ -257,7 +257,7 @@ fn under_its_name_it_leaves_what_scripts_expect() {
     let of_node = get("/latest/node-files/report.html", "localhost");
     let foreign = get("/", "other.invalid");
     server.kill().and_then(|()| server.wait()).unwrap();
-    assert!(index.contains("broadcast/") && page.contains("No violation was found"), "{index}");
+    assert!(index.contains("broadcast/") && page.contains("No violation in "), "{index}");
     assert!(
         page.contains("text/html") && of_node.contains("text/plain") && of_node.ends_with("<script>"),
         "{of_node}"

@@ -59,7 +59,7 @@ fn wrong_input_is_refused_before_any_run() {
         ("search --for 0", "--for"),
         ("search --threads 0", "--threads"),
         ("run --chain 3", "--chain needs faults"),
-        ("reduce .", "expected the folder of a run"),
+        ("reduce .", "expected the directory of a run"),
     ] {
         let refused = harness(&folder, words);
         assert!(refused.code == Some(254) && refused.stderr.contains(why), "{words}: {refused}");

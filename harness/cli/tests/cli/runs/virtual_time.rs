@@ -307,7 +307,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     let page = alone.report["series"]["page"].as_str().unwrap();
     for file in ["junit.xml", "summary.md", page] {
         assert!(
-            fs::read_to_string(folder.path().join(file)).unwrap().contains("loss had no effect"),
+            fs::read_to_string(folder.path().join(file)).unwrap().contains(" had no effect in any run"),
             "{file}"
         );
     }

@@ -4,6 +4,7 @@
 //! any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite` and review the difference.
 //! No transcript starts a cluster: summaries of real runs are rendered from the results in `stored/`.
 
+mod series;
 mod summaries;
 
 use std::fmt::Write as _;

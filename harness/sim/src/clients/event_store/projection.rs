@@ -139,7 +139,9 @@ fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
         Some((event.position, transfer_of(current.as_ref().unwrap_or(event))?))
     };
     let all = all.iter().filter(|event| event.sent.kind == TRANSFERRED).map(transfer);
-    let all = all.collect::<Option<Vec<_>>>().ok_or_else(|| InvalidResponse("an event is not a transfer".to_owned()))?;
+    let all = all
+        .collect::<Option<Vec<_>>>()
+        .ok_or_else(|| InvalidResponse("an event is not a transfer".to_owned()))?;
     Ok(Ret::Transfers(all.into()))
 }
 
@@ -150,7 +152,8 @@ fn balance(
     view: &View,
     Responder { disk, background, .. }: Responder<'_, Store>,
 ) -> Result<Next<Transfers>, InvalidResponse> {
-    let models = &mut background.ok_or_else(|| InvalidResponse("the node has no projections".to_owned()))?.read_models;
+    let models =
+        &mut background.ok_or_else(|| InvalidResponse("the node has no projections".to_owned()))?.read_models;
     // Sometimes the query comes before the node has applied the events, and sometimes after that.
     if !view.position().is_multiple_of(3) {
         models.advance(view, disk, Wall(0));

@@ -149,7 +149,9 @@ fn consume<W: Simulated<Machine = Store, Open = Open>>(
     view: &View,
     Responder { process, disk, background }: Responder<'_, Store>,
 ) -> Result<Next<W>, InvalidResponse> {
-    let consumers = &mut background.ok_or_else(|| InvalidResponse("the node has no consumer groups".to_owned()))?.consumers;
+    let consumers = &mut background
+        .ok_or_else(|| InvalidResponse("the node has no consumer groups".to_owned()))?
+        .consumers;
     if !consumers.leads() {
         let leader = consumers.leader.filter(|_| !is_redirected);
         let redirect =

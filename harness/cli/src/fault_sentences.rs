@@ -1,0 +1,247 @@
+//! Describes faults in plain English, for readers who don't know the notation of schedules.
+//!
+//! For example, the step `kill all` becomes "At 1.1 s, kill all nodes. Restart them 142 ms later."
+
+use std::fmt::{Display, Write as _};
+use std::time::Duration;
+
+use nemesis::{
+    Aim, AnyStep, End, Fault, Grudge, Harm, HealCue, Nodes, Reaction, Route, Shape, Start, StartCue, Time,
+    Trigger, Who,
+};
+
+/// A fault as a verb and its object, and the action that ends it.
+struct Action {
+    verb: &'static str,
+    past_tense: &'static str,
+    object: String,
+    /// None if the fault doesn't have to be undone.
+    heal: Option<String>,
+}
+
+/// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected and healed it.
+/// Times have this many `decimals`.
+pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decimals: usize) -> String {
+    let Action { verb, object, heal, .. } = match step.aim.built_in() {
+        Some(aim) => action(aim),
+        None => Action::new("inject", "injected", format!("the fault `{}`", step.aim), Some("Heal it")),
+    };
+    let planned = match (step.start_cue, step.start, step.end) {
+        (None, Start::At(at), End::Until(until)) => Some((at, until)),
+        _ => None,
+    };
+    let period = observed.or(planned);
+    let mut text = match (period, step.start_cue, step.start) {
+        (Some((at, _)), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
+        (None, Some(cue), _) => after_trigger(cue),
+        (None, None, Start::After(ops)) => format!("After {ops} operations"),
+        (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
+    };
+    if let Some(moment) = &step.moment {
+        let _ = write!(text, ", at {moment}");
+    }
+    let _ = write!(text, ", {verb} {object}.");
+
+    let Some(heal) = heal else { return text };
+    let when = match (step.heal_cue, period, step.end) {
+        (Some(cue), ..) => after_reaction(cue),
+        (None, Some((at, until)), _) => format!("{} later", length(until.since(at))),
+        (None, None, End::Lasting(wait)) => format!("{wait} later"),
+        (None, None, End::Until(until)) => format!("at {:.decimals$} s", seconds(until)),
+    };
+    format!("{text} {heal} {when}.")
+}
+
+/// Returns a fault in the past tense, such as `killed n1 and n2`.
+#[cfg_attr(not(feature = "full"), expect(dead_code, reason = "only the simulator needs it"))]
+pub(crate) fn in_past_tense(fault: &Fault) -> String {
+    let Action { past_tense, object, .. } = action_of_fault(fault);
+    format!("{past_tense} {object}")
+}
+
+/// Such as `a, b and c`.
+pub(crate) fn and_list(items: impl IntoIterator<Item = impl Display>) -> String {
+    let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    let last = items.pop().unwrap_or_default();
+    if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) }
+}
+
+/// Such as `142 ms` or `1.5 s`.
+pub(crate) fn length(duration: Duration) -> String {
+    match duration.as_millis() {
+        0 => format!("{} µs", duration.as_micros()),
+        millis @ 1..1000 => format!("{millis} ms"),
+        _ => format!("{:.1} s", duration.as_secs_f64()),
+    }
+}
+
+fn seconds(time: Time) -> f64 {
+    time.since(Time::default()).as_secs_f64()
+}
+
+fn after_trigger(cue: StartCue) -> String {
+    let event = match cue.trigger {
+        Trigger::PreviousBegan => "the previous fault begins",
+        Trigger::PreviousReacted => "the cluster reacts to the previous fault",
+        Trigger::PreviousHealed => "the previous fault is healed",
+        _ => "the healthy cluster accepts a write",
+    };
+    if cue.delay.is_zero() {
+        format!("As soon as {event}")
+    } else {
+        format!("{} after {event}", length(cue.delay.duration()))
+    }
+}
+
+fn after_reaction(cue: HealCue) -> String {
+    let event = match cue.reaction {
+        Reaction::Failover => "a write succeeds under a new leader",
+        _ => "a new leader appears",
+    };
+    if cue.linger.is_zero() {
+        format!("as soon as {event}")
+    } else {
+        format!("{} after {event}", length(cue.linger.duration()))
+    }
+}
+
+impl Action {
+    fn new(verb: &'static str, past_tense: &'static str, object: String, heal: Option<&str>) -> Action {
+        Action { verb, past_tense, object, heal: heal.map(str::to_owned) }
+    }
+
+    fn cut(object: impl Into<String>) -> Action {
+        Action::new("cut", "cut", object.into(), Some("Heal the partition"))
+    }
+
+    fn degrade(links: &str, conditions: impl Display) -> Action {
+        Action::new("degrade", "degraded", format!("{links} ({conditions})"), Some("Restore the network"))
+    }
+
+    fn remove(node: impl Display) -> Action {
+        Action::new("remove", "removed", format!("{node} from the cluster"), Some("Add a replacement"))
+    }
+}
+
+fn action(aim: &Aim) -> Action {
+    match aim {
+        Aim::Exactly(fault) => action_of_fault(fault),
+        Aim::Harm { who, harm } => action_of_harm(*harm, who),
+        Aim::Membership { who } => Action::remove(nodes(who)),
+        Aim::Partition { shape, .. } => Action::cut(match shape {
+            Shape::IsolateLeader => "the leader off from the other nodes",
+            Shape::One => "one node off from the others",
+            Shape::Halves => "the cluster in half",
+            Shape::Majority => "a minority with the leader off from the majority",
+            Shape::Ring => "links so that each node reaches a different majority",
+            Shape::Bridge => "the cluster in two, except for one node that reaches both sides",
+            Shape::OneWay => "the links of one node in one direction",
+        }),
+        Aim::Packets { route, weather } => {
+            let links = match route {
+                Route::All => "all links",
+                Route::Leader => "the links of the leader",
+                Route::OneNode => "the links of one node",
+                Route::OneLink => "one link",
+            };
+            Action::degrade(links, weather)
+        }
+    }
+}
+
+fn action_of_fault(fault: &Fault) -> Action {
+    let links =
+        |links: Vec<_>| format!("the link{} {}", if links.len() == 1 { "" } else { "s" }, and_list(links));
+    match fault {
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => Action::cut(sides(blocks)),
+        Fault::Partition { grudge: Grudge::Links(cut), .. } => Action::cut(links(cut.iter().collect())),
+        Fault::Packets { links: slow, weather } => Action::degrade(&links(slow.iter().collect()), weather),
+        Fault::Membership { node } => Action::remove(node),
+        _ => {
+            let (harm, victims) = fault.harm().expect("every other fault harms nodes");
+            action_of_harm(harm, &Who::These(victims.clone()))
+        }
+    }
+}
+
+/// Names the sides of a partition. Of two sides, the smaller one is cut off.
+fn sides(blocks: &[Nodes]) -> String {
+    if let [one, other] = blocks {
+        let (fewer, more) = if one.len() <= other.len() { (one, other) } else { (other, one) };
+        return format!("{} off from {}", and_list(fewer), and_list(more));
+    }
+    let groups = blocks.iter().map(|block| format!("[{}]", itertools::join(block, " ")));
+    format!("the cluster into {}", and_list(groups))
+}
+
+fn action_of_harm(harm: Harm, who: &Who) -> Action {
+    let is_one = match who {
+        Who::Leader | Who::One => true,
+        Who::These(nodes) => nodes.len() == 1,
+        Who::Minority | Who::Majority | Who::All => false,
+    };
+    let pronoun = if is_one { "it" } else { "them" };
+    let who = nodes(who);
+    let restart = format!("Restart {pronoun}");
+    let resume = format!("Resume {pronoun}");
+    let restart_node = if is_one { "Restart the node" } else { "Restart the nodes" };
+    let (verb, past_tense, object, heal) = match harm {
+        Harm::Kill => ("kill", "killed", who, Some(restart.as_str())),
+        Harm::Pause => ("pause", "paused", who, Some(resume.as_str())),
+        Harm::Restart => ("stop", "stopped", format!("{who} cleanly"), Some(restart.as_str())),
+        Harm::Power => ("cut", "cut", format!("the power to {who}"), Some(restart.as_str())),
+        Harm::Clock(skew) => {
+            ("skew", "skewed", format!("the clock of {who} ({skew})"), Some("Reset the clock"))
+        }
+        Harm::SlowDisk(_) => {
+            ("slow down", "slowed down", format!("the disk of {who}{harm}"), Some("Restore its speed"))
+        }
+        Harm::FullDisk => ("fill", "filled", format!("the disk of {who}"), Some("Free the space")),
+        Harm::FailedSync => ("make", "made", format!("fsync fail on {who}"), Some("Repair the disk")),
+        Harm::BitFlip => ("flip", "flipped", format!("a bit on the disk of {who}"), Some(restart_node)),
+        Harm::Wipe => ("wipe", "wiped", format!("the disk of {who}"), Some(restart_node)),
+        Harm::Transfer => ("ask", "asked", format!("{who} to hand over the leadership"), None),
+    };
+    Action::new(verb, past_tense, object, heal)
+}
+
+fn nodes(who: &Who) -> String {
+    match who {
+        Who::Leader => "the leader".to_owned(),
+        Who::One => "one node".to_owned(),
+        Who::Minority => "a minority of the nodes".to_owned(),
+        Who::Majority => "a majority of the nodes".to_owned(),
+        Who::All => "all nodes".to_owned(),
+        Who::These(nodes) => and_list(nodes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{NodeId, Sever, cluster};
+
+    use super::*;
+
+    fn from_one_to_two_seconds(aim: Aim) -> AnyStep {
+        AnyStep::once(Start::At(Time::seconds(1)), End::Until(Time::seconds(2)), aim)
+    }
+
+    #[test]
+    fn observed_times_replace_the_planned_ones() {
+        let step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        let observed = (Time(1_100_000_000), Time(1_242_000_000));
+        assert_eq!(
+            instruction(&step, Some(observed), 1),
+            "At 1.1 s, kill all nodes. Restart them 142 ms later."
+        );
+        assert_eq!(instruction(&step, None, 3), "At 1.000 s, kill all nodes. Restart them 1.0 s later.");
+    }
+
+    #[test]
+    fn partition_names_its_smaller_side_first() {
+        let grudge = Grudge::Blocks(vec![cluster(2), [NodeId(3)].into()]);
+        let step = from_one_to_two_seconds(Aim::Exactly(Fault::Partition { grudge, sever: Sever::Cut }));
+        let expected = "At 1.0 s, cut n3 off from n1 and n2. Heal the partition 1.0 s later.";
+        assert_eq!(instruction(&step, None, 1), expected);
+    }
+}

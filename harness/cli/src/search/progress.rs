@@ -1,0 +1,82 @@
+//! What a search prints while it works: each new finding, and the progress of a reduction.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use engine::{Folder, Outcome, Verdict};
+use frontend::Board;
+use frontend::flags::{count, quote};
+use frontend::render::abridged;
+use frontend::signals::is_interrupted;
+
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Prints each finding when the first run has it. A series takes results in the order of their seeds, which can be a whole
+/// run later.
+#[derive(Default)]
+pub(super) struct Announcer {
+    pub(super) board: Board,
+    signatures: Mutex<BTreeSet<String>>,
+}
+
+impl Announcer {
+    /// `run` is the shortest path to the directory of the run.
+    pub(super) fn announce(&self, seed: u64, outcome: &Outcome, run: &Path) {
+        // The lock also keeps the lines of two runs apart.
+        let mut signatures = self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = signatures.len();
+        for finding in outcome.findings().filter(|finding| finding.verdict() == Verdict::Invalid) {
+            if !signatures.insert(finding.signature.clone()) {
+                continue;
+            }
+            let synopsis = finding.synopsis();
+            self.board.line(&format!("found with seed {seed}: {}", abridged(&synopsis.headline)));
+            for sentence in &synopsis.sentences {
+                self.board.line(&format!("  {}", abridged(sentence)));
+            }
+        }
+        let report = run.join(Folder::PAGE);
+        if signatures.len() > known && report.is_file() {
+            self.board.line(&format!("  report: {}", relative(&report)));
+        }
+    }
+}
+
+fn relative(path: &Path) -> String {
+    let working_directory = std::env::current_dir().unwrap_or_default();
+    quote(&path.strip_prefix(working_directory).unwrap_or(path).to_string_lossy())
+}
+
+/// Does the `work` of a reduction, and shows its time and the number of `faults` that are left. A candidate can run for
+/// minutes, so another thread updates the line.
+pub(super) fn while_reducing<T>(faults: &AtomicUsize, work: impl FnOnce() -> T) -> T {
+    let board = Board::new();
+    let started = Instant::now();
+    let status = || {
+        if is_interrupted() {
+            return "stopping the runs in progress".to_owned();
+        }
+        let seconds = started.elapsed().as_secs();
+        let faults = count(faults.load(Ordering::Relaxed) as u64, "fault");
+        format!("reducing ({seconds} s, {faults} left); press Ctrl-C to stop and keep the finding")
+    };
+    board.phase(&status());
+    let result = thread::scope(|scope| {
+        // Dropping the sender ends the thread, even if the work panics.
+        let (_is_working, work_ended) = mpsc::channel::<()>();
+        let (board, status) = (&board, &status);
+        scope.spawn(move || {
+            while work_ended.recv_timeout(REFRESH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                board.state(status);
+            }
+        });
+        work()
+    });
+    board.end();
+    result
+}

@@ -1,0 +1,134 @@
+//! The runs that the HTML report of a series lists.
+//!
+//! A series can have a million simulated runs, so its record lists only the first ones, and every run that has kept a
+//! directory. The totals have the seeds of all failures. They also stand in for the list in parts of earlier releases.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use engine::{Kind, Outcome, Rule, Totals, Verdict};
+use serde::{Deserialize, Serialize};
+
+use super::record::Record;
+
+/// The most runs without a directory that a part records, and that a report lists.
+const MAX_LISTED: usize = 1000;
+/// A row has room for about this many characters of a finding.
+const MAX_FINDING_LENGTH: usize = 200;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ListedRun {
+    pub(super) seed: u64,
+    pub(super) status: Status,
+    /// The headlines of its findings, or the reason why it is inconclusive.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) findings: String,
+    /// The number of faults that took effect, by kind. None if the run wasn't recorded.
+    #[serde(default)]
+    pub(super) faults: Option<BTreeMap<String, u64>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) folder: Option<PathBuf>,
+}
+
+/// How a run counts in its series.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Status {
+    Invalid,
+    Unknown,
+    Inconclusive,
+    Valid,
+    /// Valid or inconclusive. Earlier releases only counted these runs.
+    Passed,
+}
+
+impl Status {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Status::Invalid => "invalid",
+            Status::Unknown => "unknown",
+            Status::Inconclusive => "inconclusive",
+            Status::Valid => "valid",
+            Status::Passed => "valid or inconclusive",
+        }
+    }
+}
+
+impl ListedRun {
+    pub(super) fn new(outcome: &Outcome, rule: Rule) -> ListedRun {
+        let (status, findings) = match &outcome.finding {
+            None => (Status::Valid, String::new()),
+            Some(first) if first.kind == Kind::Inconclusive && !rule.requires_every_run => {
+                (Status::Inconclusive, first.sentence.clone())
+            }
+            Some(first) => {
+                let deciding = outcome.findings().filter(|finding| finding.verdict() == first.verdict());
+                let headlines = itertools::join(deciding.map(|finding| finding.synopsis().headline), "; ");
+                (
+                    if first.verdict() == Verdict::Invalid { Status::Invalid } else { Status::Unknown },
+                    headlines,
+                )
+            }
+        };
+        let effective = outcome.coverage.faults().filter(|(_, times)| *times > 0);
+        ListedRun {
+            seed: outcome.seed,
+            status,
+            findings: shortened(findings),
+            faults: Some(effective.map(|(kind, times)| (kind.to_owned(), times)).collect()),
+            folder: outcome.folder.clone(),
+        }
+    }
+
+    fn from_totals(seed: u64, status: Status, findings: &str) -> ListedRun {
+        ListedRun { seed, status, findings: shortened(findings.to_owned()), faults: None, folder: None }
+    }
+}
+
+fn shortened(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_FINDING_LENGTH) {
+        text.replace_range(end.., "…");
+    }
+    text
+}
+
+/// True if this run belongs in the list of a record.
+pub(super) fn has_room(listed: &[ListedRun], outcome: &Outcome) -> bool {
+    listed.len() < MAX_LISTED || outcome.folder.is_some()
+}
+
+/// Returns the runs that a record lists, completed from its totals.
+pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
+    let Totals { runs, failures, unknown, first_inconclusive, .. } = &record.totals;
+    let mut by_seed: BTreeMap<u64, ListedRun> =
+        record.listed_runs.iter().map(|run| (run.seed, run.clone())).collect();
+    let mut add = |seed, status, findings: &str| {
+        by_seed.entry(seed).or_insert_with(|| ListedRun::from_totals(seed, status, findings));
+    };
+    for (status, groups) in [(Status::Invalid, failures), (Status::Unknown, unknown)] {
+        for (signature, group) in groups {
+            // The example may have a report, however late its seed is.
+            let seeds = group.seeds.iter().take(MAX_LISTED).chain([&group.smallest.seed]);
+            seeds.for_each(|seed| add(*seed, status, signature));
+        }
+    }
+    if let Some(first) = first_inconclusive {
+        add(first.seed, Status::Inconclusive, &first.sentence);
+    }
+
+    // A part runs its seeds in order, so the other seeds at its start have passed.
+    let status = if record.totals.inconclusive_runs() > 1 { Status::Passed } else { Status::Valid };
+    let first = record.seeds().start;
+    (first..first + runs).take(MAX_LISTED).for_each(|seed| add(seed, status, ""));
+    by_seed.into_values().collect()
+}
+
+/// Selects the rows of a report, in the order of their seeds: all runs with a report, and then the worst of the others.
+pub(super) fn select(runs: &[ListedRun], has_report: impl Fn(&ListedRun) -> bool) -> Vec<&ListedRun> {
+    let (mut selected, mut others): (Vec<&ListedRun>, Vec<&ListedRun>) =
+        runs.iter().partition(|run| has_report(run));
+    others.sort_by_key(|run| (run.status, run.seed));
+    selected.extend(others.into_iter().take(MAX_LISTED));
+    selected.sort_by_key(|run| run.seed);
+    selected
+}
