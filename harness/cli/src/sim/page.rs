@@ -1,13 +1,13 @@
 //! The HTML report of a failed run: the report of its history, followed by its steps and its trace.
 
-use checker::draw::html::{self, Commands, RunDetails, RunSummary};
+use checker::draw::html::{self, Commands, FindingKind, ReportedFinding, RunDetails, RunSummary};
 use engine::{Synopsis, Verdict};
 use frontend::page::escape_lines;
 use history::{Plain, ReadError, Reader};
-use sim::RecordedRun;
+use sim::{RecordedRun, RunOutcome};
 
 use super::describe;
-use super::synopsis::assessment;
+use super::synopsis::{assessment, time_of_failure};
 
 /// What the report shows beside the run.
 pub(super) struct Context<'a> {
@@ -26,12 +26,17 @@ pub(super) fn page(recorded: &RecordedRun, context: &Context<'_>) -> Result<Stri
     let history = Reader::<_, Plain>::new(history.as_slice()).read_all()?;
     let summary = RunSummary {
         verdict: Verdict::Invalid.to_string(),
-        reason: Some(context.synopsis.sentences.join(" ")),
+        reason: Some(result.outcome.to_string()),
         remarks: context.reduction.map(str::to_owned).into_iter().collect(),
         commands: Commands { repeat: context.repeat.to_owned(), ..Commands::default() },
         ..RunSummary::default()
     };
-    let details = RunDetails::default();
+    let mut finding = ReportedFinding::new(FindingKind::Contradiction, context.synopsis.clone());
+    if !matches!(result.outcome, RunOutcome::Invalid(_)) {
+        finding.kind = FindingKind::Other;
+        finding.at = time_of_failure(result);
+    }
+    let details = RunDetails::default().with_findings(vec![finding]);
     let mut page =
         html::report(&context.title, &history.untyped(), &assessment(recorded), &summary, Some(&details));
 
