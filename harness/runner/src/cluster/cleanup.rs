@@ -164,8 +164,8 @@ struct State {
     items: Vec<Item>,
     /// Whether a fault of the user has ever begun.
     had_fault: bool,
-    /// Keeps [`heal`](crate::heal()) away while the run goes on.
-    lock: Option<File>,
+    /// Keeps two `harness heal` commands apart. A run needs no lock here, because its `Folder` holds one.
+    _lock: Option<File>,
     /// Each item that could not be undone, with the reason. None until that was tried.
     left: Option<Vec<String>>,
 }
@@ -180,7 +180,7 @@ impl Cleanup {
         let lock = Some(lock(folder.path())?);
         let items = read_items(&folder.file(FILE))?;
         let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
-        let state = State { items, had_fault, lock, left: None };
+        let state = State { items, had_fault, _lock: lock, left: None };
         Ok(Cleanup { folder, clients, state: Arc::new(Mutex::new(state)) })
     }
 
@@ -196,9 +196,6 @@ impl Cleanup {
     /// Records an item that is about to be created.
     pub(crate) fn add(&self, item: Item) -> Result<(), Error> {
         let mut state = self.state();
-        if state.lock.is_none() {
-            state.lock = Some(lock(self.folder.path())?);
-        }
         state.had_fault |= matches!(item, Item::Fault { .. });
         state.items.push(item);
         self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
