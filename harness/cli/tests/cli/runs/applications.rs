@@ -153,7 +153,7 @@ options.password.default = ""
 secrets = ["password", "key"]
 headers.Authorization = "Bearer {login.jwt}"
 login = { request = "POST /login", form = { password = "{password}", tenant = "{env.TENANT}" } }
-invariant = [{ name = "sees", command = ["sh", "-c", 'grep hush "$1" && echo "$0"', '{"verdict":"valid"}', "{history}"] }]
+invariant = [{ name = "sees", command = ["sh", "-c", 'grep "h[u]sh" "$1" && echo "$0"', '{"verdict":"valid"}', "{history}"] }]
 op.read = { request = "GET /", final = true, weight = 1 }
 [op.write]
 arguments.key.last = "read.note.key"
