@@ -79,7 +79,7 @@ fn scripts_with_a_bug_show_its_effect() {
         let Some(bug) = switched_on else { continue };
         // These two only block the cluster, which violates no property.
         let blocks = ["keep-transfer", "skip-quorum-check"].contains(&bug);
-        assert!(script.contains("\nagainst ") != blocks, "{name} shows the effect of {bug}");
+        assert!(script.contains("\nviolation of ") != blocks, "{name} shows the effect of {bug}");
         count += 1;
     }
     assert!(count > 10, "{count} scripts with a bug");
