@@ -80,7 +80,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
         });
         render::json(&json!({ "verdict": verdict, "finding": finding, "reduction": reduction.object() }))?;
     } else {
-        output.print_summary("", &reduction.summary(run.path()))?;
+        output.print_summary("", &reduction.summary(&args.folder))?;
     }
     let case = TestCase::new("the reduced run", verdict, &reduction.sentence());
     output.report("harness reduce", vec![case], Ok(verdict.into()))

@@ -173,10 +173,13 @@ impl Reduction {
             summary.field("steps", after.steps.join(" "));
         }
         summary.sentence(self.sentence());
+        // The path that the user gave may go through `latest`, which makes it much shorter.
+        let real_original = original.canonicalize().unwrap_or_default();
+        let as_given = |path: &Path| original.join(path.strip_prefix(&real_original).unwrap_or(path));
         if let Some(report) = after.run_report() {
-            summary.path("report", &report);
+            summary.file_of_run("report", &as_given(report.parent().unwrap_or(&report)), Folder::PAGE);
         }
-        summary.path("bug report", &after.folder.join(bug_report::FILE));
+        summary.path("bug report", &as_given(&after.folder).join(bug_report::FILE));
         summary.command("repeat", &self.repeat);
         summary
     }
