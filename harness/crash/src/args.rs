@@ -25,27 +25,27 @@ const MAX_NAME: usize = 40;
 
 /// Check every state in which a power failure can leave a program's files.
 ///
-/// Runs the program once and records what it does in {data}, a new folder. Then builds the states that a power
-/// failure could have left, and runs your check on each of them.
+/// Runs the program once and records what it does in {data}, a new directory. Then builds the states that a
+/// power failure could have left, and runs your check on each of them.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness crash --check './check.sh {data} {output}' -- ./save.py {data}"
 )]
 pub struct CrashArgs {
-    /// Shell command that exits with 0 if the state in {data} is acceptable; {output} is a file with what the
-    /// program had printed to standard output when the power failed
+    /// Shell command that exits with 0 if the files in {data} are acceptable; {output} is a file with what
+    /// the program had printed to standard output before the power failed
     #[arg(long, value_name = "COMMAND")]
     check: String,
 
-    /// Shell command that fills {data} before the program starts; all that it writes is durable
+    /// Shell command that fills {data} before the program starts; everything that it writes is durable
     #[arg(long, value_name = "COMMAND")]
     setup: Option<String>,
 
     #[command(flatten)]
     model: CrashModelArgs,
 
-    /// Check all states if there are at most this many, and otherwise a sample of this size
+    /// Maximum number of states to check; if there are more, a sample is checked
     #[arg(long, value_name = "N", default_value_t = 2000)]
     max_states: usize,
 
@@ -53,19 +53,20 @@ pub struct CrashArgs {
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
-    /// How long the setup and the program may each run; of a longer program, only the beginning is checked
+    /// Time limit for the setup and for the program; if the program takes longer, only its beginning is
+    /// checked
     #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = in_seconds)]
     time_limit: f64,
 
-    /// How long one check may run; a longer one makes the verdict unknown
+    /// Time limit for each check; the verdict is unknown if a check takes longer
     #[arg(long, value_name = "SECONDS", default_value = "30", allow_negative_numbers = true, value_parser = in_seconds)]
     check_timeout: f64,
 
-    /// Report failures without reducing them, and without looking for the missing sync
+    /// Report failures without reducing them or looking for missing fsyncs
     #[arg(long)]
     no_shrink: bool,
 
-    /// How long to reduce each failure and to look for its missing sync
+    /// Time limit for reducing each failure and finding its missing fsyncs
     #[arg(long, value_name = "TIME", default_value = "60", value_parser = in_seconds, conflicts_with = "no_shrink")]
     reduce_for: f64,
 
@@ -73,14 +74,14 @@ pub struct CrashArgs {
     #[arg(long, value_name = "N")]
     threads: Option<usize>,
 
-    /// Output folder; each run gets its own subfolder
+    /// Output directory; each run gets its own subdirectory
     #[arg(long, value_name = "DIR", default_value = "histories/runs")]
     out: PathBuf,
 
     #[command(flatten)]
     output: Output,
 
-    /// The program and its arguments, in which {data} stands for the folder
+    /// The program and its arguments, in which {data} is replaced by the directory
     #[arg(value_name = "PROGRAM", last = true, required = true)]
     program: Vec<OsString>,
 }
@@ -108,7 +109,7 @@ impl CrashArgs {
     pub(crate) fn into_settings(self, argv: &[String]) -> Result<Settings, Refusal> {
         if !self.check.contains(DATA) {
             return Err(Refusal::wrong(
-                "--check: the command must contain {data}, the folder with the state to check",
+                "--check: the command must contain {data}, the directory with the files to check",
             ));
         }
         refuse_misspelled_output(&self.check)?;

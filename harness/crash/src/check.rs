@@ -144,9 +144,10 @@ impl<'a> Checker<'a> {
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
         let [data, output, log] =
             ["data", "output", "log"].map(|name| self.commands.path(&format!("{number}-{name}")));
-        save(&data).map_err(cannot("write a state to the temporary folder"))?;
+        save(&data).map_err(cannot("write a state to the temporary directory"))?;
         if self.reads_output() {
-            fs::write(&output, &self.output[..printed]).map_err(cannot("write to the temporary folder"))?;
+            fs::write(&output, &self.output[..printed])
+                .map_err(cannot("write to the temporary directory"))?;
         }
 
         let (data_path, output_path) = (data.to_string_lossy(), output.to_string_lossy());

@@ -73,7 +73,7 @@ impl Commands {
         Ok(Commands {
             interrupt: stop_on_signal(),
             supervisor: Supervisor::start().map_err(Refusal::broken)?,
-            scratch: create_scratch().map_err(cannot("create a temporary folder"))?,
+            scratch: create_scratch().map_err(cannot("create a temporary directory"))?,
             orphans: Mutex::new(Orphans::adopt().map_err(cannot("adopt the daemons of commands"))?),
         })
     }

@@ -23,6 +23,17 @@ pub(crate) struct Explorer<'a> {
     pub(crate) seed: u64,
 }
 
+/// Why the states of a recording are checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose<'a> {
+    /// To find failures, each of which is announced.
+    Search,
+    /// To see whether added syncs prevent this kind of failure. One such failure is enough to stop.
+    VerifyKind(&'a str),
+    /// To see which failures remain with added syncs.
+    VerifyAll,
+}
+
 /// The result of checking the states of a recording.
 #[derive(Default)]
 pub(crate) struct Explored {
@@ -106,12 +117,12 @@ impl Tally {
 }
 
 impl Explorer<'_> {
-    /// Checks up to `max_states` states. If a kind of failure is `wanted`, it stops at the first such failure.
+    /// Checks up to `max_states` states.
     pub(crate) fn explore(
         &self,
         recording: &Recording,
         max_states: usize,
-        wanted: Option<&str>,
+        purpose: Purpose<'_>,
     ) -> Result<Explored, Refusal> {
         self.board.state(|| "building states".to_owned());
         let selection = states::select(recording, self.checker, max_states, self.seed);
@@ -119,8 +130,8 @@ impl Explorer<'_> {
 
         let tally = Mutex::new(Tally::default());
         let lock = || tally.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_done =
-            || self.checker.is_stopped() || wanted.is_some_and(|kind| lock().groups.contains_key(kind));
+        let is_found = || matches!(purpose, Purpose::VerifyKind(kind) if lock().groups.contains_key(kind));
+        let is_done = || self.checker.is_stopped() || is_found();
 
         // One replay serves all threads, so only the states that are being checked are in memory.
         let mut replay = recording.replay();
@@ -139,9 +150,9 @@ impl Explorer<'_> {
             }
             if let Answer::Failed(complaint) = answer {
                 let is_new = !tally.groups.contains_key(&complaint.kind);
-                if is_new && wanted.is_none() && tally.groups.len() < MAX_KINDS {
+                if is_new && purpose == Purpose::Search && tally.groups.len() < MAX_KINDS {
                     self.board.line(&abridged(&format!(
-                        "found after op {}: {}",
+                        "found a failure after op {}: {}",
                         state.ops,
                         complaint.summary()
                     )));
@@ -150,9 +161,9 @@ impl Explorer<'_> {
                 let rank = Rank { lost_ops: outcome.lost_ops.len(), lost_bytes, position };
                 tally.add_failure(Group { states: 1, state, complaint, rank });
             }
-            self.board.state(|| match wanted {
-                None => format!("{}, {} failed", tally.progress(selected), tally.failed),
-                Some(_) => format!("{} with an added sync", tally.progress(selected)),
+            self.board.state(|| match purpose {
+                Purpose::Search => format!("{}, {} failed", tally.progress(selected), tally.failed),
+                _ => format!("{} with added fsyncs", tally.progress(selected)),
             });
             Ok(())
         })?;

@@ -7,7 +7,7 @@
 //!    covers each group of similar `moments`.
 //! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
 //! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
-//! 4. `report` turns that into the verdict, the text, the page and the folder.
+//! 4. `report` turns that into the verdict, the summary, the HTML report and the run directory.
 //!
 //! Left out: a second power failure during recovery, and other orders of the ops of concurrent threads.
 #![forbid(unsafe_code)]
@@ -35,12 +35,13 @@ use frontend::Board;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render;
+use itertools::Itertools as _;
 
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
 use crate::check::{Answer, Checker};
 use crate::commands::Commands;
-use crate::explore::{Example, Explorer, Group};
+use crate::explore::{Example, Explorer, Group, Purpose};
 use crate::record::Recorded;
 use crate::recording::Recording;
 use crate::remedy::Remedy;
@@ -55,7 +56,6 @@ const BLINDNESS_MOMENTS: usize = 8;
 pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let settings = args.into_settings(argv)?;
     faulty_disk::check_machine().map_err(Refusal::broken)?;
-    settings.output.print(&report::announcement(&settings))?;
 
     let began = Instant::now();
     let board = Board::new();
@@ -65,14 +65,14 @@ pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let mut cases = Vec::new();
     let result = examined.and_then(|report| {
         // A reader of CI must see what a valid run has not tested.
-        let reason = report.reason.clone().unwrap_or_else(|| report.notes.join("; "));
+        let reason = report.reason.clone().unwrap_or_else(|| report.notes.iter().join("; "));
         let case = cases.push_mut(TestCase::new(&settings.program_line(), report.verdict, &reason));
         case.took = began.elapsed();
         case.page = Some(report.page_path());
         if settings.output.json {
             render::json(&report)?;
         } else {
-            render::text(&report.text())?;
+            settings.output.print_summary(&report.details(), &report.summary())?;
         }
         Ok(report.verdict.into())
     });
@@ -108,10 +108,10 @@ fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(),
     let mut states = Vec::new();
     if recorded.cut.is_none() {
         let end = recording.replay().until(recording.steps.len());
-        states.push((end.files.image(), end.printed, "after the program has ended"));
+        states.push((end.files.image(), end.printed, "after the program has finished"));
     }
-    let before = "before the program has started, with an empty {output}. Let it accept that folder, or fill the \
-                  folder with --setup";
+    let before = "before the program has started, with an empty {output}. Make it accept that state, or \
+                  create the initial files with --setup";
     states.push((recording.start.image(), 0, before));
 
     for (image, printed, when) in states {
@@ -133,16 +133,21 @@ fn find_failures(
     settings: &Settings,
 ) -> Result<Findings, Refusal> {
     let recording = &recorded.recording;
-    let explored = explorer.explore(recording, settings.max_states, None)?;
+    let explored = explorer.explore(recording, settings.max_states, Purpose::Search)?;
     let mut kinds = Vec::new();
     for group in explored.groups.iter().take(MAX_KINDS) {
-        explorer.board.phase(&format!("examining failure {}", kinds.len() + 1));
+        explorer.board.phase(&format!("reducing failure {}", kinds.len() + 1));
         explorer.checker.set_budget(settings.reduce_for);
         kinds.push(examine_failure(recorded, explorer, group, settings)?);
     }
+    explorer.checker.set_budget(settings.reduce_for);
+    let remedies = kinds.iter().map(|finding| &finding.remedy);
+    let combined = remedy::combine(remedies, recording, explorer, settings.max_states)?;
+    explorer.checker.set_budget(None);
+
     let blindness =
         if kinds.is_empty() { find_blindness(recorded, explorer, settings.max_states)? } else { None };
-    Ok(Findings { explored, kinds, blindness })
+    Ok(Findings { explored, kinds, combined, blindness })
 }
 
 /// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.
@@ -158,7 +163,7 @@ fn find_blindness(
     }
 
     // A program may delete what it has written, so the end alone need not demand anything.
-    explorer.board.phase("trying whether the check can fail");
+    explorer.board.phase("testing whether the check can fail");
     let at_first = blindness_at(&recording.critical_moments(), BLINDNESS_MOMENTS, recording, checker)?;
     if at_first != Some(Blindness::ToEverything) {
         return Ok(at_first);

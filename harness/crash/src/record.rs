@@ -136,7 +136,7 @@ fn record_once(
     let suffix = if sees_writeback { "" } else { "-again" };
     let [data, stdout, stderr, socket] =
         ["data", "stdout", "stderr", "disk"].map(|name| commands.path(&format!("{name}{suffix}")));
-    fs::create_dir(&data).map_err(cannot("create the data folder"))?;
+    fs::create_dir(&data).map_err(cannot("create the data directory"))?;
     set_up(settings, commands, &data)?;
 
     let mut disk_settings = faulty_disk::Settings::default();
@@ -144,7 +144,7 @@ fn record_once(
     disk_settings.sync_delay = Duration::ZERO;
     disk_settings.writes_back = false;
     disk_settings.sees_writeback = sees_writeback;
-    let disk = Disk::open(&data, &socket, disk_settings).map_err(cannot("load the data folder"))?;
+    let disk = Disk::open(&data, &socket, disk_settings).map_err(cannot("load the data directory"))?;
 
     let pipe = open_pipe(&stdout).map_err(cannot("create a pipe for the output"))?;
     let recorder = Arc::new(Mutex::new(Recorder {
@@ -167,8 +167,8 @@ fn record_once(
     })?;
     lock(&recorder).close();
     let was_outlived = matches!(ending, Ending::Exited(_)) && program.was_outlived();
-    let overflow = disk.has_overflowed().then(|| format!("{DATA} has outgrown the disk in memory"));
-    let flaw = disk.failure().map(|why| format!("the file system of the harness failed: {why}")).or(overflow);
+    let overflow = disk.has_overflowed().then(|| format!("{DATA} has outgrown the in-memory disk"));
+    let flaw = disk.failure().map(|why| format!("the harness's file system failed: {why}")).or(overflow);
     let mapped_files = disk.mapped_files();
     drop(program);
 
@@ -178,7 +178,7 @@ fn record_once(
         return Ok(None);
     }
     let cut = match ending {
-        _ if recorder.is_full() => Some(format!("its ops take more than {} MiB", MAX_RECORDED >> 20)),
+        _ if recorder.is_full() => Some(format!("its recording exceeds {} MiB", MAX_RECORDED >> 20)),
         _ if recorder.has_too_much_output() => Some(Ending::TooMuchOutput.to_string()),
         Ending::Exited(status) if status.success() || flaw.is_some() => None,
         Ending::Exited(_) => {

@@ -21,6 +21,8 @@ pub(crate) struct Step {
     pub(crate) action: Action,
     /// The file or folder that it changes, names or syncs.
     pub(crate) subject: Option<Inode>,
+    /// The path of the subject, by which the program knew it.
+    pub(crate) path: String,
     pub(crate) description: String,
     /// Such as `git#2: fsync`; empty if that is not known.
     pub(crate) caller: String,
@@ -48,6 +50,32 @@ pub(crate) enum Action {
     Other,
 }
 
+impl Action {
+    /// The name of the action in a sentence, as in `after the rename`.
+    pub(crate) fn noun(self) -> &'static str {
+        match self {
+            Action::Append | Action::Overwrite | Action::Store => "write",
+            Action::Truncate => "truncation",
+            Action::Grow => "extension",
+            Action::Chmod => "chmod",
+            Action::Create => "creation",
+            Action::Rename => "rename",
+            Action::Remove => "removal",
+            Action::Sync => "sync",
+            Action::Other => "change",
+        }
+    }
+
+    pub(crate) fn is_write(self) -> bool {
+        matches!(self, Action::Append | Action::Overwrite | Action::Store)
+    }
+
+    /// True if it can take away data that was there before.
+    pub(crate) fn is_destructive(self) -> bool {
+        matches!(self, Action::Truncate | Action::Rename | Action::Remove)
+    }
+}
+
 impl Step {
     /// A sync that the program would make right after this step. It would wait for it before it prints anything more.
     pub(crate) fn followed_by(&self, sync: Op) -> Step {
@@ -56,8 +84,15 @@ impl Step {
 
     /// Its description and its caller.
     pub(crate) fn line(&self) -> String {
-        let Step { description, caller, .. } = self;
-        if caller.is_empty() { description.clone() } else { format!("{description}  ({caller})") }
+        self.with_caller(&self.description)
+    }
+
+    pub(crate) fn with_caller(&self, description: &str) -> String {
+        if self.caller.is_empty() {
+            description.to_owned()
+        } else {
+            format!("{description}  ({})", self.caller)
+        }
     }
 }
 
@@ -73,13 +108,14 @@ pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
         let op = joined(pieces);
         let (action, subject) = classify(&files, &op);
         let description = files.describe_as(&op, cause.path.as_deref());
+        let path = path_of_subject(&files, &op, subject, cause);
         files.apply(&op, *time);
         let caller = if action == Action::Store {
-            "through a mapping, at some time since the last sync".to_owned()
+            "through mmap, at some time since the last sync".to_owned()
         } else {
             callers.describe(cause)
         };
-        steps.push(Step { op, action, subject, description, caller, time: *time, printed: *printed });
+        steps.push(Step { op, action, subject, path, description, caller, time: *time, printed: *printed });
     }
     steps
 }
@@ -95,6 +131,18 @@ fn joined(pieces: &[Reported]) -> Op {
         *whole = parts.collect::<Vec<_>>().concat().into();
     }
     op
+}
+
+/// Returns the path of the file that an op concerns, before the op is applied.
+fn path_of_subject(files: &FileSystem, op: &Op, subject: Option<Inode>, cause: &Cause) -> String {
+    match op {
+        Op::Create { name: Some(name), .. }
+        | Op::Link(_, name)
+        | Op::Rename(name, _)
+        | Op::Exchange(name, _)
+        | Op::Remove(name) => files.path_of(name),
+        _ => cause.path.clone().or_else(|| Some(files.path(subject?))).unwrap_or_default(),
+    }
 }
 
 fn classify(files: &FileSystem, op: &Op) -> (Action, Option<Inode>) {

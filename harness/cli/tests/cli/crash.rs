@@ -163,7 +163,7 @@ fn save_with_file_sync_loses_only_the_last_save() {
     }
     let report = save("invalid", "sync-file");
     assert_eq!(of_failures(&report, "lost"), json!([["rename settings.new to settings"]]));
-    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data folder");
+    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data directory");
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn sqlite_full_loses_the_last_commit() {
     }
     let report = sqlite("invalid", "FULL");
     assert_eq!(of_failures(&report, "lost"), json!([["remove db-journal"]]));
-    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data folder");
+    assert_eq!(report["failures"][0]["missing_syncs"][0]["sync"], "sync the data directory");
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn equal_files_are_checked_again_after_more_output() {
         "echo new > {data}/file; sync {data}/file; echo saved; rm {data}/file; echo new > {data}/file";
     let report = report("invalid", &[], "! test -s {output} || test -e {data}/file", script);
     assert_eq!(of_failures(&report, "lost_ops"), json!([[]]), "a kill after the removal is enough");
-    assert_contains(&report["failures"][0]["remedy"], "no sync helps");
+    assert_contains(&report["failures"][0]["remedy"], "no fsync helps");
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn remedy_has_all_syncs_that_one_kind_needs() {
     let script = "echo new > {data}/next; mv {data}/next {data}/file; echo saved";
     let report = report("invalid", &[], FILE_SURVIVES, script);
     let syncs =
-        json!([{ "sync": "sync next", "after_op": 2 }, { "sync": "sync the data folder", "after_op": 3 }]);
+        json!([{ "sync": "sync next", "after_op": 2 }, { "sync": "sync the data directory", "after_op": 3 }]);
     assert_eq!(of_failures(&report, "missing_syncs"), json!([syncs]));
 }
 
@@ -349,7 +349,7 @@ fn failure_is_not_confirmed_by_a_check_without_answer() {
         return;
     }
     let check = format!("if {IS_EMPTY}; then mkdir once || yes; exit 1; fi");
-    assert_contains(&report("unknown", &[], &check, WRITE)["reason"], "the check gave no answer");
+    assert_contains(&report("unknown", &[], &check, WRITE)["reason"], "the check did not finish");
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn sample_says_so_and_shrinks_to_one_sector() {
     let report = report("invalid", &flags, check, script);
     assert_eq!(report["states"], json!({ "checked": 1, "failed": 1, "complete": false }));
     assert_eq!(of_failures(&report, "lost"), json!([["bytes 32256 to 32766 of file"]]));
-    assert_contains(&report["coverage"]["left_out"], "outside of the sample");
+    assert_contains(&report["coverage"]["left_out"], "outside the sample");
     assert_eq!(report["coverage"]["facts"]["crash_state"], report["states"]["checked"]);
 }
 
@@ -447,7 +447,7 @@ fn wrong_commands_are_refused() {
             WRITE,
             "fails without any power failure",
         ),
-        (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has ended\n  new"),
+        (&[], "! grep -s new {data}/file", WRITE, "(exit 1), after the program has finished\n  new"),
         (&[], "test -e {data}/file", WRITE, "before the program has started"),
         (
             &[],
@@ -483,7 +483,7 @@ fn endless_check_is_unknown() {
     }
     // The limit on output ends it in the same way as the timeout, which a busy machine could reach in any check.
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
-    assert_contains(&report["reason"], "the check gave no answer");
+    assert_contains(&report["reason"], "the check did not finish");
 
     let output = Place::new().output(&["--check-timeout", "0.1"], "sleep 600 # {data}", WRITE);
     assert!(String::from_utf8_lossy(&output.stderr).contains("still running after 0.1 s"), "{output:?}");

@@ -1,63 +1,117 @@
-//! What a run shows and what it does not: its verdict, coverage, notes and remedies.
+//! What a run shows and what it does not: its verdict, coverage and notes.
 
-use engine::{Coverage, Fact, Verdict};
+use std::fmt;
+
+use engine::{Coverage, Fact, Synopsis, Verdict};
 use faulty_disk::model::{NameModel, Sector};
+use serde::{Serialize, Serializer};
 
-use super::{Blindness, Finding, Findings, count};
+use super::failure::Failure;
+use super::{Blindness, Findings, States, count};
 use crate::args::{DATA, OUTPUT, Settings};
 use crate::check::Checker;
 use crate::explore::Explored;
 use crate::record::Recorded;
-use crate::remedy::{AddedSync, Remedy};
 use crate::states::Moments;
 
-/// A failure is a violation whatever else went wrong. Without one, all doubts count.
-pub(super) fn verdict(
+pub(super) struct Conclusion {
+    pub(super) verdict: Verdict,
+    /// The synopsis in one line, for `--json` and JUnit. None if the verdict is valid.
+    pub(super) reason: Option<String>,
+    pub(super) synopsis: Synopsis,
+}
+
+/// Something that a run or its report leaves out.
+pub(crate) struct Note {
+    /// `not tested` or `not shown`.
+    pub(super) label: &'static str,
+    pub(super) text: String,
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.label, self.text)
+    }
+}
+
+impl Serialize for Note {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// A confirmed failure is a violation, whatever else went wrong. Without one, any doubt makes the verdict unknown.
+pub(super) fn conclude(
     recorded: &Recorded,
     findings: &Findings,
+    failures: &[Failure],
+    states: &States,
     checker: &Checker<'_>,
-) -> (Verdict, Option<String>) {
-    let explored = &findings.explored;
-    if let Some(finding) = findings.kinds.iter().find(|finding| finding.is_certain) {
-        let complaint = &finding.example.complaint;
-        let said =
-            if complaint.message.is_empty() { &complaint.ending.to_string() } else { &complaint.message };
-        let states = count(explored.checked, "state");
-        let for_example = if explored.groups.len() > 1 { ", for example" } else { "" };
-        return (
-            Verdict::Invalid,
-            Some(format!("the check fails in {} of {states}{for_example}: {said}", explored.failed)),
-        );
+) -> Conclusion {
+    if let Some(failure) = failures.iter().find(|failure| failure.certain) {
+        return violation(failure, states, findings.explored.groups.len());
     }
+    if let Some(doubt) = doubt(recorded, findings, checker) {
+        return doubt;
+    }
+    let mut synopsis =
+        Synopsis::new(format!("the check passes after a power failure, in {}", states.describe()));
+    let operations = count(recorded.recording.steps.len(), "file operation");
+    synopsis.add_sentence(&format!("the program ran once, with {operations}"));
+    Conclusion { verdict: Verdict::Valid, reason: None, synopsis }
+}
 
-    let doubt = if let Some(flaw) = &recorded.flaw {
-        flaw.clone()
+fn violation(failure: &Failure, states: &States, kinds: usize) -> Conclusion {
+    let share = |noun| format!("the check fails in {} of {}", states.failed, count(states.checked, noun));
+    let mut synopsis = Synopsis::new(format!("after a power failure, {}", failure.symptom()));
+    synopsis.add_sentence(&failure.explanation);
+    synopsis.add_sentence(&share("simulated disk state"));
+
+    let said = if failure.message.is_empty() { &failure.ending } else { &failure.message };
+    let for_example = if kinds > 1 { ", for example" } else { "" };
+    let reason = format!("{}{for_example}: {said}", share("state"));
+    Conclusion { verdict: Verdict::Invalid, reason: Some(reason), synopsis }
+}
+
+fn doubt(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<Conclusion> {
+    let explored = &findings.explored;
+    let complaint = findings.kinds.first().map(|finding| &finding.example.complaint);
+    Some(if let Some(flaw) = &recorded.flaw {
+        unknown("the recording failed", Some(flaw), None)
     } else if checker.is_interrupted() {
-        "interrupted".to_owned()
-    } else if let Some(Finding { example, .. }) = findings.kinds.first() {
-        if example.complaint.is_undecided {
-            format!("the check gave no answer ({}); see --check-timeout", example.complaint.ending)
-        } else {
-            "the check failed, but passed when it was repeated on the same state; if checks share a port or a \
-             file, use --threads 1"
-                .to_owned()
-        }
+        unknown("interrupted", None, None)
+    } else if let Some(complaint) = complaint.filter(|complaint| complaint.is_undecided) {
+        let detail = format!("it was killed: {}", complaint.ending);
+        unknown("the check did not finish", Some(&detail), Some("fix the check, or raise --check-timeout"))
+    } else if complaint.is_some() {
+        let detail = "it failed once, but passed when it was repeated on the same state";
+        let hint = "if checks share a port or a file, use --threads 1";
+        unknown("the check is flaky", Some(detail), Some(hint))
     } else if let Some(cut) = &recorded.cut {
-        format!("the program did not finish ({cut})")
+        unknown("the program did not finish", Some(&format!("it was stopped: {cut}")), None)
     } else if !recorded.has_states() {
-        format!("the program changed nothing in {DATA}; pass that folder among its arguments")
+        let hint = format!("pass {DATA} to the program as the directory to write to");
+        unknown(&format!("the program changed nothing in {DATA}"), None, Some(&hint))
     } else if !explored.is_complete && explored.lossy == 0 {
-        "no state of the sample has lost a write; raise --max-states".to_owned()
+        unknown("no sampled state lost a write", None, Some("raise --max-states"))
     } else if findings.blindness == Some(Blindness::ToEverything) {
-        format!(
-            "the check cannot fail: it also passes if all writes are lost, and if all files are overwritten. Look for a \
-             pipe or a later command that hides its exit code, and for data outside {DATA}. If it fails only at rare \
-             moments, raise --max-states"
-        )
+        let detail = "it also passes if all writes are lost, and if all files are overwritten";
+        let hint = format!(
+            "look for a pipe or a later command that hides its exit code, and for data outside {DATA}. If it \
+             fails only at rare moments, raise --max-states"
+        );
+        unknown("the check cannot fail", Some(detail), Some(&hint))
     } else {
-        return (Verdict::Valid, None);
-    };
-    (Verdict::Unknown, Some(doubt))
+        return None;
+    })
+}
+
+fn unknown(headline: &str, detail: Option<&str>, hint: Option<&str>) -> Conclusion {
+    let mut synopsis = Synopsis::new(headline);
+    synopsis.add_sentence(detail.unwrap_or_default());
+    synopsis.hint = hint.map(str::to_owned);
+    let parts: Vec<&str> = [Some(headline), detail, hint].into_iter().flatten().collect();
+    Conclusion { verdict: Verdict::Unknown, reason: Some(parts.join("; ")), synopsis }
 }
 
 /// What was checked, and what the flags have left out.
@@ -71,10 +125,10 @@ pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
     coverage.add(Fact::STATE_WITH_LOSS, explored.lossy as u64);
 
     if !explored.is_complete && explored.checked == explored.selected {
-        coverage.leave_out("states outside of the sample (--max-states)");
+        coverage.leave_out("states outside the sample (--max-states)");
     }
     if settings.rules.names == NameModel::Journal {
-        coverage.leave_out("names that survive out of order (--crash-model posix)");
+        coverage.leave_out("reordered directory changes (--crash-model posix)");
     }
     if settings.rules.sector == Sector::Page {
         coverage.leave_out("torn pages (--sector 512)");
@@ -83,116 +137,89 @@ pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
 }
 
 /// What else the verdict does not cover.
-pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<String> {
-    let explored = &findings.explored;
+pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     if !recorded.has_states() {
         return notes;
     }
-    if explored.groups.len() > findings.kinds.len() {
-        let more = count(explored.groups.len() - findings.kinds.len(), "more kind");
-        notes.push(format!("not shown: {more} of failure"));
+    let hidden = findings.explored.groups.len() - findings.kinds.len();
+    if hidden > 0 {
+        notes.push(Note { label: "not shown", text: format!("{} of failure", count(hidden, "more kind")) });
     }
+    let untested = [
+        untested_states(&findings.explored, checker),
+        unrecorded(recorded),
+        Vec::from_iter(untested_durability(recorded, findings, checker)),
+    ];
+    notes.extend(untested.into_iter().flatten().map(|text| Note { label: "not tested", text }));
+    notes
+}
+
+fn untested_states(explored: &Explored, checker: &Checker<'_>) -> Vec<String> {
+    let mut untested = Vec::new();
     if explored.checked < explored.selected {
-        let why = if checker.is_interrupted() { "the interrupt" } else { "several checks without an answer" };
-        notes.push(format!(
-            "not tested: {}, after {why}",
-            count(explored.selected - explored.checked, "state")
-        ));
+        let why = if checker.is_interrupted() {
+            "the run was interrupted"
+        } else {
+            "several checks did not finish"
+        };
+        untested.push(format!("{}, because {why}", count(explored.selected - explored.checked, "state")));
     }
     let Moments { total, skipped, groups, skipped_groups } = explored.moments;
     if skipped > 0 {
         let covered = groups - skipped_groups;
-        notes.push(format!(
-            "not tested: {skipped} of {total} crash points; the sample covers {covered} of {} of similar points",
+        untested.push(format!(
+            "{skipped} of {total} crash points; the sample covers {covered} of {} of similar points",
             count(groups, "group")
         ));
     }
-    if let [first, others @ ..] = &recorded.recording.mapped_files[..] {
+    untested
+}
+
+/// Lists what the program did that the recording lacks.
+fn unrecorded(recorded: &Recorded) -> Vec<String> {
+    let recording = &recorded.recording;
+    let mut untested = Vec::new();
+    if let [first, others @ ..] = &recording.mapped_files[..] {
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        notes.push(format!(
-            "not tested: the order of stores into the mapped file {first}{more}; they are seen only at each sync"
+        untested.push(format!(
+            "the order of stores into the mapped file {first}{more}; they are seen only at each sync"
         ));
     }
     if let Some(cut) = &recorded.cut {
-        let ops = recorded.recording.steps.len();
-        notes.push(format!("not tested: what the program does after op {ops} ({cut})"));
+        untested.push(format!("what the program does after op {} ({cut})", recording.steps.len()));
     }
     if recorded.was_outlived {
-        notes.push(
-            "not tested: what the program's other processes do after it has exited; they were killed then"
-                .to_owned(),
-        );
+        untested.push("the program's other processes, which were killed when it exited".to_owned());
     }
-    let recording = &recorded.recording;
     if recording.uncertain_ops() > 0 {
-        notes.push(format!(
-            "not tested: power failures before op {}, since a signal interrupted a call of `sync` or `syncfs`",
+        untested.push(format!(
+            "power failures before op {}, because a signal interrupted a call to `sync` or `syncfs`",
             recording.uncertain_ops()
         ));
     }
-    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up afterwards.
-    let last_sync = recording.steps.iter().rfind(|step| step.op.is_sync()).or(recording.steps.last());
-    let [before, until_sync] =
-        [recording.steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));
-    let is_output_late = before == until_sync && recorded.output[until_sync..].trim_ascii().contains(&b'\n');
-    if !checker.reads_output() {
-        notes.push(format!(
-            "not tested: whether acknowledged writes survive, since the check has no {OUTPUT}"
-        ));
-    } else if recorded.output.is_empty() {
-        notes.push(
-            "not tested: whether acknowledged writes survive, since the program printed nothing".to_owned(),
-        );
-    } else if is_output_late {
-        notes.push(
-            "not tested: whether writes are acknowledged too early, since the output came after the last sync; flush each line".to_owned(),
-        );
-    } else if findings.blindness == Some(Blindness::ToLosses) {
-        notes.push(
-            "not tested: whether acknowledged writes survive, since the check also passes if all are lost"
-                .to_owned(),
-        );
-    }
-    notes
+    untested
 }
 
-pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
-    let describe_sync = |sync: &AddedSync| {
-        let similar = match sync.similar {
-            0 => String::new(),
-            similar => format!(" and {}", count(similar, "similar op")),
-        };
-        format!("{} after op {}{similar}", sync.description, sync.after + 1)
-    };
-    match remedy {
-        Remedy::Syncs { syncs, is_complete, leaves_failures, precedes_stores } => {
-            let syncs: Vec<String> = syncs.iter().map(describe_sync).collect();
-            let states = if *is_complete { "all states" } else { "a sample of states" };
-            let rest = if *leaves_failures { "; another failure remains" } else { "" };
-            let order = if *precedes_stores { ", and make the next stores into mappings only after that" } else { "" };
-            Some(format!("{}{order} (prevents this failure in {states}{rest})", syncs.join(", and ")))
-        }
-        Remedy::NothingLost { has_mappings: true } => {
-            Some("no sync helps, since the failure needs no loss; make the change atomic".to_owned())
-        }
-        Remedy::NothingLost { has_mappings: false } => {
-            Some("no sync helps, since a kill at this moment leaves the same files; make the change atomic".to_owned())
-        }
-        Remedy::SyncEverything => {
-            Some("a sync after every op prevents it in the states that were tried, but no short list of syncs was found".to_owned())
-        }
-        Remedy::NoSync => Some(
-            "no added sync prevented it, not even one after every op; recovery must detect incomplete writes, or the \
-             change must be atomic"
-                .to_owned(),
-        ),
-        Remedy::HiddenByMapping => Some(
-            "probably, sync the mapped file after its stores and before they are acknowledged or relied on (not \
-             verified, since the time of a store is not seen)"
-                .to_owned(),
-        ),
-        Remedy::OutOfTime => Some("not found in time; see --reduce-for".to_owned()),
-        Remedy::NotSearched => None,
+/// Says why the check could not notice the loss of an acknowledged write, if it couldn't.
+fn untested_durability(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<String> {
+    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up afterwards.
+    let steps = &recorded.recording.steps;
+    let last_sync = steps.iter().rfind(|step| step.op.is_sync()).or(steps.last());
+    let [before, until_sync] = [steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));
+    let is_output_late = before == until_sync && recorded.output[until_sync..].trim_ascii().contains(&b'\n');
+
+    let survival = "whether acknowledged writes survive";
+    if !checker.reads_output() {
+        Some(format!("{survival}, because the check has no {OUTPUT}"))
+    } else if recorded.output.is_empty() {
+        Some(format!("{survival}, because the program printed nothing"))
+    } else if is_output_late {
+        let why = "the output came after the last sync; flush each line";
+        Some(format!("whether writes are acknowledged too early, because {why}"))
+    } else if findings.blindness == Some(Blindness::ToLosses) {
+        Some(format!("{survival}, because the check also passes if all are lost"))
+    } else {
+        None
     }
 }

@@ -1,29 +1,31 @@
-//! The verdict and its evidence, as `--json` prints them, and the folder of the run.
+//! The verdict and its evidence, as `--json` prints them, and the run directory.
 
 mod conclusions;
+mod failure;
+mod fix;
 mod page;
-mod text;
+mod summary;
 mod trace;
 
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, Verdict};
+use engine::{Coverage, Folder, Synopsis, Verdict};
 use frontend::exit::Refusal;
-use frontend::flags::quote;
 use frontend::render::without_controls;
 use serde::Serialize;
 
-use self::conclusions::{coverage, describe_remedy, notes, verdict};
-pub(crate) use self::text::announcement;
+use self::conclusions::{Conclusion, Note, conclude, coverage, notes};
+use self::failure::{Failure, MissingSync};
+use self::fix::Fix;
 use self::trace::Row;
-use crate::args::{DATA, OUTPUT, Settings};
+use crate::args::Settings;
 use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
 use crate::record::Recorded;
-use crate::remedy::{AddedSync, Remedy};
+use crate::remedy::{CombinedSyncs, Remedy};
 use crate::states::Moments;
 
 /// What the checks have found.
@@ -32,6 +34,7 @@ pub(crate) struct Findings {
     pub(crate) explored: Explored,
     /// The first kinds of failure.
     pub(crate) kinds: Vec<Finding>,
+    pub(crate) combined: Option<CombinedSyncs>,
     /// What the check does not notice, if it has passed all states.
     pub(crate) blindness: Option<Blindness>,
 }
@@ -70,11 +73,17 @@ pub(crate) struct Report {
     /// How often the check ran, including the runs that shrink failures and verify syncs.
     checks: usize,
     failures: Vec<Failure>,
-    pub(crate) notes: Vec<String>,
+    /// The syncs to add for all failures together.
+    missing_syncs: Vec<MissingSync>,
+    pub(crate) notes: Vec<Note>,
     coverage: Coverage,
     folder: PathBuf,
     commands: Commands,
-    /// The ops, for a page without a failure.
+    #[serde(skip)]
+    synopsis: Synopsis,
+    #[serde(skip)]
+    fix: Option<Fix>,
+    /// The ops, for a report without a failure.
     #[serde(skip)]
     trace: Vec<Row>,
 }
@@ -95,38 +104,6 @@ struct Commands {
     repeat: String,
 }
 
-#[derive(Serialize)]
-struct Failure {
-    /// The main line of the check's output, the end of that output, and how the check ended.
-    message: String,
-    check_output: String,
-    ending: String,
-    certain: bool,
-    states: usize,
-    /// The power fails after the op with this number.
-    after_op: usize,
-    lost_ops: Vec<u64>,
-    /// The lost names and bytes, in words.
-    lost: Vec<String>,
-    /// The syncs that prevent it, and a sentence about them or about their absence.
-    missing_syncs: Vec<MissingSync>,
-    remedy: Option<String>,
-    folder: PathBuf,
-    check_again: String,
-    #[serde(skip)]
-    summary: String,
-    #[serde(skip)]
-    trace: Vec<Row>,
-    #[serde(skip)]
-    short_trace: Vec<Row>,
-}
-
-#[derive(Serialize)]
-struct MissingSync {
-    sync: String,
-    after_op: usize,
-}
-
 impl Report {
     pub(crate) fn new(
         settings: &Settings,
@@ -135,12 +112,12 @@ impl Report {
         checker: &Checker<'_>,
         folder: &Path,
     ) -> Report {
-        let (verdict, reason) = verdict(recorded, findings, checker);
+        let states = States::new(recorded, &findings.explored);
+        let failures = failure::describe_all(&findings.kinds, settings, recorded, folder);
+        let Conclusion { verdict, reason, synopsis } =
+            conclude(recorded, findings, &failures, &states, checker);
+        let syncs = findings.combined.iter().flat_map(|combined| &combined.syncs);
         let steps = &recorded.recording.steps;
-        let Explored { checked, failed, is_complete, .. } = findings.explored;
-        let failure = |(number, finding)| {
-            Failure::new(finding, settings, recorded, folder.join(format!("failure-{number}")))
-        };
         Report {
             verdict,
             reason,
@@ -150,22 +127,18 @@ impl Report {
             sector: settings.rules.sector.bytes(),
             ops: steps.len(),
             syncs: steps.iter().filter(|step| step.op.is_sync()).count(),
-            states: States {
-                checked,
-                failed,
-                complete: is_complete
-                    && recorded.recording.uncertain_ops() == 0
-                    && recorded.recording.mapped_files.is_empty(),
-                is_sample: !is_complete,
-            },
+            states,
             crash_points: findings.explored.moments,
             checks: checker.runs(),
-            failures: (1..).zip(&findings.kinds).map(failure).collect(),
+            failures,
+            missing_syncs: syncs.map(MissingSync::new).collect(),
             notes: notes(recorded, findings, checker),
             coverage: coverage(settings, &findings.explored),
             folder: folder.to_owned(),
             commands: Commands { repeat: settings.repeat.clone() },
-            trace: trace::of_program(recorded, page::MAX_OPS),
+            synopsis,
+            fix: findings.combined.as_ref().map(Fix::new),
+            trace: trace::of_program(recorded, page::MAX_FULL_ROWS),
         }
     }
 
@@ -186,7 +159,7 @@ impl Report {
                 example.outcome.image.save(&failure.folder.join("data"))?;
                 fs::write(failure.folder.join("output"), &recorded.output[..example.moment.printed])
             };
-            save().map_err(cannot("keep the state of a failure"))?;
+            save().map_err(cannot("save the files of a failure"))?;
         }
 
         let mut ops = String::new();
@@ -206,46 +179,40 @@ impl Report {
         Ok(folder.write_json(Folder::RESULTS, self)?)
     }
 
-    /// Such as `all 12 states`.
-    fn checked_states(&self) -> String {
-        let states = count(self.states.checked, "state");
-        match (self.states.complete, self.states.checked) {
-            (_, 0) => "no states".to_owned(),
-            (true, 1) => "the only state".to_owned(),
-            (true, _) => format!("all {states}"),
-            (false, _) if self.states.is_sample => format!("a sample of {states}"),
-            (false, _) => states,
-        }
+    /// Returns the failures without their duplicates, the confirmed ones first.
+    fn distinct_failures(&self) -> Vec<&Failure> {
+        let mut distinct: Vec<&Failure> = self.failures.iter().filter(|one| one.same_as.is_none()).collect();
+        distinct.sort_by_key(|failure| !failure.certain);
+        distinct
+    }
+
+    fn duplicates_of(&self, failure: &Failure) -> impl Iterator<Item = &Failure> {
+        let original = Some(failure.number);
+        self.failures.iter().filter(move |other| other.same_as == original)
     }
 }
 
-impl Failure {
-    fn new(finding: &Finding, settings: &Settings, recorded: &Recorded, folder: PathBuf) -> Failure {
-        let Example { moment, outcome, complaint, .. } = &finding.example;
-        let syncs = match &finding.remedy {
-            Remedy::Syncs { syncs, .. } => syncs.as_slice(),
-            _ => &[],
-        };
-        let missing =
-            |sync: &AddedSync| MissingSync { sync: sync.description.clone(), after_op: sync.after + 1 };
-        let lost_data = outcome.lost_data.iter().map(ToString::to_string);
-        let [data, output] = ["data", "output"].map(|name| quote(&folder.join(name).to_string_lossy()));
-        Failure {
-            message: complaint.message.clone(),
-            check_output: complaint.output.clone(),
-            ending: complaint.ending.to_string(),
-            summary: complaint.summary(),
-            certain: finding.is_certain,
-            states: finding.states,
-            after_op: moment.ops,
-            lost_ops: outcome.lost_ops.iter().copied().collect(),
-            lost: outcome.lost_names.iter().cloned().chain(lost_data).collect(),
-            missing_syncs: syncs.iter().map(missing).collect(),
-            remedy: describe_remedy(&finding.remedy),
-            folder,
-            check_again: settings.check.replace(DATA, &data).replace(OUTPUT, &output),
-            trace: trace::of_failure(recorded, &finding.example, syncs, page::MAX_OPS),
-            short_trace: trace::of_failure(recorded, &finding.example, syncs, text::MAX_OPS),
+impl States {
+    fn new(recorded: &Recorded, explored: &Explored) -> States {
+        let recording = &recorded.recording;
+        let is_fully_recorded = recording.uncertain_ops() == 0 && recording.mapped_files.is_empty();
+        States {
+            checked: explored.checked,
+            failed: explored.failed,
+            complete: explored.is_complete && is_fully_recorded,
+            is_sample: !explored.is_complete,
+        }
+    }
+
+    /// Such as `all 12 states`.
+    fn describe(&self) -> String {
+        let states = count(self.checked, "state");
+        match (self.complete, self.checked) {
+            (_, 0) => "no states".to_owned(),
+            (true, 1) => "the only state".to_owned(),
+            (true, _) => format!("all {states}"),
+            (false, _) if self.is_sample => format!("a sample of {states}"),
+            (false, _) => states,
         }
     }
 }

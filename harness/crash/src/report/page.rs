@@ -1,141 +1,192 @@
-//! The report as a page for a browser: one file without scripts, in which all text of users is escaped.
+//! The HTML report: one file without scripts, in which all strings from the user are escaped.
+//!
+//! The first screen has the headline, the fix, and the few ops that explain the first failure.
 
 use std::fmt::Write as _;
 
 use engine::Verdict;
 use frontend::page::{coverage_card, escape, frame};
 use frontend::render::abridged;
+use itertools::Itertools as _;
 
-use super::trace::Row;
-use super::{Failure, Report, count};
+use super::failure::Failure;
+use super::trace::{Mark, Row};
+use super::{Report, count};
 
-/// How many ops a list shows.
-pub(super) const MAX_OPS: usize = 60;
+/// How many rows of a trace are visible at first. With the gaps between them, they fit on the first screen.
+const MAX_ROWS: usize = 10;
+/// How many rows an expanded trace has.
+pub(super) const MAX_FULL_ROWS: usize = 100;
 /// How many lost names and files are listed for a failure.
 const MAX_LOST: usize = 20;
+/// A headline is cut after this many characters, so that it can't push the trace off the first screen.
+const MAX_HEADLINE: usize = 160;
 
 impl Report {
     pub(super) fn page(&self) -> String {
-        let headline = match self.verdict {
-            Verdict::Valid if self.states.complete => "The check passes after every power failure",
-            Verdict::Valid => "The check passes after each power failure that was tried",
-            Verdict::Invalid => "A power failure can leave files that fail the check",
-            Verdict::Unknown => "There is no verdict",
-        };
         let mut out = String::new();
-        if let Some(reason) = &self.reason {
-            let _ = writeln!(out, "<p class=\"sentence\">{}</p>", escaped(&capitalized(reason)));
+        let hint = self.synopsis.hint.as_ref().map(|hint| format!("{}.", capitalized(hint)));
+        let sentences = self.synopsis.sentences.iter().chain(&hint).join(" ");
+        let _ = writeln!(out, "<p class=\"sentence\">{}</p>", escaped(&sentences));
+        out.push_str(&self.fix_card());
+
+        for (place, failure) in self.distinct_failures().into_iter().enumerate() {
+            // The headline and the sentence have introduced the first failure of an invalid run.
+            if place > 0 || self.verdict != Verdict::Invalid {
+                let _ = writeln!(out, "<h2>Failure {}: {}</h2>", failure.number, escaped(&failure.title));
+                let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&failure.explanation));
+            }
+            out.push_str(&self.failure_card(failure));
         }
-        out.push_str(&self.answers());
+
+        out.push_str(&self.figures());
         if self.verdict != Verdict::Invalid {
             out.push_str(&coverage_card(&self.coverage));
         }
         out.push_str("<section class=\"remarks\">\n");
         for note in &self.notes {
-            let _ = writeln!(out, "<p>{}.</p>", escaped(&capitalized(note)));
+            let _ = writeln!(out, "<p>{}.</p>", escaped(&capitalized(&note.to_string())));
         }
         out.push_str("</section>\n");
-
-        for (number, failure) in (1..).zip(&self.failures) {
-            out.push_str(&failure_section(number, failure));
-        }
         if self.failures.is_empty() && !self.trace.is_empty() {
-            let _ = writeln!(
-                out,
-                "<h2>What the program did</h2>\n<div class=\"card\">{}</div>",
-                table(&self.trace)
-            );
+            let trace = table(&self.trace);
+            let _ = writeln!(out, "<h2>What the program did</h2>\n<div class=\"card\">{trace}</div>");
         }
         let _ = writeln!(
             out,
             "<h2>Commands</h2>\n<dl class=\"commands\"><dt>Repeat the run</dt><dd><code>{}</code></dd></dl>\n\
-             <p class=\"foot\">All ops are listed in ops.txt, next to this page.</p>",
+             <p class=\"foot\"><a href=\"ops.txt\">ops.txt</a> lists all operations.</p>",
             escape(&self.commands.repeat)
         );
-        let title = format!("Power failures: {}", abridged(&self.program));
-        frame(&title, self.verdict, headline, include_str!("page.css"), &out)
+
+        let title = format!("Power failures: {}", shortened(&self.program));
+        let headline = capitalized(&shortened(&self.synopsis.headline));
+        frame(&title, self.verdict, &headline, include_str!("page.css"), &out)
     }
 
-    /// The figures at the top.
-    fn answers(&self) -> String {
+    /// Returns the list of fsyncs to add, and the advice for the failures that no fsync prevents.
+    fn fix_card(&self) -> String {
+        let mut out = String::new();
+        if let Some(fix) = &self.fix {
+            let items = fix.calls.iter().map(|call| format!("<li>{}</li>", escaped(call))).join("");
+            let _ = writeln!(out, "<p>{}.</p><ol>{items}</ol>", escaped(&capitalized(&fix.heading)));
+        }
+        let failures = self.distinct_failures();
+        for advice in failures.iter().filter_map(|failure| failure.advice()).unique() {
+            let concerned = failures.iter().filter(|failure| failure.advice() == Some(advice));
+            let text = if concerned.clone().count() == failures.len() {
+                capitalized(advice)
+            } else {
+                format!("Failure {}: {advice}", concerned.map(|failure| failure.number).join(" and "))
+            };
+            let _ = writeln!(out, "<p>{}.</p>", escaped(&text));
+        }
+        if out.is_empty() {
+            return out;
+        }
+        format!("<section class=\"card fix\"><h2>How to fix it</h2>\n{out}</section>\n")
+    }
+
+    fn failure_card(&self, failure: &Failure) -> String {
+        let mut out =
+            format!("<div class=\"card failure\">\n<div>{}\n", table(&failure.trace.rows(MAX_ROWS)));
+        if failure.trace.len() > MAX_ROWS {
+            let full = table(&failure.trace.rows(MAX_FULL_ROWS));
+            let _ = writeln!(out, "<details><summary>More operations</summary>{full}</details>");
+        }
+
+        out.push_str("</div>\n<div class=\"details\">\n<h3>Lost in the power failure</h3>");
+        for lost in failure.lost.iter().take(MAX_LOST) {
+            let _ = writeln!(out, "<pre>{}</pre>", escaped(lost));
+        }
+        match failure.lost.len() {
+            0 => out.push_str("<p>Nothing.</p>\n"),
+            lost if lost > MAX_LOST => out.push_str("<p>results.json lists the rest.</p>\n"),
+            _ => {}
+        }
+        for alike in [failure].into_iter().chain(self.duplicates_of(failure)) {
+            let doubt = if alike.certain { "" } else { ", not confirmed" };
+            let output = alike.check_output.lines().map(escaped).join("\n");
+            let _ = writeln!(
+                out,
+                "<h3>Output of the check (failure {}: {}, in {}{doubt})</h3><pre>{}</pre>",
+                alike.number,
+                escaped(&alike.ending),
+                count(alike.states, "state"),
+                if output.is_empty() { "(none)" } else { &output }
+            );
+        }
+        let _ = writeln!(
+            out,
+            "<h3>Check these files again</h3><dl class=\"commands\"><dd><code>{}</code></dd></dl>\n</div>\n</div>",
+            failure.check_again.lines().map(escape).join("<br>")
+        );
+        out
+    }
+
+    /// Returns the numbers that describe the whole run.
+    fn figures(&self) -> String {
         let (mood, failed) = match (self.verdict, self.states.failed) {
             (Verdict::Valid, _) => ("good", "None".to_owned()),
             (_, 0) => ("", "None".to_owned()),
             (Verdict::Invalid, failed) => ("bad", failed.to_string()),
             (_, failed) => ("warning", failed.to_string()),
         };
-        let answers = [
-            (mood, "States that fail the check", failed, format!("Checked {}.", self.checked_states())),
-            ("", "Recorded", count(self.ops, "op"), format!("With {}.", count(self.syncs, "sync"))),
-            ("", "Crash model", self.crash_model.to_owned(), format!("Sectors of {} bytes.", self.sector)),
+        let figures = [
+            (mood, "States that fail the check", failed, format!("Checked {}.", self.states.describe())),
+            (
+                "",
+                "Recorded",
+                count(self.ops, "file operation"),
+                format!("With {}.", count(self.syncs, "sync")),
+            ),
+            ("", "Crash model", self.crash_model.to_owned(), format!("With {}-byte sectors.", self.sector)),
         ];
         let mut out = "<section class=\"card answers\">\n".to_owned();
-        for (mood, question, answer, detail) in answers {
-            let _ = writeln!(
-                out,
-                "<div class=\"{mood}\"><h2>{question}</h2><b>{answer}</b><p>{detail}</p></div>"
-            );
+        for (mood, label, value, detail) in figures {
+            let _ =
+                writeln!(out, "<div class=\"{mood}\"><h2>{label}</h2><b>{value}</b><p>{detail}</p></div>");
         }
         out + "</section>\n"
     }
 }
 
-fn failure_section(number: usize, failure: &Failure) -> String {
-    let doubt = if failure.certain { "" } else { " It is not confirmed." };
-    let mut out = format!(
-        "<h2>Failure {number}: {}</h2>\n<p class=\"facts\">Found in {}; this one loses least.{doubt}</p>\n\
-         <div class=\"card failure\">\n<div>{}</div>\n<div class=\"details\">\n",
-        escaped(&failure.summary),
-        count(failure.states, "state"),
-        table(&failure.trace)
-    );
-    if let Some(remedy) = &failure.remedy {
-        let _ = writeln!(out, "<h3>Remedy</h3><p>{}.</p>", escaped(&capitalized(remedy)));
-    }
-
-    out.push_str("<h3>Lost</h3>");
-    for lost in failure.lost.iter().take(MAX_LOST) {
-        let _ = writeln!(out, "<pre>{}</pre>", escaped(lost));
-    }
-    match failure.lost.len() {
-        0 => out.push_str("<p>Nothing.</p>\n"),
-        lost if lost > MAX_LOST => out.push_str("<p>More is listed in results.json.</p>\n"),
-        _ => {}
-    }
-    if !failure.check_output.is_empty() {
-        let lines: Vec<String> = failure.check_output.lines().map(escaped).collect();
-        let _ = writeln!(out, "<h3>Output of the check</h3><pre>{}</pre>", lines.join("\n"));
-    }
-    let _ = writeln!(
-        out,
-        "<h3>Check this state again</h3><dl class=\"commands\"><dd><code>{}</code></dd></dl>\n</div>\n</div>",
-        failure.check_again.lines().map(escape).collect::<Vec<_>>().join("<br>")
-    );
-    out
-}
-
 fn table(rows: &[Row]) -> String {
     let mut out = "<table class=\"trace\">\n".to_owned();
     for row in rows {
-        let (class, text, mark) = match row {
-            Row::Op { description, fate, .. } if !fate.is_empty() => ("lost", description.clone(), *fate),
-            Row::Op { description, is_sync: true, .. } => ("sync", description.clone(), ""),
-            Row::Op { description, .. } => ("kept", description.clone(), ""),
+        let (class, text, remark) = match row {
+            Row::Ops { description, mark, .. } => {
+                let (class, remark) = match mark {
+                    Mark::None => ("kept", ""),
+                    Mark::Sync => ("sync", ""),
+                    Mark::Lost => ("lost", "lost"),
+                    Mark::Torn => ("lost", "partly lost"),
+                    Mark::Unfinished => ("lost", "starts the change"),
+                };
+                (class, description.clone(), remark)
+            }
             Row::Gap(ops) => ("gap", format!("… {}", count(*ops, "op")), ""),
             Row::Printed(line) => ("printed", line.clone(), "printed"),
-            Row::MissingSync(sync) => ("missing", sync.clone(), "add this sync"),
+            Row::MissingSync(target) => ("missing", format!("fsync {target}"), "missing"),
             Row::PowerFailure(None) => ("power", "The power fails".to_owned(), ""),
             Row::PowerFailure(Some(next)) => ("power", format!("The power fails before {next}"), ""),
         };
-        let number = if let Row::Op { number, .. } = row { number.to_string() } else { String::new() };
+        let label = if let Row::Ops { numbers, .. } = row { format!("op {numbers}") } else { String::new() };
         let text = escaped(&text);
-        let _ = writeln!(out, "<tr class=\"{class}\"><td>{number}</td><td>{text}</td><td>{mark}</td></tr>");
+        let _ = writeln!(out, "<tr class=\"{class}\"><td>{label}</td><td>{text}</td><td>{remark}</td></tr>");
     }
     out + "</table>"
 }
 
 fn escaped(text: &str) -> String {
     escape(&abridged(text))
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(MAX_HEADLINE) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 fn capitalized(text: &str) -> String {

@@ -1,104 +1,276 @@
-//! The course of the program as a short list: its ops, what it printed in between, and what a power failure lost.
+//! The operations of the program as a short list, with what it printed in between and what a power failure lost.
+//!
+//! A program can make thousands of calls, and a reader needs about five of them. So consecutive writes to one file become
+//! one row, and the rows are ranked. Lost ops come first, then the truncation or rename of the files involved, and only
+//! then the most recent ops. Each report shows as many of the best rows as it has room for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
+use faulty_disk::model::{Op, Outcome};
+use itertools::Itertools as _;
+
+use super::count;
 use crate::explore::Example;
 use crate::record::Recorded;
 use crate::recording::position;
 use crate::remedy::AddedSync;
+use crate::steps::{Action, Step};
 
 /// How many characters of a printed line are shown.
 const MAX_PRINTED: usize = 100;
+/// How many rows of a trace are kept. No report shows more.
+const MAX_RANKED: usize = 100;
 
 /// A line of the list.
+#[derive(Clone)]
 pub(super) enum Row {
-    Op {
-        number: usize,
+    Ops {
+        /// Such as `5`, or `2-31` for merged writes.
+        numbers: String,
         description: String,
-        is_sync: bool,
-        /// `lost`, or `torn` if a part of it has survived; otherwise empty.
-        fate: &'static str,
+        mark: Mark,
     },
     /// This many ops are left out.
     Gap(usize),
     /// The last line that the program printed between two ops.
     Printed(String),
+    /// The file or directory that should be synced here.
     MissingSync(String),
-    /// With the op that had not taken effect yet, if the program had not ended.
+    /// With the op that had not taken effect yet, if the program had not finished.
     PowerFailure(Option<String>),
 }
 
-/// The first ops.
-pub(super) fn of_program(recorded: &Recorded, max_ops: usize) -> Vec<Row> {
-    let ops = recorded.recording.steps.len();
-    rows(recorded, ops, &(0..ops.min(max_ops)).collect(), &BTreeMap::new(), &[])
+/// What a reader should notice about an op.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mark {
+    None,
+    Sync,
+    Lost,
+    /// Only a part of the write survived.
+    Torn,
+    /// Nothing was lost, but this op started a change that the power failure interrupted.
+    Unfinished,
 }
 
-/// The ops up to a power failure. If there are too many, the first lost ops and the last ops are shown.
-pub(super) fn of_failure(
-    recorded: &Recorded,
-    example: &Example,
-    syncs: &[AddedSync],
-    max_ops: usize,
-) -> Vec<Row> {
-    let end = example.moment.ops;
-    let fate = |number| if example.outcome.torn_ops.contains(number) { "torn" } else { "lost" };
-    let lost: BTreeMap<usize, &str> =
-        example.outcome.lost_ops.iter().map(|number| (position(*number), fate(number))).collect();
-    let mut shown: BTreeSet<usize> = lost.keys().take(max_ops / 2).copied().collect();
-    shown.extend(syncs.iter().map(|sync| sync.after).filter(|after| *after < end));
-    for at in (0..end).rev() {
-        // A gap in place of the first op would save nothing.
-        if shown.len() >= max_ops && at > 0 {
-            break;
-        }
-        shown.insert(at);
-    }
+/// The rows that lead to a failure.
+pub(super) struct Trace {
+    /// The most important row first.
+    ranked: Vec<PlacedRow>,
+}
 
-    let mut rows = rows(recorded, end, &shown, &lost, syncs);
-    let next = recorded.recording.steps.get(end).map(|step| format!("op {} ({})", end + 1, step.description));
-    rows.push(Row::PowerFailure(next));
+struct PlacedRow {
+    /// Its place among all rows.
+    index: usize,
+    /// The positions of its ops. For a row without ops, this is the empty range between its neighbors.
+    ops: Range<usize>,
+    row: Row,
+}
+
+/// A row whose text has not been written yet. Most rows are never shown.
+struct Entry<'a> {
+    ops: Range<usize>,
+    content: Content<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum Content<'a> {
+    Ops(Mark),
+    Printed(&'a [u8]),
+    MissingSync(&'a AddedSync),
+    PowerFailure,
+}
+
+/// Returns the first rows of a program that has no failure.
+pub(super) fn of_program(recorded: &Recorded, max_rows: usize) -> Vec<Row> {
+    let steps = &recorded.recording.steps;
+    let entries = entries(recorded, steps.len(), |_| Mark::None, &[]);
+    let mut rows: Vec<Row> = entries.iter().take(max_rows).map(|entry| entry.to_row(steps)).collect();
+    if let Some(hidden) = entries.get(max_rows).filter(|hidden| hidden.ops.start < steps.len()) {
+        rows.push(Row::Gap(steps.len() - hidden.ops.start));
+    }
     rows
 }
 
-/// The rows for the first `end` ops. All sets hold positions.
-fn rows(
-    recorded: &Recorded,
-    end: usize,
-    shown: &BTreeSet<usize>,
-    lost: &BTreeMap<usize, &'static str>,
-    syncs: &[AddedSync],
-) -> Vec<Row> {
-    let recording = &recorded.recording;
-    let mut rows = Vec::new();
-    let (mut next, mut printed) = (0, 0);
-    for at in shown.iter().copied().chain([end]) {
-        if at > next {
-            rows.push(Row::Gap(at - next));
+/// Returns the position of the op that started the change which is in progress after `end` ops: the last truncation,
+/// rename, removal or creation of the file that the next op changes.
+pub(super) fn start_of_change(steps: &[Step], end: usize) -> Option<usize> {
+    let file = steps.get(end)?.subject?;
+    let starts_change = |step: &Step| step.action.is_destructive() || step.action == Action::Create;
+    steps[..end].iter().rposition(|step| step.subject == Some(file) && starts_change(step))
+}
+
+impl Trace {
+    pub(super) fn new(recorded: &Recorded, example: &Example, syncs: &[AddedSync]) -> Trace {
+        let steps = &recorded.recording.steps;
+        let end = example.moment.ops;
+        let unfinished = if example.outcome.lost_ops.is_empty() { start_of_change(steps, end) } else { None };
+        let mark = |at| if unfinished == Some(at) { Mark::Unfinished } else { fate(&example.outcome, at) };
+        let mut entries = entries(recorded, end, mark, syncs);
+        entries.push(Entry { ops: end..end, content: Content::PowerFailure });
+
+        let place = |index: usize| {
+            let entry = &entries[index];
+            PlacedRow { index, ops: entry.ops.clone(), row: entry.to_row(steps) }
+        };
+        Trace { ranked: rank(&entries, steps, example).into_iter().map(place).collect() }
+    }
+
+    /// Returns the most important rows in their order, with a gap wherever ops are left out. Gaps are not counted.
+    pub(super) fn rows(&self, max_rows: usize) -> Vec<Row> {
+        let mut rows = Vec::new();
+        let mut next = 0;
+        for placed in self.ranked.iter().take(max_rows).sorted_by_key(|placed| placed.index) {
+            if placed.ops.start > next {
+                rows.push(Row::Gap(placed.ops.start - next));
+            }
+            rows.push(placed.row.clone());
+            next = placed.ops.end;
         }
-        rows.extend(last_line(&recorded.output, printed..recording.printed_after(at)).map(Row::Printed));
-        (next, printed) = (at + 1, recording.printed_after(at));
+        rows
+    }
+
+    /// Returns the most important rows without gaps and missing syncs, for a summary that lists those syncs anyway.
+    pub(super) fn compact_rows(&self, max_rows: usize) -> Vec<Row> {
+        let events = self.ranked.iter().filter(|placed| !matches!(placed.row, Row::MissingSync(_)));
+        events.take(max_rows).sorted_by_key(|placed| placed.index).map(|placed| placed.row.clone()).collect()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.ranked.len()
+    }
+}
+
+fn fate(outcome: &Outcome, at: usize) -> Mark {
+    let number = at as u64 + 1;
+    if outcome.torn_ops.contains(&number) {
+        Mark::Torn
+    } else if outcome.lost_ops.contains(&number) {
+        Mark::Lost
+    } else {
+        Mark::None
+    }
+}
+
+/// Returns the entries for the first `end` ops, in their order.
+fn entries<'a>(
+    recorded: &'a Recorded,
+    end: usize,
+    mark: impl Fn(usize) -> Mark,
+    syncs: &'a [AddedSync],
+) -> Vec<Entry<'a>> {
+    let recording = &recorded.recording;
+    let mut entries: Vec<Entry<'_>> = Vec::new();
+    let mut printed = 0;
+    for at in 0..=end {
+        let output = recorded.output[printed..recording.printed_after(at)].trim_ascii_end();
+        printed = recording.printed_after(at);
+        if !output.is_empty() {
+            entries.push(Entry { ops: at..at, content: Content::Printed(output) });
+        }
         if at == end {
             break;
         }
 
         let step = &recording.steps[at];
-        let (description, is_sync) = (step.line(), step.op.is_sync());
-        let fate = lost.get(&at).copied().unwrap_or_default();
-        rows.push(Row::Op { number: at + 1, description, is_sync, fate });
-        let missing = syncs.iter().filter(|sync| sync.after == at);
-        rows.extend(missing.map(|sync| Row::MissingSync(sync.description.clone())));
+        let mark = if step.op.is_sync() { Mark::Sync } else { mark(at) };
+        match entries.last_mut() {
+            Some(Entry { ops, content: Content::Ops(previous) })
+                if *previous == mark && continues_writing(&recording.steps[at - 1], step) =>
+            {
+                ops.end = at + 1;
+            }
+            _ => entries.push(Entry { ops: at..at + 1, content: Content::Ops(mark) }),
+        }
+        for sync in syncs.iter().filter(|sync| sync.after == at) {
+            entries.push(Entry { ops: at + 1..at + 1, content: Content::MissingSync(sync) });
+        }
     }
-    rows
+    entries
 }
 
-fn last_line(output: &[u8], part: Range<usize>) -> Option<String> {
-    let line = output[part].trim_ascii_end().rsplit(|byte| *byte == b'\n').next()?;
-    let line = String::from_utf8_lossy(line);
+fn continues_writing(previous: &Step, step: &Step) -> bool {
+    let are_writes = previous.action.is_write() && step.action.is_write();
+    are_writes && previous.subject == step.subject && previous.caller == step.caller
+}
+
+/// Returns the indexes of the entries that a reader needs most, the most important one first.
+fn rank(entries: &[Entry<'_>], steps: &[Step], example: &Example) -> Vec<usize> {
+    let select = |is_wanted: &dyn Fn(&Entry<'_>) -> bool| entries.iter().positions(is_wanted).collect_vec();
+    let causes =
+        select(&|entry| matches!(entry.content, Content::Ops(Mark::Lost | Mark::Torn | Mark::Unfinished)));
+    let syncs = select(&|entry| matches!(entry.content, Content::MissingSync(_)));
+    let printed = select(&|entry| matches!(entry.content, Content::Printed(_)));
+    let destructive =
+        select(&|entry| steps[entry.ops.clone()].iter().any(|step| step.action.is_destructive()));
+
+    // A lost write does harm if the file was truncated before it, or is renamed over another file after it.
+    let lost_files: BTreeSet<_> =
+        example.outcome.lost_ops.iter().map(|number| steps[position(*number)].subject).collect();
+    let concerns_lost_file = |index: &usize| lost_files.contains(&steps[entries[*index].ops.start].subject);
+    let related = destructive.iter().copied().rev().filter(concerns_lost_file).collect_vec();
+
+    let power_failure = entries.len() - 1;
+    let essential = [
+        Some(&power_failure),
+        causes.first(),
+        related.first(),
+        printed.last(),
+        causes.get(1),
+        destructive.last(),
+        related.get(1),
+    ];
+    let with_their_ops = syncs.iter().flat_map(|index| [index - 1, *index]);
+    let context_of_cause = causes.first().into_iter().flat_map(|index| [index + 1, index.saturating_sub(1)]);
+    let more_causes = causes.iter().copied().take(MAX_RANKED / 2);
+    let most_recent = (0..entries.len()).rev();
+    let essential = essential.into_iter().flatten().copied();
+    let ranked =
+        essential.chain(with_their_ops).chain(context_of_cause).chain(more_causes).chain(most_recent);
+    ranked.unique().take(MAX_RANKED).collect()
+}
+
+impl Entry<'_> {
+    fn to_row(&self, steps: &[Step]) -> Row {
+        let Range { start, end } = self.ops;
+        match self.content {
+            Content::Ops(mark) if end - start == 1 => {
+                Row::Ops { numbers: end.to_string(), description: steps[start].line(), mark }
+            }
+            Content::Ops(mark) => {
+                let description = describe_writes(&steps[start..end]);
+                Row::Ops { numbers: format!("{}-{end}", start + 1), description, mark }
+            }
+            Content::Printed(output) => Row::Printed(last_line(output)),
+            Content::MissingSync(sync) => Row::MissingSync(sync.target.clone()),
+            Content::PowerFailure => {
+                Row::PowerFailure(steps.get(end).map(|next| format!("op {}: {}", end + 1, next.description)))
+            }
+        }
+    }
+}
+
+/// Describes several writes to one file, as in `write 30 bytes to log at 0, in 30 pieces`.
+fn describe_writes(writes: &[Step]) -> String {
+    let range_of = |step: &Step| match &step.op {
+        Op::Write(_, offset, data) | Op::Store(_, offset, data) => Some(*offset..offset + data.len() as u64),
+        _ => None,
+    };
+    let ranges: Vec<Range<u64>> = writes.iter().filter_map(range_of).collect();
+    let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+    let is_contiguous = ranges.windows(2).all(|pair| pair[0].end == pair[1].start);
+    let offset = if is_contiguous { format!(" at {}", ranges[0].start) } else { String::new() };
+
+    let first = &writes[0];
+    let pieces = count(writes.len(), "piece");
+    first.with_caller(&format!("write {bytes} bytes to {}{offset}, in {pieces}", first.path))
+}
+
+fn last_line(output: &[u8]) -> String {
+    let line = String::from_utf8_lossy(output.rsplit(|byte| *byte == b'\n').next().unwrap_or_default());
     let mut shown: String = line.chars().take(MAX_PRINTED).collect();
     if shown.len() < line.len() {
         shown.push('…');
     }
-    (!shown.is_empty()).then_some(shown)
+    shown
 }

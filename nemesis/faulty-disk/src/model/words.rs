@@ -48,15 +48,16 @@ impl FileSystem {
             Op::Rename(from, to) => format!("rename {} to {}", self.path_of(from), self.path_of(to)),
             Op::Exchange(a, b) => format!("exchange {} and {}", self.path_of(a), self.path_of(b)),
             Op::Write(inode, offset, data) | Op::Store(inode, offset, data) => {
-                format!("write {} bytes to {} at {offset}", data.len(), path(inode))
+                let unit = if data.len() == 1 { "byte" } else { "bytes" };
+                format!("write {} {unit} to {} at {offset}", data.len(), path(inode))
             }
             Op::Resize(inode, len) => format!("truncate {} to {len} bytes", path(inode)),
             Op::SetMode(inode, mode) => format!("chmod {mode:o} {}", path(inode)),
             Op::SetTime(inode, _) => format!("set the time of {}", path(inode)),
             Op::Allocate(inode, bytes) => format!("allocate or free {}", part_of(&path(inode), bytes)),
-            Op::Sync(Inode::ROOT) => "sync the data folder".to_owned(),
+            Op::Sync(Inode::ROOT) => "sync the data directory".to_owned(),
             Op::Sync(inode) if self.node(*inode).kind == Kind::Folder => {
-                format!("sync the folder {}", path(inode))
+                format!("sync the directory {}", path(inode))
             }
             Op::Sync(inode) => format!("sync {}", path(inode)),
             Op::PartialSync { inode, bytes, .. } => format!("sync {}", part_of(&path(inode), bytes)),

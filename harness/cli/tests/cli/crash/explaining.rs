@@ -85,6 +85,45 @@ fn remedy_leaves_out_files_that_do_not_matter() {
 }
 
 #[test]
+fn failures_with_one_cause_share_a_trace_and_an_fsync() {
+    if !has_fuse() {
+        return;
+    }
+    // Losing the write leaves either an empty file or zeros.
+    let check = "! test -e {data}/file || grep -q new {data}/file || \
+                 { test -s {data}/file && echo zeros || echo empty; exit 1; }";
+    let place = Place::new();
+
+    let report = place.report("invalid", &[], check, "echo new > {data}/next; mv {data}/next {data}/file");
+
+    assert_eq!(of_failures(&report, "same_as"), json!([null, 1]));
+    assert_eq!(report["missing_syncs"], json!([{ "sync": "sync next", "after_op": 2 }]));
+    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    assert_eq!(page.matches("<table").count(), 1, "{page}");
+    assert!(page.contains("<pre>zeros</pre>") && page.contains("<pre>empty</pre>"), "{page}");
+}
+
+#[test]
+fn report_starts_with_the_lost_op_of_a_long_trace() {
+    if !has_fuse() {
+        return;
+    }
+    let others = "for i in $(seq 40); do : > $i; rm $i; done";
+    let script = format!("cd {{data}}; {others}; echo new > next; {others}; mv next file; {others}; sync .");
+    let check = "! test -e {data}/file || grep -q new {data}/file";
+    let place = Place::new();
+
+    place.report("invalid", &["--max-states", "20", "--seed", "1"], check, &script);
+
+    let page = fs::read_to_string(place.path("runs/latest/report.html")).unwrap();
+    let first_trace = page.split("</table>").next().unwrap();
+    assert!(first_trace.matches("<tr").count() <= 15, "{first_trace}");
+    for row in ["<tr class=\"lost\"><td>op 82<", "rename next to file", "fsync next"] {
+        assert!(first_trace.contains(row), "{row}: {first_trace}");
+    }
+}
+
+#[test]
 fn syncing_everything_is_tried_last() {
     if !has_fuse() {
         return;
@@ -96,7 +135,7 @@ fn syncing_everything_is_tried_last() {
     let flags = ["--setup", setup, "--crash-model", "posix", "--max-states", "60"];
     assert_contains(
         &report("invalid", &flags, check, script)["failures"][0]["remedy"],
-        "a sync after every op prevents it",
+        "an fsync after every op prevents it",
     );
 }
 
@@ -106,9 +145,9 @@ fn failure_is_printed_first_and_explained_within_a_budget() {
         return;
     }
     let output = Place::new().output(&["--no-shrink"], FILE_SURVIVES, WRITE);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("found after op 2: "), "{output:?}");
-    assert!(!String::from_utf8_lossy(&output.stdout).contains("remedy:"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("found a failure after op 2: "), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stdout).contains("fix:"), "{output:?}");
 
     let report = report("invalid", &["--reduce-for", "0.001"], FILE_SURVIVES, WRITE);
-    assert_contains(&report["failures"][0]["remedy"], "see --reduce-for");
+    assert_contains(&report["failures"][0]["remedy"], "raise --reduce-for");
 }

@@ -1,0 +1,77 @@
+//! Merges the syncs for each kind of failure into one list, and verifies that list as a whole.
+
+use std::sync::Arc;
+
+use frontend::exit::Refusal;
+
+use super::editor::{AddedSync, Candidate, Editor};
+use super::{MAX_STATES, Remedy};
+use crate::check::Complaint;
+use crate::explore::{Explorer, Purpose};
+use crate::recording::Recording;
+
+/// The syncs for all kinds of failure together.
+pub(crate) struct CombinedSyncs {
+    /// Not empty, and in the order of their ops.
+    pub(crate) syncs: Vec<AddedSync>,
+    /// None if there was no time to check them together.
+    pub(crate) verification: Option<Verification>,
+}
+
+/// The result of checking a recording with all its missing syncs added.
+pub(crate) struct Verification {
+    /// Whether all states were checked, and not only a sample.
+    pub(crate) is_complete: bool,
+    /// One failure of each kind that remains.
+    pub(crate) remaining: Vec<Arc<Complaint>>,
+}
+
+/// Merges the syncs of several remedies into one list without duplicates. Returns `None` if no remedy has any.
+pub(crate) fn combine<'a>(
+    remedies: impl Iterator<Item = &'a Remedy>,
+    recording: &Recording,
+    explorer: &Explorer<'_>,
+    max_states: usize,
+) -> Result<Option<CombinedSyncs>, Refusal> {
+    let lists: Vec<&[AddedSync]> = remedies.map(Remedy::syncs).filter(|syncs| !syncs.is_empty()).collect();
+    if lists.is_empty() {
+        return Ok(None);
+    }
+    let editor = Editor::new(recording);
+    let mut candidates =
+        editor.without_duplicates(lists.iter().copied().flatten().map(|sync| &sync.candidate));
+
+    let verify = |candidates: &[Candidate]| -> Result<Option<Verification>, Refusal> {
+        let (changed, _) = editor.with_candidates(candidates);
+        let explored = explorer.explore(&changed, max_states.min(MAX_STATES), Purpose::VerifyAll)?;
+        let is_complete = editor.covers_all_states(&explored);
+        let remaining = explored.groups.into_iter().map(|group| group.complaint).collect();
+        Ok((!explorer.checker.is_stopped()).then_some(Verification { is_complete, remaining }))
+    };
+    let mut verification = verify(&candidates)?;
+
+    // A sync for one failure can make a sync for another failure unnecessary. A single list is already minimal.
+    if lists.len() > 1 {
+        for index in (0..candidates.len()).rev() {
+            let Some(with_all) = &verification else { break };
+            let mut fewer = candidates.clone();
+            fewer.remove(index);
+            if !fewer.is_empty()
+                && let Some(with_fewer) = verify(&fewer)?
+                && with_fewer.is_as_good_as(with_all)
+            {
+                candidates = fewer;
+                verification = Some(with_fewer);
+            }
+        }
+    }
+    Ok(Some(CombinedSyncs { syncs: editor.describe_all(&candidates), verification }))
+}
+
+impl Verification {
+    /// True if no further failure remains. A sample proves too little for that, since it may just have missed one.
+    fn is_as_good_as(&self, other: &Verification) -> bool {
+        let remains_in_other = |kind: &str| other.remaining.iter().any(|complaint| complaint.kind == kind);
+        self.is_complete && self.remaining.iter().all(|complaint| remains_in_other(&complaint.kind))
+    }
+}

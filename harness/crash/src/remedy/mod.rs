@@ -1,0 +1,180 @@
+//! Finds the syncs that would have prevented a failure, and verifies them.
+//!
+//! The candidate is a sync after the first lost op. It is inserted into the recording, also after all similar ops, as a
+//! change to the program's code would do. Then the states of the new recording are checked. If one still fails alike,
+//! its first lost op gives the next candidate. A sync is suggested only when no such failure is left, and only
+//! if the failure returns without it. That no sync helps is said only if one after every op does not.
+//!
+//! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies that list.
+
+mod combined;
+mod editor;
+
+use faulty_disk::model::Op;
+use frontend::exit::Refusal;
+
+pub(crate) use self::combined::{CombinedSyncs, combine};
+pub(crate) use self::editor::AddedSync;
+use self::editor::{Candidate, Editor, Losable};
+use crate::explore::{Example, Explored, Explorer, Group, Purpose};
+use crate::recording::{Recording, position};
+use crate::shrink::shrink;
+use crate::steps::Action;
+
+/// How many candidates are tried for one kind of failure.
+const MAX_ROUNDS: usize = 5;
+/// How many states are checked to verify a candidate.
+const MAX_STATES: usize = 500;
+
+/// What prevents a kind of failure.
+pub(crate) enum Remedy {
+    /// These syncs together. `is_complete` says whether all states were checked with them, or a sample.
+    Syncs {
+        syncs: Vec<AddedSync>,
+        is_complete: bool,
+    },
+    /// A sync after every op, but none of the shorter lists that were tried.
+    SyncEverything,
+    /// No sync, since the failure needs no loss.
+    NothingLost {
+        has_mappings: bool,
+    },
+    /// The failure remained with a sync after every op.
+    NoSync,
+    /// No sync between the recorded ops. One between two stores into a mapping might help.
+    HiddenByMapping,
+    OutOfTime,
+    NotSearched,
+}
+
+/// The search for the remedy of one kind of failure.
+struct Search<'a> {
+    editor: Editor<'a>,
+    explorer: &'a Explorer<'a>,
+    kind: &'a str,
+    max_states: usize,
+}
+
+pub(crate) fn find(
+    example: &Example,
+    recording: &Recording,
+    explorer: &Explorer<'_>,
+    max_states: usize,
+) -> Result<Remedy, Refusal> {
+    let lost_ops = &example.outcome.lost_ops;
+    let Some(first_lost) = lost_ops.first() else {
+        return Ok(Remedy::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
+    };
+    let (kind, max_states) = (&example.complaint.kind, max_states.min(MAX_STATES));
+    let search = Search { editor: Editor::new(recording), explorer, kind, max_states };
+    if let Some(syncs) = search.few_syncs(position(*first_lost))? {
+        return Ok(syncs);
+    }
+    let loses_stores =
+        lost_ops.iter().any(|number| recording.steps[position(*number)].action == Action::Store);
+    Ok(match search.sync_everything()? {
+        Remedy::NoSync if loses_stores => Remedy::HiddenByMapping,
+        remedy => remedy,
+    })
+}
+
+impl Remedy {
+    pub(crate) fn syncs(&self) -> &[AddedSync] {
+        match self {
+            Remedy::Syncs { syncs, .. } => syncs,
+            _ => &[],
+        }
+    }
+}
+
+impl Search<'_> {
+    /// Adds candidates until the failure is gone, beginning with the op at this position.
+    fn few_syncs(&self, mut cause: usize) -> Result<Option<Remedy>, Refusal> {
+        let mut candidates: Vec<Candidate> = Vec::new();
+        for _ in 0..MAX_ROUNDS {
+            // If the site has a sync already, the order of its consecutive ops may matter. That of stores is not known.
+            let Some(Losable { site, .. }) = self.editor.ops[cause] else { break };
+            match candidates.iter_mut().find(|candidate| candidate.site == site) {
+                Some(candidate) if candidate.follows_each || site.action == Action::Store => break,
+                Some(candidate) => (candidate.follows_each, candidate.cause) = (true, cause),
+                None => {
+                    candidates.push(Candidate { site, cause, follows_each: false, is_for_one_path: false });
+                }
+            }
+
+            let (changed, origins) = self.editor.with_candidates(&candidates);
+            let explored = self.explore(&changed)?;
+            if self.explorer.checker.is_stopped() {
+                break;
+            }
+            let Some(group) = self.failure_in(&explored) else {
+                return self.least_syncs(candidates, explored);
+            };
+            let remaining = shrink(Example::of(group, &changed), &changed, self.explorer.checker)?;
+            let Some(first_lost) = remaining.outcome.lost_ops.first() else { break };
+            cause = origins[position(*first_lost)];
+        }
+        Ok(None)
+    }
+
+    /// The remedy for candidates that prevent the failure, without the syncs that it does not need.
+    fn least_syncs(
+        &self,
+        mut candidates: Vec<Candidate>,
+        mut explored: Explored,
+    ) -> Result<Option<Remedy>, Refusal> {
+        let mut keep_if_enough =
+            |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), Refusal> {
+                let verified = self.explore(&self.editor.with_candidates(&fewer).0)?;
+                if self.failure_in(&verified).is_none() && !self.explorer.checker.is_stopped() {
+                    (*candidates, explored) = (fewer, verified);
+                }
+                Ok(())
+            };
+
+        // Later candidates may have made earlier ones needless.
+        for index in (0..candidates.len() - 1).rev() {
+            let mut fewer = candidates.clone();
+            fewer.remove(index);
+            keep_if_enough(&mut candidates, fewer)?;
+        }
+        // A site can include files that the check does not care about.
+        for index in 0..candidates.len() {
+            let mut fewer = candidates.clone();
+            fewer[index].is_for_one_path = true;
+            if self.editor.syncs_of(&fewer[index]).len() < self.editor.syncs_of(&candidates[index]).len() {
+                keep_if_enough(&mut candidates, fewer)?;
+            }
+        }
+
+        let syncs = self.editor.describe_all(&candidates);
+        // Without a new sync, the smaller sample has merely missed the failure.
+        if syncs.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Remedy::Syncs { syncs, is_complete: self.editor.covers_all_states(&explored) }))
+    }
+
+    fn sync_everything(&self) -> Result<Remedy, Refusal> {
+        let is_store =
+            |at: usize| self.editor.recording.steps.get(at).is_some_and(|step| step.action == Action::Store);
+        let can_sync_after = |at: usize| self.editor.ops[at].is_some() && !(is_store(at) && is_store(at + 1));
+        let (changed, _) = self.editor.with_syncs(|at| can_sync_after(at).then_some(Op::SyncAll));
+        let explored = self.explore(&changed)?;
+        let checker = self.explorer.checker;
+        Ok(match self.failure_in(&explored) {
+            Some(_) => Remedy::NoSync,
+            None if checker.is_out_of_time() => Remedy::OutOfTime,
+            None if checker.is_stopped() => Remedy::NotSearched,
+            None => Remedy::SyncEverything,
+        })
+    }
+
+    fn explore(&self, changed: &Recording) -> Result<Explored, Refusal> {
+        self.explorer.explore(changed, self.max_states, Purpose::VerifyKind(self.kind))
+    }
+
+    fn failure_in<'a>(&self, explored: &'a Explored) -> Option<&'a Group> {
+        explored.groups.iter().find(|group| group.complaint.kind == self.kind)
+    }
+}

@@ -1,0 +1,171 @@
+//! One kind of failure as the reports present it: its example, and a sentence that explains the example.
+
+use std::path::{Path, PathBuf};
+
+use frontend::flags::quote;
+use serde::Serialize;
+
+use super::fix::describe_remedy;
+use super::trace::{self, Trace};
+use super::{Finding, count};
+use crate::args::{DATA, OUTPUT, Settings};
+use crate::explore::Example;
+use crate::record::Recorded;
+use crate::recording::position;
+use crate::remedy::AddedSync;
+use crate::steps::{Action, Step};
+
+#[derive(Serialize)]
+pub(super) struct Failure {
+    /// The main line of the check's output, the end of that output, and how the check ended.
+    pub(super) message: String,
+    pub(super) check_output: String,
+    pub(super) ending: String,
+    pub(super) certain: bool,
+    pub(super) states: usize,
+    /// The power fails after the op with this number.
+    after_op: usize,
+    lost_ops: Vec<u64>,
+    /// The lost names and bytes, in words.
+    pub(super) lost: Vec<String>,
+    /// The syncs that prevent it, and a sentence about them or about their absence.
+    missing_syncs: Vec<MissingSync>,
+    remedy: Option<String>,
+    /// The number of an earlier failure with the same cause. Only the check's message differs.
+    pub(super) same_as: Option<usize>,
+    pub(super) folder: PathBuf,
+    pub(super) check_again: String,
+    /// Counts from 1, as in the name of its directory.
+    #[serde(skip)]
+    pub(super) number: usize,
+    /// Such as `the file is damaged (exit 1)`.
+    #[serde(skip)]
+    pub(super) title: String,
+    #[serde(skip)]
+    pub(super) explanation: String,
+    #[serde(skip)]
+    pub(super) trace: Trace,
+}
+
+#[derive(Serialize, PartialEq, Eq)]
+pub(super) struct MissingSync {
+    sync: String,
+    after_op: usize,
+}
+
+impl MissingSync {
+    pub(super) fn new(sync: &AddedSync) -> MissingSync {
+        MissingSync { sync: sync.description.clone(), after_op: sync.after + 1 }
+    }
+}
+
+/// Returns one failure for each finding, with the duplicates marked.
+pub(super) fn describe_all(
+    findings: &[Finding],
+    settings: &Settings,
+    recorded: &Recorded,
+    run_directory: &Path,
+) -> Vec<Failure> {
+    let mut failures: Vec<Failure> = Vec::new();
+    for (number, finding) in (1..).zip(findings) {
+        let mut failure = Failure::new(number, finding, settings, recorded, run_directory);
+        let original = failures.iter().find(|earlier| earlier.has_same_cause(&failure));
+        failure.same_as = original.map(|original| original.number);
+        failures.push(failure);
+    }
+    failures
+}
+
+impl Failure {
+    fn new(
+        number: usize,
+        finding: &Finding,
+        settings: &Settings,
+        recorded: &Recorded,
+        run_directory: &Path,
+    ) -> Failure {
+        let Example { moment, outcome, complaint, .. } = &finding.example;
+        let folder = run_directory.join(format!("failure-{number}"));
+        let [data, output] = ["data", "output"].map(|name| quote(&folder.join(name).to_string_lossy()));
+        let lost_data = outcome.lost_data.iter().map(ToString::to_string);
+        Failure {
+            message: complaint.message.clone(),
+            check_output: complaint.output.clone(),
+            ending: complaint.ending.to_string(),
+            certain: finding.is_certain,
+            states: finding.states,
+            after_op: moment.ops,
+            lost_ops: outcome.lost_ops.iter().copied().collect(),
+            lost: outcome.lost_names.iter().cloned().chain(lost_data).collect(),
+            missing_syncs: finding.remedy.syncs().iter().map(MissingSync::new).collect(),
+            remedy: describe_remedy(&finding.remedy),
+            same_as: None,
+            folder,
+            check_again: settings.check.replace(DATA, &data).replace(OUTPUT, &output),
+            number,
+            title: complaint.summary(),
+            explanation: explain(&recorded.recording.steps, &finding.example),
+            trace: Trace::new(recorded, &finding.example, finding.remedy.syncs()),
+        }
+    }
+
+    /// A lost write can leave an empty file or one with zeros, for example, and a check may describe those differently.
+    fn has_same_cause(&self, other: &Failure) -> bool {
+        self.after_op == other.after_op
+            && self.lost_ops == other.lost_ops
+            && self.missing_syncs == other.missing_syncs
+            && self.certain == other.certain
+    }
+
+    /// Returns what to change, unless the list of fsyncs says that.
+    pub(super) fn advice(&self) -> Option<&str> {
+        if self.missing_syncs.is_empty() { self.remedy.as_deref() } else { None }
+    }
+
+    /// Such as `the check fails: the file is damaged`.
+    pub(super) fn symptom(&self) -> String {
+        if self.message.is_empty() {
+            format!("the check fails ({})", self.ending)
+        } else {
+            format!("the check fails: {}", self.message)
+        }
+    }
+}
+
+/// Says when the power fails in this example, and what that does to the files.
+fn explain(steps: &[Step], example: &Example) -> String {
+    let Example { moment, outcome, .. } = example;
+    let when = match moment.ops {
+        0 => "If the power fails before op 1".to_owned(),
+        ops => format!("If the power fails after op {ops}"),
+    };
+
+    if let Some(first) = outcome.lost_ops.first() {
+        let step = &steps[position(*first)];
+        let preposition = if step.action.is_write() { "to" } else { "of" };
+        let operation = format!("the {} {preposition} {} (op {first})", step.action.noun(), step.path);
+        return match outcome.lost_ops.len() - 1 {
+            0 if outcome.torn_ops.contains(first) => format!("{when}, part of {operation} can be lost."),
+            0 => format!("{when}, {operation} can be lost."),
+            more => format!("{when}, {operation} and {} can be lost.", count(more, "later op")),
+        };
+    }
+
+    // Nothing is lost, so the program stopped in the middle of a change.
+    let next = steps.get(moment.ops);
+    let start = trace::start_of_change(steps, moment.ops).map(|at| (at + 1, &steps[at]));
+    match (start, next) {
+        (Some((number, start)), Some(next))
+            if next.action.is_write()
+                && next.subject == start.subject
+                && matches!(start.action, Action::Truncate | Action::Create) =>
+        {
+            let done = if start.action == Action::Truncate { "truncated" } else { "created" };
+            format!("{when}, {} has been {done} (op {number}), but not completely written.", next.path)
+        }
+        (_, Some(next)) => {
+            format!("{when}, nothing is lost, but op {} never happens: {}.", moment.ops + 1, next.description)
+        }
+        (_, None) => format!("{when}, the check fails although nothing is lost."),
+    }
+}
