@@ -1,12 +1,14 @@
 //! The whole command line: the list of subcommands, each with its arguments.
 
+mod shorthands;
+mod suggestions;
+
 use std::ffi::OsString;
 use std::slice;
 use std::time::Duration;
 
 #[cfg(feature = "full")]
 use bench::BenchArgs;
-use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 #[cfg(feature = "full")]
 use crash::CrashArgs;
@@ -16,6 +18,7 @@ use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
 #[cfg(feature = "full")]
 use suite::SuiteArgs;
 
+pub(crate) use self::shorthands::expand_shorthands;
 use crate::args::{CheckArgs, ConvertArgs, ModelArgs, ReduceArgs, RunArgs, SearchArgs, SimArgs, help};
 #[cfg(feature = "full")]
 use crate::completions::CompletionsArgs;
@@ -54,26 +57,13 @@ impl Harness {
     }
 
     /// Parses the arguments, of which the first is the program's name.
-    pub(crate) fn parse_from_words(arguments: Vec<OsString>) -> Result<Harness, clap::Error> {
-        let command = Harness::organized();
-        let names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
-        let matches = command.try_get_matches_from(arguments).map_err(|error| with_suggestion(error, &names));
+    pub(crate) fn parse_from_words(arguments: &[OsString]) -> Result<Harness, clap::Error> {
+        let matches = Harness::organized().try_get_matches_from(arguments);
+        let matches = matches.map_err(|error| suggestions::improve(error, arguments));
         let mut harness = Harness::from_arg_matches(&matches?)?;
         harness.command.resolve_runs();
         Ok(harness)
     }
-}
-
-/// Suggests a command for a misspelt one. clap knows no swapped letters, as in `rnu`.
-fn with_suggestion(mut error: clap::Error, names: &[String]) -> clap::Error {
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    if error.get(ContextKind::SuggestedSubcommand).is_none()
-        && let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand)
-        && let Some(near) = history::meant_by(unknown, &names)
-    {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![near.to_owned()]));
-    }
-    error
 }
 
 #[derive(Subcommand, Debug)]
@@ -84,6 +74,7 @@ pub(crate) enum Command {
     Heal(HealArgs),
     Runs(RunsArgs),
     Show(ShowArgs),
+    #[command(aliases = ["report", "serve"])]
     Open(OpenArgs),
     Clean(CleanArgs),
     Init(InitArgs),

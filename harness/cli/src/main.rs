@@ -82,6 +82,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     if let Some(exit) = run::virtual_time::helper(&words_of(&arguments)) {
         return exit;
     }
+    // The code that hides secrets looks for `--system`, so this comes first.
+    command_line::expand_shorthands(&mut arguments);
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
         Ok(password) => password,
@@ -100,7 +102,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     }
     #[cfg(feature = "full")]
     let arguments = maelstrom::with_implied_command(arguments);
-    let command = match Harness::parse_from_words(arguments) {
+    let command = match Harness::parse_from_words(&arguments) {
         Ok(Harness { command }) => command,
         Err(error) => return exit::of_clap(&error, json),
     };

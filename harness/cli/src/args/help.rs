@@ -12,9 +12,9 @@ use itertools::Itertools as _;
 const GROUPS: &[(&str, &[&str])] = &[
     ("Test a system", &["run", "search", "reduce", "init", "crash", "heal"]),
     ("Look at past runs", &["runs", "show", "open", "clean"]),
-    ("Check what you have recorded", &["check", "convert", "merge"]),
+    ("Check recorded histories and results", &["check", "convert", "merge"]),
     ("Learn by writing a node", &["course", "challenge", "maelstrom"]),
-    ("Test our own servers", &["sim", "model", "script", "suite", "bench"]),
+    ("Test the built-in servers", &["sim", "model", "script", "suite", "bench"]),
     ("More", &["list", "toxiproxy", "completions"]),
 ];
 
@@ -39,7 +39,7 @@ const HEADINGS: &[(&str, &str)] = &[
         "Seeds and series",
         "for seed seeds test-count part threads real-time virtual-time replay ignore no-shrink reduce-for",
     ),
-    (OUTPUT, "out keep html json trace log-stderr log-net-send log-net-recv"),
+    (OUTPUT, "out keep html json verbose trace log-stderr log-net-send log-net-recv"),
 ];
 
 /// The flags of a first run: `-h` of these commands shows no others.
@@ -57,6 +57,8 @@ const FIRST_FLAGS: &[(&str, &str)] = &[
 
 /// The spellings of one flag. The first is its name; some released commands, and Maelstrom, have another.
 const SPELLINGS: &[&[&str]] = &[
+    &["nemesis", "faults", "fault"],
+    &["no-shrink", "no-reduce"],
     &["concurrency", "clients"],
     &["link-delay", "latency"],
     &["interval", "nemesis-interval"],
@@ -64,6 +66,12 @@ const SPELLINGS: &[&[&str]] = &[
     // In `maelstrom test`, `--nodes` has Maelstrom's meaning, and takes names.
     &["nodes", "node-count"],
 ];
+
+/// The spellings that the help mentions: our own names for flags of Maelstrom, and the words that our output uses.
+const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
+
+/// The commands that accept the value of `--system` without the flag, as in `harness run postgres`.
+pub(crate) const COMMANDS_WITH_SYSTEM: [&str; 3] = ["run", "search", "sim"];
 
 /// Applies the tables to the whole command line.
 pub(crate) fn organize(harness: Command) -> Command {
@@ -82,12 +90,17 @@ fn overview(harness: &Command) -> String {
             let _ = writeln!(text, "  {:12} {about}", command.get_name());
         }
     }
-    text + "\n`harness COMMAND -h` shows the flags of a first run, and `--help` all of them.\n`harness --version` prints the version."
+    text + "\n`harness COMMAND -h` shows the most common flags, and `--help` shows all of them.\n`harness \
+         --version` prints the version."
 }
 
 fn organize_command(command: Command, parent: &str) -> Command {
     let path = format!("{parent} {}", command.get_name());
     let mut command = with_all_spellings(command);
+
+    if COMMANDS_WITH_SYSTEM.contains(&command.get_name()) {
+        command = command.override_usage(format!("{path} [SYSTEM] [OPTIONS]"));
+    }
 
     // A few flags need no structure.
     if let Some((_, first_flags)) = FIRST_FLAGS.iter().find(|(name, _)| *name == command.get_name()) {
@@ -138,9 +151,9 @@ pub(super) fn with_all_spellings(command: Command) -> Command {
 /// Adds the other spellings of a flag that this command does not use otherwise.
 fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
     let spellings = SPELLINGS.iter().find(|all| arg.get_long().is_some_and(|flag| all.contains(&flag)));
-    for (place, other) in spellings.copied().unwrap_or_default().iter().enumerate() {
+    for other in spellings.copied().unwrap_or_default() {
         if !taken.iter().any(|flag| flag == other) {
-            arg = if place == 0 { arg.visible_alias(other) } else { arg.alias(other) };
+            arg = if names(VISIBLE_SPELLINGS, other) { arg.visible_alias(other) } else { arg.alias(other) };
         }
     }
     arg
@@ -155,6 +168,8 @@ fn names(flags: &str, flag: &str) -> bool {
 #[cfg(feature = "full")]
 #[cfg(test)]
 mod tests {
+    use std::ffi::OsString;
+
     use super::*;
     use crate::command_line::Harness;
 
@@ -217,9 +232,13 @@ mod tests {
             "run --node-count 5 --clients 4 --latency 10 --nemesis-interval 2 --consistency-models serializable",
             "maelstrom test --node-count 5 --clients 4 --link-delay 10 --interval 2 --isolation serializable",
             "bench raft --concurrency 1,4",
+            "run --faults kill",
+            "search --fault kill --no-reduce",
+            "sim --faults kill --no-reduce",
+            "maelstrom test --faults partition",
         ] {
-            let words = format!("harness {line}").split(' ').map(Into::into).collect();
-            assert!(Harness::parse_from_words(words).is_ok(), "{line}");
+            let words: Vec<OsString> = format!("harness {line}").split(' ').map(Into::into).collect();
+            assert!(Harness::parse_from_words(&words).is_ok(), "{line}");
         }
     }
 }

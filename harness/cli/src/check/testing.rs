@@ -26,7 +26,7 @@ pub(super) fn check_paths(paths: &[PathBuf], flags: &str) -> String {
     let mut words: Vec<OsString> = vec!["harness".into(), "check".into()];
     words.extend(paths.iter().map(OsString::from));
     words.extend(flags.split_whitespace().map(OsString::from));
-    let Command::Check(args) = Harness::parse_from_words(words).unwrap().command else { unreachable!() };
+    let Command::Check(args) = Harness::parse_from_words(&words).unwrap().command else { unreachable!() };
     match check_files(&args.files, &args, &Budget::default()) {
         Ok(checked) => report::text("history", &checked),
         Err(error) => error.why().to_owned(),
