@@ -34,7 +34,7 @@ impl<Op: Clone, Ret: Clone> History<Op, Ret> {
             if attempt.failed() || attempt.completed.is_none_or(|end| end.index < line) {
                 attempt
             } else {
-                Attempt { completed: None, outcome: Outcome::Info("no answer yet".to_owned()), ..attempt }
+                Attempt { completed: None, outcome: Outcome::Info("no response yet".to_owned()), ..attempt }
             }
         });
         let nemesis = self.nemesis.iter().filter(|op| op.index < line).cloned().collect();

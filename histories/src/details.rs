@@ -45,7 +45,10 @@ impl Extras {
             KNOWN.contains(name) || (matches!(kind, Kind::Invoke(_)) && !ABOUT_TIME.contains(name))
         };
         if let Some(name) = self.modifiers.iter().map(String::as_str).find(has_meaning) {
-            return Err(format!("the field `{}` at index {index} changes what was asked", printable(name)));
+            return Err(format!(
+                "the field `{}` at index {index} differs from the invocation",
+                printable(name)
+            ));
         }
         if let Kind::Ok(answered) = kind {
             let result = with_details(answered.result.take(), self.details);

@@ -17,7 +17,7 @@ use std::path::Path;
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut text = Vec::new();
     Input::new(BufReader::new(File::open(path)?)).read_to_end(&mut text)?;
-    let other = |_| io::Error::new(io::ErrorKind::InvalidData, "the text is neither UTF-8 nor UTF-16");
+    let other = |_| io::Error::new(io::ErrorKind::InvalidData, "the file is neither UTF-8 nor UTF-16");
     String::from_utf8(text).map_err(other)
 }
 

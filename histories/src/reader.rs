@@ -137,7 +137,7 @@ pub enum Flaw {
     #[error("cannot be understood: {0}")]
     Unreadable(#[from] Unreadable),
     /// Not returned any more: lines of the nemesis may have any type.
-    #[error("is of the nemesis, whose lines are all of type `info`")]
+    #[error("belongs to the nemesis, whose lines must have the type `info`")]
     NotInfo,
 }
 
@@ -269,8 +269,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = self.cas_errors.remarks();
         if self.has_skipped_ambiguous_lines {
-            let remark = "reads of nil and failed compare-and-sets are ignored, as in Knossos; if they are real answers, \
-                add --semantics literal";
+            let remark = "reads of nil and failed compare-and-sets are ignored, as in Knossos; if they are real \
+                 results, add --semantics literal";
             remarks.push(remark.to_owned());
         }
         if self.lock_labels.differ() {
@@ -550,7 +550,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 let outcome = Outcome::Ok(answered);
                 let attempt = Attempt { process, node, key: key.clone(), op, invoked, completed, outcome };
                 self.impossible_answer.get_or_insert(attempt);
-                Kind::Fail("its answer is impossible".to_owned())
+                Kind::Fail("its result is impossible".to_owned())
             } else {
                 Kind::Ok(invocation.read_answer(raw)?)
             }

@@ -242,7 +242,7 @@ impl Faults {
         let left_out = left_out.into_iter().unique().collect_vec();
         let noun = if left_out.len() == 1 { "role" } else { "roles" };
         Some(format!(
-            "--nemesis {} leaves out the {noun} {}; `{first}:{}` aims at each role in turn",
+            "--nemesis {} skips the {noun} {}; use `{first}:{}` to target each role in turn",
             Kinds::of(kinds),
             left_out.join(", "),
             Roles::ALL

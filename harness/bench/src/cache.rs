@@ -75,7 +75,7 @@ pub(super) struct CacheArgs {
         conflicts_with_all = ["against", "nodes", "clients", "pipeline", "keys", "turn", "rounds", "failover", "memory"])]
     invalidations: Option<usize>,
 
-    /// Folder for the nodes' data and logs [default: a temporary folder]
+    /// Directory for the nodes' data and logs [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 

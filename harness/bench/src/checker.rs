@@ -46,12 +46,12 @@ use typed_history::TypedHistory;
            255 the harness itself failed, or a verdict is certainly wrong.
 Example:   harness bench checker --only cas-1m,no-1k-other --ablation")]
 pub(super) struct CheckerArgs {
-    /// Also measure the recorded histories in this folder, which needs an INDEX.tsv (file, format, model,
+    /// Also measure the recorded histories in this directory, which needs an INDEX.tsv (file, format, model,
     /// ops, expected verdict)
     #[arg(long, value_name = "DIR")]
     histories: Option<PathBuf>,
 
-    /// Measure only these rows, or these folders from the index
+    /// Measure only these rows, or these directories from the index
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     only: Vec<String>,
 

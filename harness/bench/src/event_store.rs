@@ -34,7 +34,7 @@ pub(super) struct EventsArgs {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 
-    /// Folder for the nodes' data [default: a temporary folder]
+    /// Directory for the nodes' data [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 

@@ -61,7 +61,7 @@ pub(super) struct RaftArgs {
     #[arg(long, value_name = "MS", default_value_t = 0)]
     sync_delay: u64,
 
-    /// Folder for the nodes' data [default: a temporary folder]
+    /// Directory for the nodes' data [default: a temporary directory]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 

@@ -6,7 +6,7 @@ use std::ffi::c_int;
 use nix::libc;
 use nix::sys::signal::{SigHandler, Signal, signal};
 
-const MESSAGE: &str = "harness: aborted; if memory has run out, give it more, or lower --max-memory\n";
+const MESSAGE: &str = "harness: aborted; if it ran out of memory, give it more, or lower --max-memory\n";
 
 extern "C" fn exit_as_broken(_: c_int) {
     // SAFETY: both calls are allowed in a signal handler, and the message is static.

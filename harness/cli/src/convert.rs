@@ -81,7 +81,7 @@ fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write
         // Porcupine's ops have no place for other fields than their input and output.
         let merged = reader.take_extras().merge_into(&mut line);
         merged.map_err(|why| {
-            Failed::Unfit(format!("{why}, which Porcupine's JSON cannot hold; use jsonl or edn"))
+            Failed::Unfit(format!("{why}, which Porcupine's JSON cannot represent; use jsonl or edn"))
         })?;
         pairing.push(line);
     }

@@ -8,15 +8,15 @@ use frontend::render;
 
 use crate::run::{log_warnings, refusal};
 
-/// Heal your own faults and remove the test data that a killed run has left behind.
+/// Heal the custom faults and remove the test data that a killed run left behind.
 ///
-/// It runs the heal commands that are recorded in the run folder, so use it only on folders that you trust. A
-/// password is taken from the environment or the usual files, such as PGPASSWORD or ~/.pgpass.
+/// Runs the heal commands that are recorded in the run directory, so use it only on directories that you
+/// trust. Passwords come from the environment or the usual files, such as PGPASSWORD or ~/.pgpass.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit code: 0 nothing is left, 254 wrong arguments, 255 something is still left.
+#[command(after_help = "Exit code: 0 cleaned up, 254 wrong arguments, 255 the cleanup is incomplete.
 Example:   harness heal histories/runs/latest")]
 pub(crate) struct HealArgs {
-    /// Folder of the run
+    /// Run directory
     #[arg(value_name = "RUN", default_value = "histories/runs/latest")]
     pub(crate) folder: PathBuf,
 }

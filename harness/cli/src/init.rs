@@ -17,7 +17,7 @@ use runner::system::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
 
-/// Copy the files of a system or an example into a folder, as the start of your own.
+/// Copy the files of a system or an example into a directory, as a starting point.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness init patroni my-cluster")]
@@ -26,8 +26,8 @@ pub(crate) struct InitArgs {
     #[arg(value_name = "NAME", default_value = "example")]
     name: String,
 
-    /// Folder to create; it must not contain any file [default: NAME]
-    #[arg(value_name = "FOLDER")]
+    /// Directory to create; if it exists, it must be empty [default: NAME]
+    #[arg(value_name = "DIR")]
     folder: Option<PathBuf>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
     let folder = args.folder.unwrap_or_else(|| args.name.into());
     let refuse = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
     if fs::read_dir(&folder).is_ok_and(|mut files| files.next().is_some()) {
-        return Err(refuse(&"this folder is not empty; choose another one"));
+        return Err(refuse(&"this directory is not empty; choose another one"));
     }
     let text = match template {
         Template::System(entry) => copy_system(entry, &folder),
@@ -70,7 +70,7 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
     if catalogue::names().iter().any(|other| other == name) {
         let known = known.join(", ");
         return Err(Refusal::wrong(format_args!(
-            "{name} is written in Rust and has no files to copy; these have: {known}"
+            "{name} is written in Rust and has no files to copy; choose one of {known}"
         )));
     }
     Err(unknown("init", "system or example", name, &known))

@@ -22,7 +22,7 @@ const WIDTH: usize = 80;
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness list workloads")]
 pub(crate) struct ListArgs {
-    /// Describe each entry of this topic [default: only the names, of all topics]
+    /// Describe each entry of this topic [default: list the names in all topics]
     #[arg(value_enum)]
     topic: Option<Topic>,
 
@@ -34,20 +34,25 @@ pub(crate) struct ListArgs {
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 enum Topic {
+    #[value(alias = "system")]
     Systems,
     Options,
+    #[value(alias = "workload")]
     Workloads,
     Protocols,
     Networks,
+    #[value(aliases = ["fault", "nemesis", "nemeses"])]
     Faults,
+    #[value(alias = "model")]
     Models,
+    #[value(alias = "bug")]
     Bugs,
     Examples,
     Suites,
 }
 
 /// This fault consists of restarts, so it is no [`Kind`].
-const UPGRADE: &str = "run: restarts one node after the other with the program of --upgrade-to";
+const UPGRADE: &str = "run: restarts the nodes one at a time with the executable from --upgrade-to";
 
 /// A name and its description.
 type Row = (String, String);
@@ -96,7 +101,9 @@ impl Topic {
             Topic::Protocols => {
                 let built_in = registry::clients().iter().map(|one| row(one.name(), one.description()));
                 let http = row("http", "a service, with the requests that its system file defines");
-                built_in.chain([http, row("command", "any other, through a client program")]).collect()
+                built_in
+                    .chain([http, row("command", "any other protocol, through a client program")])
+                    .collect()
             }
             Topic::Networks => {
                 registry::places().iter().map(|one| row(one.name(), one.description())).collect()
@@ -197,8 +204,8 @@ fn overview() -> String {
     for topic in Topic::value_variants() {
         let rows = topic.rows();
         let words = match topic {
-            Topic::Options => vec![format!("{} options of systems, for --set", rows.len())],
-            Topic::Bugs => vec![format!("{} known bugs of our servers, for --bug", rows.len())],
+            Topic::Options => vec![format!("{} system options, for --set", rows.len())],
+            Topic::Bugs => vec![format!("{} known bugs in the built-in servers, for --bug", rows.len())],
             _ => rows.into_iter().map(|(name, _)| name).collect(),
         };
         let mut line = format!("{:10}", topic.name());

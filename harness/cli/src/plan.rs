@@ -37,7 +37,10 @@ fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Ref
         let is_known = names.iter().any(|known| known == name);
         let is_misspelt = !runner::system::is_file(name) && !name.contains("://") && !is_known;
         let near = if is_misspelt { did_you_mean(name, &names) } else { String::new() };
-        Refusal::wrong(format_args!("--system: {error}{near}"))
+        if near.is_empty() {
+            return Refusal::wrong(format_args!("--system: {error}"));
+        }
+        Refusal::wrong(format_args!("--system: unknown system `{name}`{near}"))
     })
 }
 
@@ -53,9 +56,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     args.common.nodes(MOST_NODES)?;
     let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
     if overrides.timeouts.failover.is_some() && !layout.can_show_failover() {
-        return Err(Refusal::wrong(
-            "--failover-timeout needs several nodes, and a way to see which one leads",
-        ));
+        return Err(Refusal::wrong("--failover-timeout needs several nodes, and a way to find the leader"));
     }
 
     let default_flags = apply_defaults(&mut args, &layout)?;
@@ -214,7 +215,8 @@ fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Ref
             RunArgs::parse(&[format!("--{name}={value}")]).map_err(|error| wrong(error.why()))?.flags;
         default.check_limits().map_err(|error| wrong(error.why()))?;
         for expected in default.expect.drain(..) {
-            of_workloads.push(expected.guarantee().ok_or_else(|| wrong("for a level, use `isolation`"))?);
+            of_workloads
+                .push(expected.guarantee().ok_or_else(|| wrong("for an isolation level, use `isolation`"))?);
         }
         of_workloads.append(&mut default.workload_flags.0);
         *args = args.over(&default);
@@ -255,7 +257,7 @@ fn faults(
     let mut faults = Faults::parse(text, layout.roles(), &supported).map_err(|error| {
         let own = layout.roles().own_faults().join(", ");
         let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
-        let own = if lists_names { format!("; the system file adds {own}") } else { String::new() };
+        let own = if lists_names { format!(" (the system file adds {own})") } else { String::new() };
         Refusal::wrong(format_args!("--nemesis: {error}{own}"))
     })?;
 
@@ -267,7 +269,8 @@ fn faults(
             system.obstacle(Kind::Kill).filter(|_| faults.is_empty() && layout.has_running_nodes())
         {
             return Err(Refusal::wrong(format_args!(
-                "--nemesis all: there is no fault to inject, except on the links of clients by name, since {why}"
+                "--nemesis all: there is no fault to inject, because {why}; you can still name a fault on \
+                 the clients' links"
             )));
         }
         return Ok((faults, left_out));
@@ -287,7 +290,7 @@ fn rhythm(text: &str) -> Result<Rhythm, Refusal> {
     match parse(on).zip(parse(off)) {
         Some((on, off)) => Ok(Rhythm { on, off, ..Rhythm::default() }),
         None => Err(Refusal::wrong(format_args!(
-            "--interval {text}: expected the seconds with and without a fault, such as 5,5"
+            "--interval {text}: expected the seconds with a fault and the seconds without one, such as 5,5"
         ))),
     }
 }

@@ -12,7 +12,7 @@ pub struct OpenError(#[from] Problem);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    #[error("cannot find the host {name}: {why}")]
+    #[error("cannot resolve the host {name}: {why}")]
     Lookup { name: String, why: io::Error },
     #[error("{host} is the same node as an earlier address, {address}")]
     SameNode { host: Host, address: SocketAddr },
@@ -20,7 +20,7 @@ pub(crate) enum Problem {
     #[error("cannot use {}: {why}", file.display())]
     Certificate { file: std::path::PathBuf, why: Box<dyn std::error::Error + Send + Sync> },
     #[cfg(feature = "tls")]
-    #[error("there is no certificate of an authority to trust; name one with ?ca=FILE")]
+    #[error("there is no trusted CA certificate; name one with ?ca=FILE")]
     NoAuthority,
     #[cfg(not(feature = "tls"))]
     #[error("built without the feature `tls`")]

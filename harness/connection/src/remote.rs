@@ -74,7 +74,9 @@ impl Remote {
         let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);
         let remedy = if has(&["unknownissuer", "badsignature", "causedasendentity"]) {
-            return "its certificate is not from a trusted authority; name that authority, or a self-signed certificate, with ?ca=FILE".to_owned();
+            return "its certificate is not signed by a trusted CA; name that CA, or a self-signed \
+                 certificate, with ?ca=FILE"
+                .to_owned();
         } else if has(&["unsupportedcertversion"]) {
             return "its certificate has version 1, which cannot name a host; issue one with a subjectAltName".to_owned();
         } else if has(&["no database selected"]) {
@@ -84,7 +86,7 @@ impl Remote {
         } else if has(&["does not offer tls", "does not have this capability"]) {
             "; ?sslmode=disable connects without encryption".to_owned()
         } else if self.url.tls.is_none() && has(&["no encryption", "insecure transport"]) {
-            "; ?sslmode=verify-full or ?ca=FILE switches TLS on".to_owned()
+            "; ?sslmode=verify-full or ?ca=FILE enables TLS".to_owned()
         } else {
             String::new()
         };
@@ -94,7 +96,10 @@ impl Remote {
 
 async fn look_up(host: &Host) -> io::Result<SocketAddr> {
     let Ok(found) = timeout(LOOKUP_TIMEOUT, lookup_host((host.name.as_str(), host.port))).await else {
-        return Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {LOOKUP_TIMEOUT:?}")));
+        return Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("no response within {LOOKUP_TIMEOUT:?}"),
+        ));
     };
     // Servers announce each other by their IPv4 addresses, if they have both kinds.
     found?.min().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it has no address"))

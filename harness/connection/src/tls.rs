@@ -103,7 +103,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
     let text = history::read_text(path).map_err(|error| unreadable(path, error))?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let all = all.map_err(|error| unreadable(path, error))?;
-    if all.is_empty() { Err(unreadable(path, "it has no certificate in PEM format")) } else { Ok(all) }
+    if all.is_empty() { Err(unreadable(path, "it contains no certificate in PEM format")) } else { Ok(all) }
 }
 
 fn unreadable(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Problem {

@@ -116,7 +116,7 @@ pub fn of_raft(flag: &str, asked: &[String]) -> Result<Vec<raft::Bug>, Refusal> 
     let names = named(flag, "raft", asked)?;
     let of_store = |name| {
         Refusal::wrong(format_args!(
-            "{flag} {name}: only `run`, `sim` and `suite {STORE_SUITE}` have this bug of watches or leases"
+            "{flag} {name}: only `run`, `sim` and `suite {STORE_SUITE}` support this watch or lease bug"
         ))
     };
     names.iter().map(|name| name.parse().map_err(|_| of_store(name))).collect()

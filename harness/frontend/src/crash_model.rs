@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Args, Clone, Copy, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct CrashModelArgs {
-    /// When new, renamed and removed files become durable [default: journal]
+    /// When created, renamed and removed files become durable [default: journal]
     #[arg(long, value_name = "MODEL", value_enum)]
     crash_model: Option<Names>,
 
@@ -20,9 +20,11 @@ pub struct CrashModelArgs {
 #[derive(ValueEnum, Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Names {
-    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file
+    /// As in ext4 and XFS: these changes survive in order, and syncing a file commits all of them up to its
+    /// own last change
     Journal,
-    /// Only what POSIX promises: they survive independently, and only a sync of their folder commits them
+    /// Only what POSIX guarantees: these changes survive independently, and only a sync of their directory
+    /// commits them
     Posix,
 }
 

@@ -13,14 +13,13 @@ use crate::overwrite::may_replace;
 /// The longest time limit: 30 days.
 pub const LONGEST: Duration = Duration::from_hours(30 * 24);
 
-/// The error for an unknown name: with the nearest known one, and all of them.
+/// Returns the error for an unknown name. It suggests a similar name, or else lists the known ones.
 pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) -> Refusal {
-    let near = match did_you_mean(name, known) {
-        near if near.is_empty() => ";".to_owned(),
-        near => near,
-    };
-    let known = known.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
-    Refusal::wrong(format_args!("{flag}: unknown {what} `{name}`{near} known: {known}"))
+    let mut hint = did_you_mean(name, known);
+    if hint.is_empty() {
+        hint = format!("; known: {}", known.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(", "));
+    }
+    Refusal::wrong(format_args!("{flag}: unknown {what} `{name}`{hint}"))
 }
 
 /// `; did you mean …?`, if a known name is similar: it shares at least 60 % of the letter pairs.
@@ -79,7 +78,7 @@ pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
     let absolute = std::path::absolute(folder).map_err(|error| wrong(&error))?;
     let there = absolute.ancestors().find(|part| part.exists()).unwrap_or(&absolute);
     if !there.is_dir() {
-        return Err(wrong(&format_args!("{} is not a folder", there.display())));
+        return Err(wrong(&format_args!("{} is not a directory", there.display())));
     }
     // An unnamed file, which disappears when it is closed.
     match tempfile::tempfile_in(there) {
@@ -96,14 +95,16 @@ pub fn writable_file(flag: &str, file: &Path) -> Result<(), Refusal> {
         fs::OpenOptions::new().append(true).open(file).map_err(|error| wrong(&error))?;
         return match may_replace(file) {
             Ok(true) => Ok(()),
-            Ok(false) => Err(wrong(&"this file exists and was not written by harness; choose another name")),
+            Ok(false) => {
+                Err(wrong(&"this file exists and was not written by the harness; choose a different name"))
+            }
             Err(error) => Err(wrong(&error)),
         };
     }
     let absolute = std::path::absolute(file).map_err(|error| wrong(&error))?;
     match absolute.parent() {
         Some(folder) if folder.is_dir() => writable_folder(flag, folder),
-        Some(folder) => Err(wrong(&format_args!("the folder {} does not exist", folder.display()))),
+        Some(folder) => Err(wrong(&format_args!("the directory {} does not exist", folder.display()))),
         None => Err(wrong(&"not a file")),
     }
 }
@@ -125,9 +126,9 @@ mod tests {
         ] {
             assert_eq!(did_you_mean(name, &known), near, "{name}");
         }
-        let why = unknown("--bug", "bug", "skip-synk", &known).why().to_owned();
-        let all = "known: vote-twice, skip-read-quorum, skip-sync";
-        assert_eq!(why, format!("--bug: unknown bug `skip-synk`; did you mean `skip-sync`? {all}"));
+        let error = |name| unknown("--bug", "bug", name, &known).why().to_owned();
+        assert_eq!(error("skip-synk"), "--bug: unknown bug `skip-synk`; did you mean `skip-sync`?");
+        assert_eq!(error("R37"), "--bug: unknown bug `R37`; known: vote-twice, skip-read-quorum, skip-sync");
     }
 
     #[test]

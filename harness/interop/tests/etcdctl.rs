@@ -267,7 +267,7 @@ fn unsupported_calls_are_named() {
     ] {
         for endpoint in [ours.endpoints(), ours.urls()] {
             let text = run(&step(command, String::new()), &endpoint);
-            let sentence = format!("raft-node does not serve etcdserverpb.{method}");
+            let sentence = format!("raft-node does not support etcdserverpb.{method}");
             assert!(text.contains(&sentence), "$ {command}\n{text}");
             assert!(!text.ends_with("exit Some(0)"), "$ {command}\n{text}");
         }

@@ -236,13 +236,13 @@ class ModelTest(unittest.TestCase):
             return [{"process": 0, "f": "add", "type": kind, "value": value} for kind, value in ends]
 
         unclear, *verdicts = self.check("add", [adds((5, 5)), adds((5, 5), (2, 6)), adds((5, 5), (2, 7))])
-        self.assertIn("record answers in `result`", unclear)
+        self.assertIn("record results in `result`", unclear)
         self.assertEqual(verdicts, ["invalid", "valid"])
         self.assertEqual([op.result for op in read_history(self.folder / "2.jsonl")], [5, 7])
 
         mixed = adds((2, 2), (-2, 0), (5, 5))
         mixed[1]["result"] = 2
-        self.assertIn("record answers in `result`", self.check("add", [mixed])[0])
+        self.assertIn("record results in `result`", self.check("add", [mixed])[0])
         with self.assertRaisesRegex(ValueError, "index 5 ends with its argument"):
             read_history(self.folder / "0.jsonl")
 

@@ -181,7 +181,7 @@ class PackageTest(unittest.TestCase):
         for command, keywords in commands.items():
             usage = subprocess.check_output(["harness", command, "--help"], text=True)
             flags = set(re.findall(r"(?m)^ {2,6}(?:-\w, )?--([\w-]+)", usage))
-            flags -= {"help", "json", "system", "check", "part"}
+            flags -= {"help", "json", "verbose", "system", "check", "part"}
             self.assertEqual({name.rstrip("_").replace("_", "-") for name in keywords.__annotations__} - {"env"}, flags)
 
     def test_values_are_written_as_their_flags_need(self):

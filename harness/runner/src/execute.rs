@@ -124,7 +124,7 @@ async fn start(
     let had_faults = cleanup.has_faults();
     match (ended, cleanup.finish().await) {
         (Ok(Err(Error::Fault { fault, source })), None) if had_faults => {
-            let source = io::Error::other(format!("{source}; a second attempt has healed everything"));
+            let source = io::Error::other(format!("{source}; a second attempt healed all faults"));
             Err(Error::Fault { fault, source })
         }
         (Ok(Err(error)), Some(left)) => Err(Error::Machine {

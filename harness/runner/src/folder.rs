@@ -75,7 +75,7 @@ impl Folder {
         let inner = engine::Folder::open(path)?;
         if !inner.file("run.json").exists() {
             return Err(Error::Plan(format!(
-                "{}: this is not the folder of a run; it has no run.json",
+                "{}: this is not a run directory, because it has no run.json",
                 inner.path().display()
             )));
         }

@@ -19,7 +19,7 @@ use crate::registry;
 pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(), Error> {
     let cleanup = Cleanup::read(Folder::open(run_folder)?, registry::client)?;
     if cleanup.is_empty() {
-        tell("this run has left nothing to heal or remove");
+        tell("this run left nothing to heal or remove");
     }
     cleanup.undo_all(Duration::ZERO, tell).await;
     // `latest` may have moved on since the run that was killed.

@@ -118,7 +118,7 @@ impl Machine {
         let why = match run.end() {
             Some(End::Exited(_)) => return Ok(None),
             Some(end) => run.obstacle().map_or_else(|| format!("a program {end}"), str::to_owned),
-            None => "all programs wait for something that never comes".to_owned(),
+            None => "all programs are waiting for something that never happens".to_owned(),
         };
         self.rescue_files();
         Ok(Some(why))

@@ -108,7 +108,7 @@ pub(crate) enum BadName {
     Spelling(String),
     #[error("the name `{0}` may contain only letters, digits, - and _")]
     SpellingInOp(String),
-    #[error("`{0}` is a placeholder already; choose another name")]
+    #[error("`{0}` is already a placeholder; choose another name")]
     Taken(String),
     #[error("`--set` cannot change an option named `{0}`, which is a flag; choose another name")]
     Flag(String),
@@ -119,8 +119,8 @@ pub(crate) enum BadName {
     #[error("unknown role in `{{{placeholder}}}` (known: {known})")]
     UnknownRole { placeholder: String, known: String },
     /// `hint` is empty, or names the nearest match.
-    #[error("unknown placeholder `{{{placeholder}}}`{hint} (known: {known})")]
-    UnknownPlaceholder { placeholder: String, hint: String, known: String },
+    #[error("unknown placeholder `{{{placeholder}}}`{hint}")]
+    UnknownPlaceholder { placeholder: String, hint: String },
 }
 
 /// The names that a file adds to the placeholders.
@@ -235,10 +235,12 @@ fn built_in() -> Vec<&'static str> {
 }
 
 fn unknown_placeholder(name: &str, prefix: &str, known: &[&str]) -> BadName {
-    let hint = meant_by(name, known)
-        .map_or_else(String::new, |near| format!("; did you mean `{{{prefix}{near}}}`?"));
-    let known = known.iter().sorted().map(|name| format!("{{{prefix}{name}}}")).join(" ");
-    BadName::UnknownPlaceholder { placeholder: format!("{prefix}{name}"), hint, known }
+    let braced = |name: &str| format!("{{{prefix}{name}}}");
+    let hint = match meant_by(name, known) {
+        Some(near) => format!("; did you mean `{}`?", braced(near)),
+        None => format!(" (known: {})", known.iter().copied().sorted().map(braced).join(" ")),
+    };
+    BadName::UnknownPlaceholder { placeholder: format!("{prefix}{name}"), hint }
 }
 
 /// The role and the field of `db.each.host`. The role is empty for `each.host`.
@@ -312,7 +314,7 @@ mod tests {
     #[test]
     fn unknown_placeholder_is_refused_with_the_nearest_match() {
         for (text, expected) in [
-            ("--data={dta}", "unknown placeholder `{dta}`; did you mean `{data}`? (known: {address} "),
+            ("--data={dta}", "unknown placeholder `{dta}`; did you mean `{data}`?"),
             ("{sync_mod}", "unknown placeholder `{sync_mod}`; did you mean `{sync_mode}`?"),
             ("{db.hots}", "unknown placeholder `{db.hots}`; did you mean `{db.host}`?"),
             ("{etcd.members}", "unknown role in `{etcd.members}` (known: db)"),

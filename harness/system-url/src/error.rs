@@ -13,27 +13,29 @@ pub(crate) enum Problem {
     // The value of `--system`.
     #[error("this URL cannot be used: {0}")]
     Unusable(Box<UrlError>),
-    #[error("the system is neither a file that exists nor a URL such as postgres://USER@HOST/DATABASE")]
+    #[error("the system is neither an existing file nor a URL such as postgres://USER@HOST/DATABASE")]
     NeitherFileNorUrl,
 
     // The syntax.
     #[error("expected a URL such as postgres://USER@HOST/DATABASE")]
     NotAUrl,
-    #[error("its scheme is not known (known: {known})")]
+    #[error("its scheme is unknown (known: {known})")]
     UnknownScheme { known: String },
-    #[error("it can be read in two ways; write `@` as %40 and `/` as %2F, except where they end a part")]
+    #[error("it is ambiguous; write `@` as %40 and `/` as %2F, except where they are delimiters")]
     Ambiguous,
-    #[error("an escape does not stand for text; write `%` as %25")]
+    #[error("a percent escape is not valid text; write `%` as %25")]
     BadEscape,
-    #[error("{scheme}:// has no user")]
+    #[error("{scheme}:// does not take a user")]
     UnexpectedUser { scheme: &'static str },
-    #[error("{scheme}:// has no path")]
+    #[error("{scheme}:// does not take a path")]
     UnexpectedPath { scheme: &'static str },
-    #[error("the database of Redis is a number")]
+    #[error("the Redis database must be a number")]
     RedisDatabase,
-    #[error("a password is inside another part; parameters begin with `?`, and `&` joins them")]
+    #[error("a password appears in the wrong part; parameters start with `?`, and are separated by `&`")]
     StrayPassword,
-    #[error("write the colon before a password as it is, and a user with a colon as `?user=`")]
+    #[error(
+        "don't escape the colon before a password, and pass a user name that contains a colon as `?user=`"
+    )]
     ColonInUser,
     #[error("a space follows the password; remove it, or write it as %20")]
     SpaceAfterPassword,
@@ -41,21 +43,21 @@ pub(crate) enum Problem {
     NoUser,
 
     // Hosts.
-    #[error("the client `{protocol}` cannot use a system that already runs")]
+    #[error("the client `{protocol}` does not support external clusters")]
     NoScheme { protocol: String },
-    #[error("a list has only HOST:PORT; for more, give one URL with all hosts")]
+    #[error("a list can contain only HOST:PORT; for other settings, use one URL with all hosts")]
     UrlInList,
     #[error("one of the hosts is not an address such as db.example:5432")]
     NotAnAddress,
     #[error("a port in the URL or the environment is not between 1 and 65535")]
     BadPort,
-    #[error("at most {max} addresses are possible")]
+    #[error("at most {max} addresses are supported")]
     TooManyHosts { max: usize },
     #[error("there are {ports} ports for {hosts} hosts")]
     PortCount { ports: usize, hosts: usize },
     #[error("`hostaddr` or PGHOSTADDR differs from the host; give only one of them")]
     HostAddressDiffers,
-    #[error("a socket needs its whole path, as in unix:///run/redis.sock")]
+    #[error("a socket needs its full path, as in unix:///run/redis.sock")]
     RelativeSocket,
     #[error("a socket needs its path, and no host other than localhost")]
     NoSocket,
@@ -63,9 +65,9 @@ pub(crate) enum Problem {
     MixedSockets,
 
     // Parameters, variables and option files.
-    #[error("its parameter number {number} is not known; did you mean `{meant}=`?")]
+    #[error("its parameter number {number} is unknown; did you mean `{meant}=`?")]
     MisspeltParameter { number: usize, meant: String },
-    #[error("its parameter number {number} is not known; in a password, write `&` as %26")]
+    #[error("its parameter number {number} is unknown; in a password, write `&` as %26")]
     UnknownParameter { number: usize },
     #[error("the parameter `{name}` contradicts an earlier part")]
     Contradiction { name: &'static str },
@@ -89,11 +91,11 @@ pub(crate) enum Problem {
     EncryptedLoginFile,
 
     // TLS.
-    #[error("it names certificates, but TLS is off; rediss, etcds and https mean TLS")]
+    #[error("it names certificates, but TLS is off; use rediss, etcds or https to enable TLS")]
     CertificatesWithoutTls,
-    #[error("the mode of TLS contradicts the scheme; rediss, etcds and https mean TLS")]
+    #[error("the TLS mode contradicts the scheme; rediss, etcds and https mean TLS")]
     ModeContradictsScheme,
-    #[error("the parameter `{name}` contradicts an earlier one about TLS")]
+    #[error("the parameter `{name}` contradicts an earlier TLS parameter")]
     ContradictoryTls { name: &'static str },
     #[error("channel_binding=require needs TLS: add sslmode=verify-full")]
     BindingWithoutTls,
@@ -101,7 +103,7 @@ pub(crate) enum Problem {
     IncompleteCertificate,
     #[error("verify-ca is not available for MySQL: the certificate must name the host")]
     VerifyCaForMySql,
-    #[error("verify-ca needs the authority's file: ca=FILE")]
+    #[error("verify-ca needs a CA certificate: add ca=FILE")]
     VerifyCaWithoutCa,
     #[error("{} revokes certificates, which is not supported", file.display())]
     RevocationList { file: PathBuf },
@@ -141,6 +143,6 @@ pub(crate) enum LineError {
     UnclosedGroup,
     #[error("the directive needs a path")]
     NoPath,
-    #[error("the home directory in this path is not known; write an absolute path")]
+    #[error("the home directory in this path is unknown; write an absolute path")]
     UnknownHome,
 }

@@ -275,7 +275,7 @@ impl Source {
         }
         let (model, why) = match (eventual_in_maelstrom(&self.path), self.inference.eventual_model()) {
             (Some(model), _) if self.format != Format::JsonLines => {
-                (model, "Maelstrom asks only for convergence")
+                (model, "Maelstrom requires only convergence")
             }
             (_, Some(model))
                 if self.opening.has_final_reads().map_err(|error| refuse(&self.path, error))? =>
@@ -286,8 +286,9 @@ impl Source {
         };
         self.eventual = Some(model);
         let strict = model.trim_start_matches("eventual-");
-        let note =
-            format!("{why}, so other reads than final ones may be stale; --model {strict} forbids that");
+        let note = format!(
+            "{why}, so only the final reads must be up to date; use --model {strict} to check all reads"
+        );
         self.remarks.notes.push(note);
         Ok(())
     }
@@ -398,7 +399,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
         }));
     };
     let Some(verdict) = results["verdict"].as_str() else {
-        return Err(refuse(&path, "has no verdict, so it was not written by a run"));
+        return Err(refuse(&path, "has no verdict, so it was not written by `harness run`"));
     };
     let mut checks = results["checks"].as_array().into_iter().flatten();
     let small = history.ends_with(SMALL);

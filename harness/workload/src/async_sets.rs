@@ -26,8 +26,8 @@ const ALL: &str = "$losses";
 pub struct AsyncSets(pub Sets);
 
 pub(crate) fn definition() -> Definition<AsyncSets> {
-    let description = "like set, on a cache with --replication async; \
-            checked: only the most recent acknowledged adds are lost, and the cache counts them";
+    let description = "like set, on a cache with --replication async; checks that only the most recent acknowledged adds \
+         are lost, and that the cache counts them";
     Definition::new("async-set", description, |_| AsyncSets::default()).for_redis()
 }
 

@@ -42,8 +42,8 @@ impl Default for Banks {
 }
 
 pub(crate) fn bank() -> Definition<Banks> {
-    let description = "transfers between accounts in rotating banks, and reads of all balances; \
-            checked: linearizability per bank";
+    let description = "transfers between accounts in rotating banks, and reads of all balances; checks linearizability \
+         per bank";
     Definition::new("bank", description, |_| Banks::default())
         .for_programs()
         .for_stores()
@@ -52,8 +52,8 @@ pub(crate) fn bank() -> Definition<Banks> {
 }
 
 pub(crate) fn cache_transactions() -> Definition<Banks> {
-    let description = "like bank, with one key per account, using WATCH and MULTI or a script; \
-            checked: linearizability per bank";
+    let description = "like bank, with one key per account, using WATCH and MULTI or a script; checks linearizability \
+         per bank";
     Definition::new("cache-transactions", description, |_| Banks { as_strings: true, ..Banks::default() })
         .for_redis()
 }

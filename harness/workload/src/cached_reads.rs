@@ -33,8 +33,8 @@ impl Default for CachedReads {
 }
 
 pub(crate) fn definition() -> Definition<CachedReads> {
-    let description = "like register, with client-side caching and invalidation by the server; \
-            checked: no read is stale by more than 0.25 s";
+    let description = "like register, with client-side caching and invalidation by the server; checks that no read is \
+         stale by more than 0.25 s";
     Definition::new("cached-reads", description, |_| CachedReads::default()).for_redis()
 }
 

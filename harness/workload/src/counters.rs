@@ -34,8 +34,8 @@ impl Default for Counters {
 }
 
 pub(crate) fn definition() -> Definition<Counters> {
-    let description = "additions of small numbers to rotating counters, and reads of the sum; \
-            checked: linearizability per counter";
+    let description = "additions of small numbers to rotating counters, and reads of the sum; checks linearizability per \
+         counter";
     Definition::new("counter", description, |_| Counters::default())
         .for_programs()
         .for_stores()

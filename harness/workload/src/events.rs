@@ -51,14 +51,14 @@ impl Default for Events {
 }
 
 pub(crate) fn events() -> Definition<Events> {
-    let description = "conditional appends with retries, and reads, on rotating streams of an event store; \
-            checked: linearizability of the whole store, and one order of all events";
+    let description = "conditional appends with retries, and reads, on rotating streams of an event store; checks \
+         linearizability of the whole store, and one order of all events";
     Definition::new("events", description, |_| Events::default())
 }
 
 pub(crate) fn subscription() -> Definition<Events> {
-    let description = "like events, plus subscriptions that resume where they stopped; \
-            checked: no event is skipped or repeated";
+    let description = "like events, plus subscriptions that resume where they stopped; checks that no event is skipped \
+         or repeated";
     Definition::new("subscription", description, |_| Events::subscription())
 }
 

@@ -46,7 +46,7 @@ impl Default for ListAppend {
 
 pub(crate) fn definition() -> Definition<ListAppend> {
     let description =
-        "transactions that append to lists and read them, on rotating keys; checked: their isolation level";
+        "transactions that append to lists and read them, on rotating keys; checks their isolation level";
     Definition::new("list-append", description, |_| ListAppend::default())
         .with_levels()
         .for_programs()

@@ -94,7 +94,7 @@ impl<W: Asking> Asked<W> {
 }
 
 // `Name::visit` promises an `Askable` for every name. None of the following is ever called.
-const WHY: &str = "this workload is not for this protocol";
+const WHY: &str = "this protocol does not support this workload";
 
 macro_rules! not_for_etcd {
     ($workload:ty) => {

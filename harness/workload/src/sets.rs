@@ -31,8 +31,8 @@ impl Default for Sets {
 }
 
 pub(crate) fn definition() -> Definition<Sets> {
-    let description = "additions of unique values to rotating sets, and reads of whole sets; \
-            checked: linearizability per set";
+    let description = "additions of unique values to rotating sets, and reads of whole sets; checks linearizability per \
+         set";
     Definition::new("set", description, |_| Sets::default())
         .for_programs()
         .for_stores()

@@ -34,8 +34,8 @@ impl Default for Transfers {
 }
 
 pub(crate) fn definition() -> Definition<Transfers> {
-    let description = "appends of transfers, and queries of balances that event-store computes from them; \
-            checked: each balance is the sum of the transfers up to its position";
+    let description = "appends of transfers, and queries of balances that event-store computes from them; checks that \
+         each balance is the sum of the transfers up to its position";
     Definition::new("projection", description, |_| Transfers::default())
 }
 

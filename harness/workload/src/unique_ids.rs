@@ -18,7 +18,7 @@ use crate::sql::Table;
 pub struct UniqueIds;
 
 pub(crate) fn definition() -> Definition<UniqueIds> {
-    let description = "requests for new ids; checked: no id is issued twice";
+    let description = "requests for new IDs; checks that no ID is issued twice";
     Definition::new("unique-ids", description, |_| UniqueIds)
         .for_programs()
         .for_stores()

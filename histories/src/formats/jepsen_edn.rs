@@ -217,7 +217,7 @@ fn is_placeholder(value: &Value) -> bool {
 fn check_announced(end: &LineFields, announced: &Value) -> Result<(), NotALine> {
     let has_result = end.result.as_ref().is_some_and(|result| !result.is_null() && result != announced);
     if end.kind == Type::Ok && (end.value != *announced || has_result) {
-        let expected = "nil or the answer in the invocation of a read (an argument belongs in :asked)";
+        let expected = "nil or the result in the invocation of a read (an argument belongs in :asked)";
         return Err(NotALine::wrong("value", expected, &Edn::from_json(announced)));
     }
     Ok(())

@@ -206,7 +206,7 @@ fn read_log_2014(line: &str, reading: Reading) -> Result<LineFields, NotALine> {
         }
         (Type::Ok, Edn::Nil) if found.f == "read" => reading::read_nil(found, reading),
         (Type::Fail, value) if found.f == "cas" => {
-            return Err(NotALine::wrong("value", "what the cas asked, or a keyword", &value));
+            return Err(NotALine::wrong("value", "the arguments of the cas, or a keyword", &value));
         }
         (Type::Ok, value) if found.f == "cas" => {
             LineFields { value: value.into_json(), result: Some(Value::Bool(true)), ..found }

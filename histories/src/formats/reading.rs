@@ -125,8 +125,8 @@ impl CasErrors {
 
     pub(crate) fn remarks(&self) -> Vec<String> {
         let meanings = [
-            (&self.refusals, "are taken to have found another value"),
-            (&self.others, "are taken to have failed for another reason, and are not checked"),
+            (&self.refusals, "are assumed to have found a different value"),
+            (&self.others, "are assumed to have failed for another reason, and are not checked"),
         ];
         let remark = |(errors, meaning): (&BTreeSet<String>, &str)| {
             let errors: Vec<&str> = errors.iter().map(String::as_str).collect();

@@ -104,7 +104,7 @@ pub struct Answered {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unreadable {
     /// There is no such op.
-    #[error("unknown f `{f}`: this model knows {known}")]
+    #[error("unknown f `{f}`: this model supports {known}")]
     UnknownF {
         /// Its name.
         f: String,

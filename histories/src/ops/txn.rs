@@ -146,7 +146,7 @@ impl Txn {
         {
             return Ok(());
         }
-        let expected = "the same as in its invocation, where a read has a value there instead of null";
+        let expected = "the same as in its invocation, except that a read has its result instead of null";
         Err(bad("value", expected, &self.answer(reads).value))
     }
 
@@ -282,8 +282,8 @@ fn key_as_json(key: &Key) -> Value {
 }
 
 fn malformed(found: &Value) -> Unreadable {
-    let expected =
-        "micro-ops such as [\"append\",9,1], [\"w\",9,1] or [\"r\",9,null], the same in the answer";
+    let expected = "micro-ops such as [\"append\",9,1], [\"w\",9,1] or [\"r\",9,null], and the same steps in the \
+         completion";
     bad("value", expected, found)
 }
 

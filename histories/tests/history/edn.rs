@@ -79,7 +79,10 @@ fn failed_cas_is_an_answer_unless_it_names_another_cause() {
     for error in [":did-not-match", ":cas-failed", "\"ConditionalCheckFailed\"", "[:wrong-value 3]"] {
         for end in [format!(":value [1 2] :error {error}"), format!(":error {error}")] {
             let (is_answer, remark) = literal(&end);
-            assert!(is_answer && remark.contains("taken to have found another value"), "{end}: {remark}");
+            assert!(
+                is_answer && remark.contains("assumed to have found a different value"),
+                "{end}: {remark}"
+            );
         }
     }
     assert!(literal(":value :stale").0);

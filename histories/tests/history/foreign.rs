@@ -161,7 +161,7 @@ fn jepsen_log_errors_name_the_problem() {
     assert_eq!(after("1 :invoke :cas [0 1"), format!("{is}unexpected end of input"));
     assert_eq!(
         after("0 :fail :cas nil"),
-        format!("{is}its value must be what the cas asked, or a keyword, found nil")
+        format!("{is}its value must be the arguments of the cas, or a keyword, found nil")
     );
     assert_eq!(
         after("0 :invoke :read nil"),

@@ -75,8 +75,8 @@ fn steps_are_read_in_every_spelling() {
 #[test]
 fn steps_that_contradict_their_invocation_are_refused() {
     for (asked, answered, why) in [
-        ("[['r',1,[4]]]", "[['r',1,null]]", "where a read has a value there"),
-        ("[['r',1,4]]", "[['r',1,5]]", "where a read has a value there"),
+        ("[['r',1,[4]]]", "[['r',1,null]]", "except that a read has its result"),
+        ("[['r',1,4]]", "[['r',1,5]]", "except that a read has its result"),
         ("[['w',1,'a']]", "[['w',1,'b']]", "the steps of its invocation"),
         ("[['w',1]]", "[['w',1]]", "must be micro-ops"),
         ("[7,[['w',1,2]]]", "[8,[['w',1,2]]]", "has key 8"),

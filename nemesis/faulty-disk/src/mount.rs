@@ -108,7 +108,7 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
         MsgFlags::empty(),
         None,
     )
-    .map_err(cannot("hand over the mount"))?;
+    .map_err(cannot("pass on the mount"))?;
 
     // While any copy of the device is open, the end of the server would leave programs stuck.
     drop((device, syncs));
@@ -126,7 +126,7 @@ fn device_number() -> io::Result<u32> {
     let mounts = String::from_utf8_lossy(&mounts);
     let newest = mounts.lines().rfind(|line| line.contains(&format!(" - fuse {SOURCE} ")));
     let number = newest.and_then(|line| line.split(' ').nth(2)?.strip_prefix("0:")?.parse().ok());
-    number.ok_or_else(|| io::Error::other("the table of mounts does not list the disk"))
+    number.ok_or_else(|| io::Error::other("the mount table does not list the disk"))
 }
 
 /// Returns the FUSE device of the new mount, and the descriptor at which calls of `sync` are reported.

@@ -102,7 +102,7 @@ impl Guard {
         let mut watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let groups = watcher.0.stdin.as_mut().expect("it was piped");
         if let Err(error) = groups.write_all(line.as_bytes()) {
-            tracing::warn!(%error, "the helper that kills process groups after a crash has ended");
+            tracing::warn!(%error, "the helper that kills process groups after a crash has exited");
         }
     }
 }

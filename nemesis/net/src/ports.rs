@@ -47,8 +47,8 @@ impl Port {
             return output.to_owned();
         }
         format!(
-            "{output}\nthe harness keeps the ports of a node reserved, so the server must set SO_REUSEADDR before it binds \
-             them; with --network private, it need not"
+            "{output}\nthe harness keeps the ports of a node reserved, so the server must set SO_REUSEADDR \
+             before it binds them; this is not necessary with --network private"
         )
     }
 

@@ -99,7 +99,7 @@ pub enum LaunchError {
     #[error("cannot restrict processes to some cores: {0}")]
     Cores(io::Error),
     /// The thread that starts processes could not be started, or has ended.
-    #[error("the thread that starts processes has ended: {0}")]
+    #[error("the thread that starts processes has exited: {0}")]
     Supervisor(io::Error),
 }
 

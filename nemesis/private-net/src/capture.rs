@@ -55,7 +55,7 @@ impl Capture {
     pub(crate) fn finish(self) -> io::Result<()> {
         self.file?.flush()?;
         if self.bytes >= LIMIT {
-            return Err(io::Error::other(format!("it has only the first {} MiB", LIMIT >> 20)));
+            return Err(io::Error::other(format!("it is truncated after {} MiB", LIMIT >> 20)));
         }
         Ok(())
     }

@@ -64,7 +64,7 @@ pub fn variable_on_host(name: OsString) -> OsString {
 /// The helper.
 pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     let [host, folder, program, name, arguments @ ..] = words else {
-        return Err(io::Error::other("expected a host, a folder, a program and its name"));
+        return Err(io::Error::other("expected a host, a directory, a program and its name"));
     };
     create_namespaces()?;
     sethostname(host).map_err(cannot("set the host name"))?;

@@ -98,7 +98,7 @@ fn leave_machine_network() -> io::Result<()> {
     unshare(kinds).map_err(cannot("create a network namespace"))?;
     // Mounts must not reach the machine.
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)
-        .map_err(cannot("have mounts of its own"))?;
+        .map_err(cannot("create a mount namespace"))?;
     prepare_network()
 }
 

@@ -154,7 +154,7 @@ impl OwnHost {
         if Path::new(HOSTS).exists() {
             fs::write(file, addresses::names(hosts))
                 .and_then(|()| bind(file, HOSTS.as_ref()))
-                .map_err(cannot("give the hosts their names"))?;
+                .map_err(cannot("set the host names"))?;
             host.has_names = true;
         }
         Ok(host)

@@ -17,7 +17,9 @@ const BUFFER: usize = 8 << 20;
 pub(crate) fn needs_one_thread() -> io::Result<()> {
     match fs::read_dir("/proc/self/task")?.count() {
         1 => Ok(()),
-        threads => Err(io::Error::other(format!("the process has {threads} threads, and must have one"))),
+        threads => {
+            Err(io::Error::other(format!("the process has {threads} threads, but must have exactly one")))
+        }
     }
 }
 

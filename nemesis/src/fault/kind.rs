@@ -115,7 +115,7 @@ impl Kind {
             Kind::FullDisk => "disks fill up, so nodes must halt",
             Kind::FailedSync => "one disk sync fails and its data is lost, so nodes must halt",
             Kind::BitFlip => {
-                "nodes are killed and one bit on their disks is flipped; a node may then refuse to start, \
+                "nodes are killed and one bit on their disks is flipped; a node may then fail to start, \
                  but must not serve wrong data"
             }
             Kind::Wipe => {
@@ -140,7 +140,7 @@ impl Kind {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnknownFault {
     /// There is no fault with this name.
-    #[error("unknown fault `{name}`; {}known: {}, all, none", guess(name), itertools::join(Kind::ALL, ", "))]
+    #[error("{}", unknown_fault(name, Kind::ALL.map(Kind::name).into_iter().chain(["all", "none"])))]
     NoSuchFault {
         /// The name.
         name: String,
@@ -173,16 +173,23 @@ fn there_are(nodes: usize) -> String {
     if nodes == 1 { "is 1".to_owned() } else { format!("are {nodes}") }
 }
 
-/// `did you mean …`, if a known name begins alike: the one with most letters in common at both ends.
-pub(crate) fn guess(name: &str) -> String {
+/// Returns the error for an unknown fault. It suggests a similar name, or else lists the `known` ones.
+pub(crate) fn unknown_fault<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    match nearest_kind(name) {
+        Some(kind) => format!("unknown fault `{name}`; did you mean `{kind}`?"),
+        None => format!("unknown fault `{name}`; known: {}", itertools::join(known, ", ")),
+    }
+}
+
+/// Among the kinds that start like this name, returns the one with the most letters in common at both ends.
+fn nearest_kind(name: &str) -> Option<Kind> {
     let common = |pairs: &mut dyn Iterator<Item = (char, char)>| {
         pairs.take_while(|(known, typed)| typed.eq_ignore_ascii_case(known)).count()
     };
     let begin = |kind: &Kind| common(&mut kind.name().chars().zip(name.chars()));
     let end = |kind: &Kind| common(&mut kind.name().chars().rev().zip(name.chars().rev()));
     let alike = Kind::ALL.into_iter().filter(|kind| begin(kind) >= 2);
-    let nearest = alike.max_by_key(|kind| begin(kind) + end(kind));
-    nearest.map(|kind| format!("did you mean `{kind}`? ")).unwrap_or_default()
+    alike.max_by_key(|kind| begin(kind) + end(kind))
 }
 
 impl FromStr for Kind {
@@ -312,7 +319,7 @@ mod tests {
         let known = itertools::join(Kind::ALL, ", ");
         assert_eq!(
             message("partitoin,kill", &Kind::ALL),
-            format!("unknown fault `partitoin`; did you mean `partition`? known: {known}, all, none")
+            "unknown fault `partitoin`; did you mean `partition`?"
         );
         assert_eq!(message("", &Kind::ALL), format!("unknown fault ``; known: {known}, all, none"));
         for (typed, meant) in

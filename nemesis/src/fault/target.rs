@@ -116,11 +116,11 @@ pub trait Target {
     /// Makes the disks of these nodes misbehave. This outlasts a restart of the process. A disk may have
     /// several kinds of trouble at once, but each only once.
     fn trouble(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<()> {
-        unsupported("trouble with disks")
+        unsupported("disk faults")
     }
     /// Ends this trouble, and returns its effects.
     fn relieve(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
-        unsupported("trouble with disks")
+        unsupported("disk faults")
     }
 }
 

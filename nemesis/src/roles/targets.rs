@@ -41,7 +41,7 @@ impl Target {
         let is_of_links = matches!(kind, Kind::Partition | Kind::Packets);
         if text.contains("->") || text.contains('→') {
             if !is_of_links {
-                return Err(BadTarget(format!("`{kind}` acts on nodes, not on the links `{text}`")));
+                return Err(BadTarget(format!("`{kind}` targets nodes, not the links `{text}`")));
             }
             return roles.links_named(text).map(Target::Links);
         }
@@ -52,9 +52,7 @@ impl Target {
             return Err(BadTarget(format!("the role `{name}` does not allow the fault `{kind}`")));
         }
         if kind == Kind::Packets && matches!(who, Some(Who::Minority | Who::Majority)) {
-            return Err(BadTarget(format!(
-                "`packets` can be aimed at {name}.leader, {name}.one or {name}.all"
-            )));
+            return Err(BadTarget(format!("`packets` can target {name}.leader, {name}.one or {name}.all")));
         }
         if kind == Kind::Partition && name == Roles::ALL && who == Some(Who::All) {
             let why = format!("`partition` cannot cut off all nodes; choose some, such as {name}.minority");
@@ -134,7 +132,7 @@ fn who_named(name: &str, role: &Role) -> Result<Who, BadTarget> {
     if who == Who::Leader && !role.has_leader {
         let role = &role.name;
         return Err(BadTarget(format!(
-            "the leader of `{role}` is not known: give that role the key `leader`"
+            "the leader of `{role}` is unknown: add the key `leader` to that role"
         )));
     }
     Ok(who)

@@ -86,7 +86,7 @@ use strum::VariantNames as _;
 use toml::Spanned;
 
 use crate::aim::Aim;
-use crate::fault::kind::{Kind, Kinds, guess};
+use crate::fault::kind::{Kind, Kinds, unknown_fault};
 use crate::ids::{Nodes, Time};
 use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
@@ -168,11 +168,11 @@ fn problem(message: &str, text: &str, at: usize) -> String {
     }
     let message = message.replace("expected a string", "expected a value in quotes, such as \"2s\"");
     let numbers = [
-        ("i8", "a whole number from -128 to 127, without quotes"),
-        ("i64", "a whole number without quotes"),
-        ("u8", "a whole number from 0 to 255, without quotes"),
-        ("u32", "a non-negative whole number, without quotes"),
-        ("u64", "a non-negative whole number, without quotes"),
+        ("i8", "an integer from -128 to 127, without quotes"),
+        ("i64", "an integer without quotes"),
+        ("u8", "an integer from 0 to 255, without quotes"),
+        ("u32", "a non-negative integer, without quotes"),
+        ("u64", "a non-negative integer, without quotes"),
     ];
     let message = numbers.iter().fold(message, |message, (kind, plain)| {
         message.replace(&format!("expected {kind}"), &format!("expected {plain}"))
@@ -375,8 +375,7 @@ impl Reader<'_> {
         let name = field.get_ref();
         name.parse().map_err(|_| {
             let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());
-            let known = itertools::join(known, ", ");
-            self.error(&field.span(), format!("unknown fault `{name}`; {}known: {known}", guess(name)))
+            self.error(&field.span(), unknown_fault(name, known))
         })
     }
 

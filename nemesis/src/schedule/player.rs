@@ -71,7 +71,7 @@ impl fmt::Display for Obstacle {
                 write!(f, "`{other}` was active on the same node")
             }
             Obstacle::Clash(other) => write!(f, "`{other}` was active on the same node or link"),
-            Obstacle::Late => f.write_str("its time was over"),
+            Obstacle::Late => f.write_str("its end time had already passed"),
             Obstacle::NotRecovered => f.write_str("the system had not recovered from earlier faults"),
         }
     }

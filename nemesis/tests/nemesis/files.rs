@@ -193,7 +193,7 @@ fn membership_needs_one_node_of_at_least_three() {
         let schedule = Schedule::parse(&text, &cluster(there));
         schedule.map(|schedule| schedule.steps[0].aim.to_string()).map_err(|error| error.to_string())
     };
-    let one = "line 5: only one member is replaced at a time: ";
+    let one = "line 5: only one member can be replaced at a time: ";
     assert_eq!(membership("\"leader\"", 3), Ok("membership leader".to_owned()));
     assert_eq!(membership("[\"n2\"]", 3), Ok("membership n2".to_owned()));
     assert_eq!(membership("[\"n1\", \"n2\"]", 3), Err(format!("{one}name one node")));
@@ -353,14 +353,14 @@ fn invalid_random_faults_are_refused_with_line_and_reason() {
         ),
         (
             "[random]\nkinds = \"kill\"\n[weights]\nkill = -3",
-            "line 4: invalid value: integer `-3`, expected a non-negative whole number, without quotes",
+            "line 4: invalid value: integer `-3`, expected a non-negative integer, without quotes",
         ),
         ("until = \"later\"", "line 1: `later` is not a time"),
         ("[step]\nat = \"1s\"", "line 1: a step begins with `[[step]]`"),
         ("[step]\nat = \"1s\"\n[step]\nat = \"1s\"", "line 3: a step begins with `[[step]]`"),
         (
             "[[step]]\nafter = \"9s\"",
-            "line 2: invalid type: string \"9s\", expected a non-negative whole number, without quotes",
+            "line 2: invalid type: string \"9s\", expected a non-negative integer, without quotes",
         ),
     ];
     for (text, expected) in cases {

@@ -59,7 +59,7 @@ fn wrong_moment_is_refused_with_its_line() {
         ("{ nth = 2 }", "needs exactly one of"),
         ("{ sync = 'a', write = 'b' }", "needs exactly one of"),
         ("{ sync = '' }", "is empty"),
-        ("{ sync = '{data}/log' }", "relative to the data folder"),
+        ("{ sync = '{data}/log' }", "relative to the data directory"),
         ("{ sync = 'a', nth = 0 }", "counts from 1"),
         ("{ sync = 'a', node = 'n4' }", "there is no n4"),
         ("'sync'", "a table such as"),

@@ -68,7 +68,7 @@ fn fault_without_a_target_notes_the_other_roles() {
     let note = |text| Faults::parse(text, &roles(), &Kind::ALL).unwrap().note_on_roles(&roles());
     assert_eq!(
         note("pause:db,kill").unwrap(),
-        "--nemesis kill leaves out the role store; `kill:all-roles` aims at each role in turn"
+        "--nemesis kill skips the role store; use `kill:all-roles` to target each role in turn"
     );
     assert_eq!((note("kill:db"), note("kill:all-roles"), note("none")), (None, None, None));
 }
@@ -118,7 +118,7 @@ fn wrong_target_is_refused_with_its_line() {
         ("all-roles.leader", "line 5: `all-roles` has no leader"),
         ("db.half", "line 5: unknown nodes `db.half`"),
         ("proxy.one", "line 5: the role `proxy` does not allow the fault `kill`"),
-        ("db->store", "line 5: `kill` acts on nodes"),
+        ("db->store", "line 5: `kill` targets nodes"),
     ] {
         let error = of_step(&format!("fault = 'kill'\nnodes = '{nodes}'")).unwrap_err();
         assert!(error.starts_with(expected), "{error}");

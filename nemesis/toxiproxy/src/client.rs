@@ -45,7 +45,7 @@ pub enum Error {
         url: String,
     },
     /// The server cannot be reached, or the connection failed. It may have carried out the request.
-    #[error("no Toxiproxy server answers at {url}: {cause}")]
+    #[error("no Toxiproxy server responds at {url}: {cause}")]
     NoAnswer {
         /// The server.
         url: String,
@@ -53,7 +53,7 @@ pub enum Error {
         cause: String,
     },
     /// The server refused the request.
-    #[error("the Toxiproxy server at {url} refuses {request}: {message} (status {status})")]
+    #[error("the Toxiproxy server at {url} rejected {request}: {message} (status {status})")]
     Refused {
         /// The server.
         url: String,
@@ -65,7 +65,7 @@ pub enum Error {
         message: String,
     },
     /// What answers is no Toxiproxy server, or one with another API.
-    #[error("{url} answers {request} with an invalid response: {cause}")]
+    #[error("{url} sent an invalid response to {request}: {cause}")]
     InvalidResponse {
         /// The server.
         url: String,

@@ -91,7 +91,9 @@ pub fn check_machine() -> io::Result<()> {
     }
     let said = String::from_utf8_lossy(&trial.stderr);
     unsupported(
-        said.lines().next().map_or_else(|| format!("a trial ended with {}", trial.status), str::to_owned),
+        said.lines()
+            .next()
+            .map_or_else(|| format!("a test process exited with {}", trial.status), str::to_owned),
     )
 }
 

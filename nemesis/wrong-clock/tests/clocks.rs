@@ -216,5 +216,5 @@ fn program_without_the_file_keeps_the_true_time(programs: &Programs) {
     fs::remove_file(programs.folder.join("clock")).unwrap();
     programs.start(&clock, Scope::All, &[word(&programs.linked_statically)]).assert_ahead(0);
     let said = fs::read_to_string(programs.folder.join("stderr")).unwrap();
-    assert!(said.contains("a program keeps the true time: cannot map the file of the clock"), "{said}");
+    assert!(said.contains("a program still sees the real time: cannot map the file of the clock"), "{said}");
 }

@@ -43,7 +43,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
 
-    /// Port to listen on for clients without TLS; beside --tls-port, 0 is none [default: 6379; none with
+    /// Port to listen on for clients without TLS; with --tls-port, 0 disables it [default: 6379; none with
     /// --tls-port]
     #[arg(long)]
     port: Option<u16>,
@@ -73,7 +73,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "N")]
     maxclients: Option<NonZero<usize>>,
 
-    /// Limit for the requests of all clients that keep sending while their replies are unread; at the limit,
+    /// Memory limit for requests from clients that keep sending without reading their replies; at the limit,
     /// a client that reads nothing for 5 s is disconnected [default: 512mb, or an eighth of the memory]
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     client_query_buffer_limit: Option<usize>,
@@ -119,7 +119,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=250), requires = "initial_cluster")]
     async_window: u64,
 
-    /// Folder for cluster metadata (which node holds which shard). Cached data is never written to disk
+    /// Directory for cluster metadata (which node holds which shard). Cached data is never written to disk
     /// [default: NAME.cache]
     #[arg(long, value_name = "DIR", requires = "initial_cluster")]
     data_dir: Option<PathBuf>,

@@ -119,7 +119,7 @@ impl Cluster {
                 Ok(Event::Ended(why, code)) => return Err(Stop::Raft(why, code)),
                 Ok(Event::Leave) => return Err(Stop::Left),
                 Ok(event) => early.push(event),
-                Err(_) => return Err(Stop::Raft("the Raft thread has ended".to_owned(), crate::ELSE)),
+                Err(_) => return Err(Stop::Raft("the Raft thread has exited".to_owned(), crate::ELSE)),
             }
         };
         let clock = members.0.clock().clone();
@@ -360,7 +360,7 @@ impl Cluster {
         if forced > 0 && self.node.is_registered() {
             tracing::warn!(
                 shards = forced,
-                "taken over by force: until others have copies, one node holds them"
+                "forced takeover: one node holds the only copy until others have caught up"
             );
         }
         self.report_async_mode(map);
@@ -434,7 +434,7 @@ impl Cluster {
                     Ok(Some(Said::Hello(hello))) => {
                         let own = (self.node.id(), self.node.incarnation());
                         if hello.cluster != self.name || hello.to != own {
-                            tracing::info!(from = %hello.from.0, cluster = hello.cluster, "a stream for another process was refused");
+                            tracing::info!(from = %hello.from.0, cluster = hello.cluster, "rejected a stream for a different process");
                             return Ok(Heard::End);
                         }
                         let message = Message::Ack { number: hello.taken, map: hello.map };
@@ -453,12 +453,12 @@ impl Cluster {
                     Err(why) if why.kind() == ErrorKind::PermissionDenied => {
                         if !mem::replace(&mut self.has_refused_password, true) {
                             let address = incoming.stream.socket().peer_addr().ok();
-                            tracing::warn!(?address, %why, "stream refused; further ones are not logged");
+                            tracing::warn!(?address, %why, "stream rejected; further rejections are not logged");
                         }
                         return Ok(Heard::End);
                     }
                     Err(why) => {
-                        tracing::warn!(%why, "a stream of the peer port was refused");
+                        tracing::warn!(%why, "rejected a stream on the peer port");
                         return Ok(Heard::End);
                     }
                 },
@@ -474,7 +474,7 @@ impl Cluster {
             match self.node.receive(from, incarnation, message) {
                 Ok(()) => {}
                 Err(Refused::Missing(why)) => {
-                    tracing::warn!(%why, "a stream begins again");
+                    tracing::warn!(%why, "a stream is restarting");
                     return Ok(Heard::End);
                 }
                 Err(Refused::Fault(fault)) => return Err(fault),

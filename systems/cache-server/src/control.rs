@@ -305,8 +305,8 @@ fn said(why: &JoinError, name: &str) -> String {
     match why {
         JoinError::Place(Misplaced::Blank { folder, .. }) => format!(
             "{name} has run in this cluster before, but {folder} holds none of its data: start it with its \
-             original --data-dir. If that folder is lost, remove the node with CLUSTER FORGET, and start it \
-             with --initial-cluster-state existing"
+             original --data-dir. If that directory is lost, remove the node with CLUSTER FORGET, and \
+             start it with --initial-cluster-state existing"
         ),
         JoinError::Place(Misplaced::NotNew { cluster, .. }) => format!(
             "cluster {cluster:?} already exists, and {name} is not, or is no longer, one of its nodes: \

@@ -12,22 +12,22 @@ use raft::NodeId;
 /// The names and the meanings of the metrics, in the order of [`Figures`].
 const NAMES: [(&str, &str); 15] = [
     ("cache_registered", "Whether the cluster knows this process"),
-    ("cache_shards_missing", "Shards that this node should hold, and does not hold in sync"),
-    ("cache_shards_unserved", "Shards that no node serves, as far as this one can tell"),
-    ("cache_shards_led", "Shards that it is the primary of"),
-    ("cache_smallest_set", "The fewest nodes that hold any shard in sync, as far as this node knows"),
-    ("cache_losses_total", "How often a shard lost every copy"),
-    ("cache_map_version", "The newest map that this node knows"),
-    ("cache_keys", "Its keys; in a cluster, those of the shards that it leads"),
-    ("cache_clients", "Connections of clients"),
-    ("cache_commands_total", "Commands that it executed or refused"),
-    ("cache_keyspace_hits_total", "Keys that commands read and that existed"),
-    ("cache_keyspace_misses_total", "Keys that commands read and that did not exist"),
-    ("cache_unacknowledged_bytes", "What other nodes have yet to acknowledge"),
-    ("cache_lost_writes_total", "In async mode, answered writes that were lost"),
+    ("cache_shards_missing", "Shards assigned to this node that are not in sync here"),
+    ("cache_shards_unserved", "Shards that no node serves, as seen by this node"),
+    ("cache_shards_led", "Shards for which this node is the primary"),
+    ("cache_smallest_set", "Smallest number of in-sync copies of any shard, as seen by this node"),
+    ("cache_losses_total", "Times that a shard lost every copy"),
+    ("cache_map_version", "Version of the newest cluster map on this node"),
+    ("cache_keys", "Keys on this node; in a cluster, only in the shards for which it is the primary"),
+    ("cache_clients", "Client connections"),
+    ("cache_commands_total", "Commands executed or rejected"),
+    ("cache_keyspace_hits_total", "Reads of keys that existed"),
+    ("cache_keyspace_misses_total", "Reads of keys that did not exist"),
+    ("cache_unacknowledged_bytes", "Replicated data that other nodes have not acknowledged yet"),
+    ("cache_lost_writes_total", "Acknowledged writes that were lost, in async mode"),
     (
         "cache_unknown_losses",
-        "In async mode, processes that did not say how many of their answered writes were lost",
+        "Processes that did not report how many acknowledged writes they lost, in async mode",
     ),
 ];
 
@@ -93,7 +93,7 @@ impl Figures {
         let illness = match values {
             [0, ..] => Some("the cluster does not know this process yet".to_owned()),
             [_, 0, 0, ..] => None,
-            [_, 0, unserved, ..] => Some(format!("{unserved} shards are served by no node")),
+            [_, 0, unserved, ..] => Some(format!("no node serves {unserved} shards")),
             [_, missing, ..] => Some(format!("{missing} shards have no copy here yet")),
         };
         let figures = NAMES.iter().zip(values).map(|((name, help), value)| Figure { name, help, value });
@@ -159,6 +159,6 @@ mod tests {
         assert_eq!(figures.read().figures[1].value, 7);
         figures.0[1].store(0, Ordering::Relaxed);
         figures.0[2].store(3, Ordering::Relaxed);
-        assert_eq!(figures.read().illness.as_deref(), Some("3 shards are served by no node"));
+        assert_eq!(figures.read().illness.as_deref(), Some("no node serves 3 shards"));
     }
 }

@@ -79,7 +79,7 @@ impl Incoming {
                 GREETING => None,
                 GREETING_WITH_PASSWORD if rest.len() < Password::DIGEST => return Ok(None),
                 GREETING_WITH_PASSWORD => Some(&rest[..Password::DIGEST]),
-                _ => return Err(invalid("it speaks another protocol, such as TLS")),
+                _ => return Err(invalid("it speaks a different protocol, such as TLS")),
             };
             password.check(digest).map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
             let length = GREETING.len() + digest.map_or(0, <[u8]>::len);

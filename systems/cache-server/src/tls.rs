@@ -27,7 +27,7 @@ const QUEUE: usize = 16;
 #[command(next_help_heading = "TLS", about = None, long_about = None)]
 #[expect(clippy::struct_field_names, reason = "they are the names of the flags")]
 pub(crate) struct TlsFlags {
-    /// Port to listen on for clients with TLS; 0 is none
+    /// Port to listen on for TLS clients; 0 disables it
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     tls_port: u16,
 
@@ -39,11 +39,11 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     tls_key_file: Option<PathBuf>,
 
-    /// The authorities whose certificates are accepted, of clients and of other nodes
+    /// CA certificates for verifying clients and other nodes
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_ca_cert_file: Option<PathBuf>,
 
-    /// A folder with such authorities
+    /// Directory of CA certificates
     #[arg(long, value_name = "DIR", requires = "tls_cert_file")]
     tls_ca_cert_dir: Option<PathBuf>,
 
@@ -57,11 +57,11 @@ pub(crate) struct TlsFlags {
     )]
     tls_auth_clients: AuthClients,
 
-    /// Whether traffic between nodes has TLS [default: yes, if there is a certificate]
+    /// Whether to use TLS between nodes [default: yes, if there is a certificate]
     #[arg(long, value_name = "CHOICE", ignore_case = true)]
     tls_cluster: Option<Choice>,
 
-    /// The same as --tls-cluster, since replication uses the same port
+    /// Same as --tls-cluster, because replication uses the same port
     #[arg(long, value_name = "CHOICE", ignore_case = true)]
     tls_replication: Option<Choice>,
 
@@ -73,7 +73,7 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_client_key_file: Option<PathBuf>,
 
-    /// The versions of TLS to use, such as "TLSv1.2 TLSv1.3" [default: both]
+    /// TLS versions to allow, such as "TLSv1.2 TLSv1.3" [default: both]
     #[arg(
         long,
         value_name = "VERSIONS",
@@ -121,14 +121,15 @@ impl TlsFlags {
 
         let has_peer_tls = !cluster.is_alone() && (is_demanded || !is_declined);
         if self.tls_port == 0 && !(has_peer_tls && (is_demanded || cluster.has_https_peers())) {
-            return Err(BadTls::new("--tls-cert-file needs --tls-port: --port never has TLS"));
+            return Err(BadTls::new("--tls-cert-file needs --tls-port, because --port never uses TLS"));
         }
         if settings.authorities.is_empty() && has_peer_tls {
             return Err(BadTls::new("TLS between nodes needs --tls-ca-cert-file or --tls-ca-cert-dir"));
         }
         if settings.authorities.is_empty() && self.tls_auth_clients != AuthClients::No {
             return Err(BadTls::new(
-                "--tls-cert-file needs --tls-ca-cert-file to check clients, or --tls-auth-clients no to admit all",
+                "--tls-cert-file needs --tls-ca-cert-file to verify clients, or --tls-auth-clients no to \
+                 accept all",
             ));
         }
 

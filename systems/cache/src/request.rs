@@ -220,7 +220,7 @@ fn split(line: &[u8]) -> Result<Vec<Typed>, Malformed> {
     // Any web page can have a browser send a request here, and its body would be a list of commands.
     let is_http = |word: &[u8]| [&b"POST"[..], b"Host:"].iter().any(|http| word.eq_ignore_ascii_case(http));
     if words.first().is_some_and(|word| is_http(&word.text)) {
-        return Err(Malformed::new("this is no HTTP server"));
+        return Err(Malformed::new("this is not an HTTP server"));
     }
     Ok(words)
 }
@@ -307,8 +307,8 @@ mod tests {
             ("SET a \"x\\\"\n", "unbalanced quotes in request"),
             ("SET a it's\n", "unbalanced quotes in request"),
             (&"x".repeat(LONGEST_LINE + 1), "too big inline request"),
-            ("POST / HTTP/1.1\r\nHost: a\r\n\r\nFLUSHALL\r\n", "this is no HTTP server"),
-            ("host: a\r\n\r\nFLUSHALL\r\n", "this is no HTTP server"),
+            ("POST / HTTP/1.1\r\nHost: a\r\n\r\nFLUSHALL\r\n", "this is not an HTTP server"),
+            ("host: a\r\n\r\nFLUSHALL\r\n", "this is not an HTTP server"),
         ] {
             let why = all(bytes.as_bytes()).unwrap_err().to_string();
             assert_eq!(why, format!("ERR Protocol error: {said}"), "{bytes}");

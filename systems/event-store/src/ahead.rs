@@ -36,9 +36,10 @@ impl Ahead {
         match (was_ahead, self.reported) {
             (false, true) => tracing::warn!(
                 seconds,
-                "the last event has a time ahead of this node's clock. Further events get the same time until the clock has caught up: check the clocks of all nodes"
+                "the timestamp of the last event is ahead of this node's clock. New events get the same \
+                 timestamp until the clock catches up: check the clocks of all nodes"
             ),
-            (true, false) => tracing::info!("the times of events follow the clock again"),
+            (true, false) => tracing::info!("event timestamps follow the clock again"),
             _ => {}
         }
     }

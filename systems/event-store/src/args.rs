@@ -38,7 +38,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "URL")]
     advertise_client_url: Option<String>,
 
-    /// Data folder [default: NAME.events]
+    /// Data directory [default: NAME.events]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -116,12 +116,11 @@ enum Disk {
     Lossy,
 }
 
-const AFTER_HELP: &str = "\
-Exit codes:
+const AFTER_HELP: &str = "Exit codes:
   0    stopped
   3    the data is damaged, or this node must no longer participate in the cluster
   4    the disk is full: free up space and restart the node
-  254  wrong arguments, or a port or folder is in use
+  254  wrong arguments, or a port or directory is in use
   1    anything else
 
 Examples:

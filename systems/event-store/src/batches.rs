@@ -170,7 +170,7 @@ async fn append(writer: &Writer, batch: Batch) -> Answer {
             Some(Duration::ZERO) => Err(late("the deadline had passed, so nothing was appended")),
             Some(limit) => {
                 let done = timeout(limit, appended).await;
-                done.unwrap_or_else(|_| Err(late("no answer by the deadline of the client")))
+                done.unwrap_or_else(|_| Err(late("no response before the client's deadline")))
             }
             None => appended.await,
         }
@@ -282,7 +282,7 @@ impl Collected {
         self.share.set(self.size);
         // Other appends of the call can only be completed if this one does not wait for memory.
         if self.size > 4 * most {
-            let why = "too much of this call is incomplete: finish some appends first";
+            let why = "this call has too much data in incomplete appends: finish some appends first";
             self.change(number, |batch| batch.refuse(Error::Request(why.into())));
             self.share.set(self.size);
         }

@@ -18,7 +18,7 @@ const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
 
 pub(crate) fn id(given: Option<&Uuid>) -> Result<EventId, Error> {
-    let bad = || Error::Request("an event or a request has no valid id".to_owned());
+    let bad = || Error::Request("an event or a request has no valid ID".to_owned());
     match given.and_then(|given| given.value.as_ref()).ok_or_else(bad)? {
         uuid::Value::String(text) => text.parse().map_err(|_| bad()),
         uuid::Value::Structured(halves) => {

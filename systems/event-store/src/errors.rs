@@ -64,7 +64,7 @@ pub(crate) fn answered(outcome: Outcome<events::Reply>) -> Result<events::Reply,
         Outcome::Failed(why) => Err(broken(&why)),
         Outcome::Unknown(why) => Err(Error::Cluster { why: why.to_string(), is_unknown: true }),
         Outcome::Leads(_) | Outcome::Members(_) => {
-            Err(Error::Cluster { why: "an answer to another question".to_owned(), is_unknown: true })
+            Err(Error::Cluster { why: "an unexpected response".to_owned(), is_unknown: true })
         }
     }
 }

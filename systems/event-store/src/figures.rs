@@ -21,15 +21,15 @@ pub(crate) enum Metric {
 }
 
 const NAMES: [(&str, &str); 9] = [
-    ("event_store_position", "The position of the last event that this node has"),
-    ("event_store_streams", "Streams, deleted ones included"),
-    ("event_store_files", "Event files that are stored"),
-    ("event_store_subscriptions", "Subscriptions served here"),
+    ("event_store_position", "Position of the last event on this node"),
+    ("event_store_streams", "Streams, including deleted ones"),
+    ("event_store_files", "Stored event files"),
+    ("event_store_subscriptions", "Subscriptions on this node"),
     ("event_store_stopped_projections", "Projections that cannot apply an event"),
-    ("event_store_appended_total", "Events appended by clients of this node, again if they are sent again"),
-    ("event_store_refused_total", "Appends and deletions that the store refused"),
+    ("event_store_appended_total", "Events appended by clients of this node, including retries"),
+    ("event_store_refused_total", "Appends and deletions that the store rejected"),
     ("event_store_read_total", "Events sent to clients of this node"),
-    ("event_store_seconds_ahead", "How far the time of the last event was ahead of this node's clock"),
+    ("event_store_seconds_ahead", "How far the timestamp of the last event was ahead of this node's clock"),
 ];
 
 /// The metrics of a store. Clones share their values.

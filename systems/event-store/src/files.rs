@@ -107,7 +107,7 @@ impl Files for Folder {
         let saved =
             std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join(name), content));
         if let Err(why) = saved {
-            tracing::warn!(name, error = %why, "a file of the index was not stored, so reads of categories are slower");
+            tracing::warn!(name, error = %why, "an index file could not be stored, so category reads are slower");
         }
     }
 }

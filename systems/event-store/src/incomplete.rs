@@ -84,7 +84,7 @@ impl Share {
     /// # Errors
     /// The call is given up. What was incomplete has no effect.
     pub(crate) async fn wait<T>(&self, wanted: impl Future<Output = T>) -> Result<T, Status> {
-        let why = "this node has no memory left for appends that are not complete";
+        let why = "this node has no memory left for incomplete appends";
         let given_up = self.given_up.run_until_cancelled(wanted).await;
         given_up.ok_or_else(|| Status::resource_exhausted(why))
     }

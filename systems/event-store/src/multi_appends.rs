@@ -104,7 +104,9 @@ impl Service {
                 (stream, last.map_or(NO_STREAM, u64::cast_signed))
             }
             Ok(Reply::Refused(Refusal::Deleted(stream))) => (stream, TOMBSTONED),
-            Ok(other) => return Err(Status::internal(format!("an append was answered with {other:?}"))),
+            Ok(other) => {
+                return Err(Status::internal(format!("unexpected response to an append: {other:?}")));
+            }
             Err(Error::Invalid(Invalid::Size { size, most })) => return Err(too_large(size, most)),
             Err(why) => return Err(self.redirect.apply(why.into()).await),
         };

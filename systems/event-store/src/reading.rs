@@ -115,7 +115,7 @@ impl Wanted {
             None => return Err(missing("count")),
         };
         if most.is_none() && is_back {
-            return Err(Error::Request("a subscription goes forwards".to_owned()));
+            return Err(Error::Request("a subscription can only read forwards".to_owned()));
         }
         let (source, begin) = match options.stream_option.ok_or_else(|| missing("stream"))? {
             StreamOption::Stream(stream) => {
@@ -178,12 +178,12 @@ pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
     } else {
         return Ok(());
     };
-    Err(Error::Request(format!("the system stream `{name}` is not served; {instead}")))
+    Err(Error::Request(format!("the system stream `{name}` is not supported; {instead}")))
 }
 
 /// Decodes a filter, and the number of events between two checkpoints.
 fn chosen(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64), Error> {
-    let missing = || Error::Request("the filter says neither stream nor type".to_owned());
+    let missing = || Error::Request("the filter specifies neither a stream nor a type".to_owned());
     let text = convert::filter_text(given.filter.ok_or_else(missing)?);
     let filter = text.compile().map_err(|why| Error::Request(why.to_string()))?;
     let window = match given.window {
@@ -213,9 +213,10 @@ impl Reader {
         let outcome = if is_fresh { self.handle.read(()).await } else { self.handle.stale(()).await };
         match answered(outcome)? {
             Reply::View(view) => Ok(view),
-            other => {
-                Err(Error::Cluster { why: format!("a read was answered with {other:?}"), is_unknown: false })
-            }
+            other => Err(Error::Cluster {
+                why: format!("unexpected response to a read: {other:?}"),
+                is_unknown: false,
+            }),
         }
     }
 

@@ -72,7 +72,7 @@ pub(crate) enum Failure {
     Join(#[from] JoinError),
     #[error(transparent)]
     System(#[from] std::io::Error),
-    #[error("the port for clients: {0}")]
+    #[error("the client port: {0}")]
     Clients(#[from] tonic::transport::Error),
 }
 

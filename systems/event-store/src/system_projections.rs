@@ -38,7 +38,7 @@ fn stateless(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
 
 fn refuse_change(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
     let name = find(&name_in(request))?;
-    Err(Status::failed_precondition(format!("{name} is always on, and cannot be changed")))
+    Err(Status::failed_precondition(format!("{name} is always enabled, and cannot be changed")))
 }
 
 #[tonic::async_trait]

@@ -26,11 +26,11 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     certificate_private_key_file: Option<PathBuf>,
 
-    /// A folder or file with the authorities whose certificates are accepted, of clients and of other nodes
+    /// Directory or file with the CA certificates for verifying clients and other nodes
     #[arg(long, value_name = "PATH", requires = "certificate_file")]
     trusted_root_certificates_path: Option<PathBuf>,
 
-    /// Admit only certificates with this common name as nodes; may begin with `*.` [default: any name]
+    /// Accept only certificates with this common name as nodes; may start with `*.` [default: any name]
     #[arg(long, value_name = "NAME", requires = "certificate_file")]
     certificate_reserved_node_common_name: Option<String>,
 

@@ -22,7 +22,7 @@ pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
         is_passing: true,
     };
     let identity = Identity::in_folder(folder).map_err(|why| unchecked(&why))?;
-    let identity = identity.ok_or_else(|| unchecked(&"this folder contains no node data"))?;
+    let identity = identity.ok_or_else(|| unchecked(&"this directory contains no node data"))?;
     let members =
         Members::parse(identity.token(), &identity.members.join(",")).map_err(|why| unchecked(&why))?;
     // The disk is used synchronously, so its reports are ignored.

@@ -38,10 +38,10 @@ pub struct Write {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Invalid {
     /// A name is empty, too long, or not UTF-8.
-    #[error("the name of a {0} has between 1 and {LONGEST_NAME} bytes of UTF-8")]
+    #[error("the name of a {0} must be 1 to {LONGEST_NAME} bytes of UTF-8")]
     Name(&'static str),
     /// A name is reserved.
-    #[error("{} cannot be appended to, or is no type for clients", .0.escape_ascii())]
+    #[error("{} is reserved: clients cannot use it as a stream or an event type", .0.escape_ascii())]
     Reserved(Bytes),
     /// A stream is named twice.
     #[error("stream {} is named twice", .0.escape_ascii())]
@@ -53,7 +53,7 @@ pub enum Invalid {
     #[error("the metadata {0}")]
     Metadata(String),
     /// The append would take too much space in the log.
-    #[error("the append has {size} bytes, and may have {most}")]
+    #[error("the append has {size} bytes, but the limit is {most}")]
     Size {
         /// The size of the append, in bytes.
         size: usize,

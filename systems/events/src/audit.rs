@@ -79,14 +79,14 @@ impl Audit {
             {
                 return Err(Audit::fault(
                     first,
-                    format!("event file {number} does not follow on the file before"),
+                    format!("event file {number} does not continue the previous file"),
                 ));
             }
             hash.update(&piece);
             offset += size;
         }
         if hash.finalize()[..] != file.attachment.hash {
-            let why = format!("event file {number} has another content than the state says");
+            let why = format!("the content of event file {number} does not match the state");
             return Err(Audit::fault(first, why));
         }
         Ok(Some(length))
@@ -139,8 +139,9 @@ impl Audit {
             let found = self.streams.get(name).copied();
             if found != Some((row.revision, row.position)) {
                 let name = String::from_utf8_lossy(name);
-                let why =
-                    format!("the state has this as the last event of `{name}`, which the events do not say");
+                let why = format!(
+                    "according to the state, this is the last event of `{name}`, but the events disagree"
+                );
                 return Err(Audit::fault(row.position, why));
             }
         }

@@ -12,7 +12,7 @@ pub enum Malformed {
     #[error("has version {0}, which this build does not read")]
     Version(u8),
     /// A field has a value without a meaning.
-    #[error("has a {0} that does not exist")]
+    #[error("has an unknown {0}")]
     Unknown(&'static str),
     /// There are more bytes than the format has.
     #[error("has {0} bytes too many")]

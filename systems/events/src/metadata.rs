@@ -46,10 +46,12 @@ impl Rules {
     /// # Errors
     /// The metadata is invalid, for the returned reason.
     pub(crate) fn parse(text: &Bytes) -> Result<Rules, String> {
-        let all: Object = serde_json::from_slice(text).map_err(|why| format!("is no JSON object ({why})"))?;
+        let all: Object =
+            serde_json::from_slice(text).map_err(|why| format!("is not a JSON object ({why})"))?;
         let number = |name: &str| -> Result<Option<u64>, String> {
             let Some(value) = all.get(name) else { return Ok(None) };
-            serde_json::from_str(value.get()).map_err(|_| format!("has {name}: {value}, which is no count"))
+            serde_json::from_str(value.get())
+                .map_err(|_| format!("has {name}: {value}, which is not a count"))
         };
         Ok(Rules {
             truncate_before: number("$tb")?.unwrap_or(0),
@@ -110,10 +112,10 @@ mod tests {
     #[test]
     fn invalid_metadata_is_refused() {
         for (text, why) in [
-            ("", "is no JSON object"),
-            ("[1]", "is no JSON object"),
-            (r#"{"$maxCount": -1}"#, "has $maxCount: -1, which is no count"),
-            (r#"{"$maxAge": "1h"}"#, r#"has $maxAge: "1h", which is no count"#),
+            ("", "is not a JSON object"),
+            ("[1]", "is not a JSON object"),
+            (r#"{"$maxCount": -1}"#, "has $maxCount: -1, which is not a count"),
+            (r#"{"$maxAge": "1h"}"#, r#"has $maxAge: "1h", which is not a count"#),
         ] {
             let found = Rules::parse(&Bytes::from(text)).unwrap_err();
             assert!(found.starts_with(why), "{text}: {found}");

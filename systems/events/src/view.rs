@@ -232,7 +232,7 @@ impl View {
         let place = self.files.partition_point(|stored| stored.last < first);
         let number = place as u64 + 1;
         let stored = self.files.get(place);
-        let stored = stored.ok_or_else(|| Damaged::new(number, format!("position {first} is nowhere")))?;
+        let stored = stored.ok_or_else(|| Damaged::new(number, format!("position {first} is missing")))?;
         archive.events(number, stored, at, enough)
     }
 

@@ -6,22 +6,22 @@ crate::bugs! {
     pub enum Bug;
 
     AnswerReadsAtOnce "answer-reads-at-once":
-        "reads are answered before the replicas acknowledge"
+        "reads return before the replicas acknowledge"
         => "a read of a value that is gone later";
     AnswerWritesAtOnce "answer-writes-at-once":
-        "writes are answered before the replicas have them"
+        "writes are acknowledged before the replicas have them"
         => "an answered write that is lost";
     /// (D3)
     AnswerAfterMajority "answer-after-majority":
-        "answers wait only for a majority of the replicas, but any replica can lead next"
+        "writes wait only for a majority of the replicas, but any replica can become the primary"
         => "an answered write that is lost";
     /// (D1)
     IgnoreMapVersion "ignore-map-version":
-        "messages count although their sender knows a newer map"
+        "messages are accepted although their sender knows a newer map"
         => "an answer of a primary that was replaced";
     /// (D2)
     IgnoreSince "ignore-since":
-        "a replica takes records from an earlier time in which the same node was primary"
+        "a replica accepts records from an earlier period in which the same node was primary"
         => "copies with different data";
     /// (D2)
     ApplyByAnother "apply-by-another":
@@ -29,7 +29,7 @@ crate::bugs! {
         => "copies with different data";
     /// (D6)
     SkipTakeover "skip-takeover":
-        "a primary that was replaced and leads again goes on as if nothing happened"
+        "a replaced primary that becomes primary again continues with its old state"
         => "copies with different data";
     /// (D5)
     KeepTail "keep-tail":
@@ -37,11 +37,11 @@ crate::bugs! {
         => "an answered write that is lost";
     /// (D4)
     RequireAfterProposal "require-after-proposal":
-        "answers wait for a new node only once it is proposed as a member"
+        "writes wait for a new node only once it is proposed as a member"
         => "an answered write that is lost";
     /// (D4)
     ForgetProposed "forget-proposed":
-        "answers do not wait for a new node while it is proposed as a member"
+        "writes do not wait for a new node while it is proposed as a member"
         => "an answered write that is lost";
     /// (D4)
     ProposeEarly "propose-early":
@@ -76,28 +76,28 @@ crate::bugs! {
         "members are removed until one is left"
         => "a shard that loses its last copy";
     RegisterLate "register-late":
-        "a late registration of an ended process replaces the running one"
+        "a late registration of an exited process replaces the running one"
         => "a running process that counts as ended";
     ForgetExpiry "forget-expiry":
         "expired keys can return with another primary"
         => "copies with different data";
     IgnoreWindow "ignore-window":
-        "in async mode, answers never wait for the replicas, however far those lag behind"
+        "in async mode, writes never wait for the replicas, however far they lag behind"
         => "a lost write that was older than the window";
     ReportAgain "report-again":
         "in async mode, a second failover changes how many lost writes the first primary counts"
         => "a wrong number of lost writes";
     KeepExpired "keep-expired":
-        "clients that keep values are not told when a key of a cluster expires by itself"
+        "caching clients are not notified when a key in a cluster expires"
         => "a read of a value that is gone";
     IgnoreDoubt "ignore-doubt":
-        "clients that keep values are not told when another node may have taken over"
+        "caching clients are not notified when another node may have taken over"
         => "a read of a value that was replaced long ago";
     SplitTransaction "split-transaction":
         "a new primary applies only half of the last transaction"
         => "a transfer that changes only one account";
     RepeatScript "repeat-script":
-        "copies get the result of running a script again, not its effects"
+        "replicas run a script again instead of receiving its effects"
         => "copies with different data";
 }
 

@@ -7,43 +7,44 @@ crate::bugs! {
     pub enum Bug;
 
     RetryAppendsTwice "retry-appends-twice":
-        "an append that is sent again is appended again"
+        "a retried append is appended again"
         => "an event that is stored twice";
     ExpectationBeforeLog "expectation-before-log":
-        "what an append expects is checked before it enters the log, and not when it is applied"
+        "an append's expected revision is checked before it enters the log, instead of when it is applied"
         => "an append that was not as expected";
     RefusedTakesPosition "refused-takes-position":
-        "an append that is refused uses up a position"
+        "a rejected append uses up a position"
         => "a gap in the positions";
     SealDropsLast "seal-drops-last":
         "the last event of each event file is lost: it is neither in that file nor in the next"
         => "a lost event";
     SealByLocalClock "seal-by-local-clock":
-        "a node also begins a new event file when its process has run for some time, so at another event than the other nodes"
+        "a node also starts a new event file after its process has run for some time, so the nodes split \
+         their files at different events"
         => "nodes with different files";
     SnapshotBeforeFiles "snapshot-before-files":
-        "an event file counts as stored before it survives a crash, so a snapshot may rest on a file that is not there"
+        "an event file counts as stored before it is durable, so a snapshot may refer to a missing file"
         => "events that cannot be read";
     InstallBeforeFiles "install-before-files":
-        "a fetched snapshot is installed before the event files on which it rests are there"
+        "a fetched snapshot is installed before the event files that it refers to have arrived"
         => "events that cannot be read";
     SkipFileNameSync "skip-file-name-sync":
-        "the name of an event file is not synced, so a power failure may take the file"
+        "the name of an event file is not synced, so a power failure may remove the file"
         => "events that cannot be read";
     EndAtDamage "end-at-damage":
-        "a reader takes a damaged event for the end of the stream"
+        "a reader mistakes a damaged event for the end of the stream"
         => "a read that lacks events";
     SplitAppendVisible "split-append-visible":
         "a reader can see the first events of an append without its last"
         => "an append that is seen in part";
     ResumeSkipsOne "resume-skips-one":
-        "a subscription that resumes leaves out an event"
+        "a resumed subscription skips an event"
         => "a subscription that lacks an event";
     CheckpointAhead "checkpoint-ahead":
         "a checkpoint names the next event, which was not sent yet"
         => "a subscription that lacks an event";
     RenewDeleted "renew-deleted":
-        "an append from before a deletion of its stream is appended again when it is repeated"
+        "an append from before the deletion of its stream is appended again when it is retried"
         => "an event that is stored twice";
     DropMetadata "drop-metadata":
         "a deletion drops the other metadata of the stream, such as `$maxCount`"
@@ -55,25 +56,26 @@ crate::bugs! {
         "a projection that continues from a state file applies the event at its position again"
         => "a projection with a wrong state after a restart";
     StateDependsOnClock "state-depends-on-clock":
-        "a projection takes the node's clock for the time of an event"
+        "a projection uses the node's clock as the time of an event"
         => "nodes with different states of a projection";
     StateDependsOnMapOrder "state-depends-on-map-order":
         "if a projection emits several events for one, their order differs between processes"
         => "emitted events in another order";
     UpcastTwice "upcast-twice":
-        "an event of an old version is converted twice before a projection gets it"
+        "an event in an old schema version is converted twice before a projection gets it"
         => "a projection with a wrong state";
     KeepSkipped "keep-skipped":
         "a rule that skips an event keeps what it has changed before the error"
         => "a projection with a wrong state";
     EmitWithoutRevision "emit-without-revision":
-        "emitted events get a new id with each attempt, and are appended in any state of the output stream"
+        "emitted events get a new ID with each attempt, and are appended whatever the revision of the \
+         output stream"
         => "an event that is emitted twice";
     StateFileBeforeEmitted "state-file-before-emitted":
         "a state file is written before the events that the projection has emitted are stored, and used as if they were"
         => "an event that is never emitted";
     AsOfIncludesNext "as-of-includes-next":
-        "a query about the past includes the next event"
+        "a historical query includes the next event"
         => "an answer from another position";
     ReplacedTooEarly "replaced-too-early":
         "a new version of a projection emits events from its creation on, while the old one still does"

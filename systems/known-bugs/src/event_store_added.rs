@@ -11,7 +11,7 @@ crate::bugs! {
         "a group's checkpoint moves to the last acknowledged event, although an earlier one is unacknowledged"
         => "an event that is lost in a failover";
     CheckpointBeforeParking "checkpoint-before-parking":
-        "a group's checkpoint passes a parked event that only the leader's memory has yet"
+        "a group's checkpoint passes a parked event that is still only in the leader's memory"
         => "a parked event that is lost in a failover";
     EntryPerStream "entry-per-stream":
         "an append to several streams is written as one log entry for each stream"

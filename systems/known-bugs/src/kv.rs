@@ -7,16 +7,16 @@ crate::bugs! {
     pub enum Bug;
 
     SkipEventsAtFailover "skip-events-at-failover":
-        "watches are not told of the first changes that are applied in a new term"
+        "watches miss the first changes that are applied in a new term"
         => "an event that a watcher never gets";
     IgnoreFutureStart "ignore-future-start":
-        "a node that has not reached the first revision of a watch begins at its own"
+        "a node that has not reached the start revision of a watch starts at its own revision"
         => "an event that is sent twice after reconnecting";
     StartWatchLate "start-watch-late":
-        "a watch begins behind the revision that it names"
+        "a watch starts after the requested revision"
         => "an event that a watcher never gets";
     ExpireAtFailover "expire-at-failover":
-        "a new leader gives leases no time, since it has not counted theirs"
+        "a new leader expires leases immediately, because it has not tracked their time"
         => "a lock with two holders";
     ForgetLeasedKeys "forget-leased-keys":
         "after loading a snapshot, a node does not know which keys belong to a lease"

@@ -94,7 +94,7 @@ async fn serve_router(accept: Accept, router: Router, stop: CancellationToken) {
     let router = router.layer(axum::middleware::map_response(close));
     let served = axum::serve(accept, router).with_graceful_shutdown(stop.cancelled_owned()).await;
     if let Err(error) = served {
-        tracing::error!(%error, "the listener for health and metrics has failed");
+        tracing::error!(%error, "the listener for health checks and metrics failed");
     }
 }
 
@@ -145,49 +145,57 @@ pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     let status = shared.status();
     let counters = &shared.counters;
     let mut page = MetricsPage::default();
-    page.gauge("raft_term", "The term of this node", status.replica.term.0);
-    page.gauge("raft_is_leader", "Whether it leads", u64::from(status.replica.role == Role::Leader));
+    page.gauge("raft_term", "Current Raft term", status.replica.term.0);
+    page.gauge(
+        "raft_is_leader",
+        "Whether this node is the leader",
+        u64::from(status.replica.role == Role::Leader),
+    );
     let leader = status.replica.leader.map_or(0, |leader| u64::from(leader.0));
-    page.gauge("raft_leader", "The number of the leader, 0 if none is known", leader);
-    page.gauge("raft_last_index", "The last entry of its log", status.replica.last.index.0);
-    page.gauge("raft_commit_index", "How far it knows the log to be committed", status.replica.commit.0);
-    page.gauge("raft_applied_index", "How far it has executed the log", status.replica.applied.0);
-    page.gauge("raft_snapshot_index", "The last entry of its latest snapshot", status.replica.snapshot.0);
-    page.gauge("raft_base_index", "The last entry that was removed from its log", status.replica.base.0);
+    page.gauge("raft_leader", "Number of the leader, or 0 if it is unknown", leader);
+    page.gauge("raft_last_index", "Index of the last log entry", status.replica.last.index.0);
+    page.gauge("raft_commit_index", "Commit index", status.replica.commit.0);
+    page.gauge("raft_applied_index", "Index of the last applied entry", status.replica.applied.0);
+    page.gauge(
+        "raft_snapshot_index",
+        "Index of the last entry in the latest snapshot",
+        status.replica.snapshot.0,
+    );
+    page.gauge(
+        "raft_base_index",
+        "Index of the last entry that was removed from the log",
+        status.replica.base.0,
+    );
     let members = shared.members();
-    page.gauge("raft_voters", "Members that vote", members.voters().len() as u64);
-    page.gauge("raft_learners", "Members that do not vote", members.learners().len() as u64);
+    page.gauge("raft_voters", "Voting members", members.voters().len() as u64);
+    page.gauge("raft_learners", "Non-voting members", members.learners().len() as u64);
     page.gauge(
         "raft_heard",
         "Other members that this leader heard from recently",
         status.replica.heard as u64,
     );
-    page.gauge("node_waiting_calls", "Calls without an answer", status.replica.waiting as u64);
-    page.gauge("node_reachable_peers", "Peers that this node has a link to", status.reachable.len() as u64);
+    page.gauge("node_waiting_calls", "Pending requests", status.replica.waiting as u64);
+    page.gauge("node_reachable_peers", "Connected peers", status.reachable.len() as u64);
     page.counter("node_writes_total", "Writes requested from this node", counters.writes.get());
     page.counter("node_reads_total", "Linearizable reads requested from this node", counters.reads.get());
-    page.counter(
-        "node_stale_reads_total",
-        "Reads of this node's possibly old state",
-        counters.stale_reads.get(),
-    );
+    page.counter("node_stale_reads_total", "Local reads, which may be stale", counters.stale_reads.get());
     page.counter(
         "node_refused_calls_total",
-        "Calls refused because the queue was full",
+        "Requests rejected because the queue was full",
         counters.refused_calls.get(),
     );
-    page.head("node_outcomes_total", "Outcomes of calls", "counter");
+    page.head("node_outcomes_total", "Requests by outcome", "counter");
     for (kind, count) in
         [("done", &counters.done), ("failed", &counters.failed), ("unknown", &counters.unknown)]
     {
         page.line(&format!("node_outcomes_total{{kind=\"{kind}\"}}"), count.get());
     }
-    page.counter("node_turns_total", "Turns of the event loop", counters.turns.get());
+    page.counter("node_turns_total", "Iterations of the event loop", counters.turns.get());
     page.counter("node_events_total", "Events handled by the event loop", counters.events.get());
     page.counter("peer_received_total", "Messages received from peers", counters.received.get());
     page.counter(
         "peer_refused_links_total",
-        "Links refused: from other clusters or removed members",
+        "Connections rejected from other clusters or removed members",
         counters.refused_links.get(),
     );
     page.head("peer_dropped_total", "Messages dropped because the queue to the peer was full", "counter");
@@ -204,7 +212,11 @@ pub(crate) fn render(shared: &Shared, more: &[Figure]) -> String {
     page.line("wal_sync_seconds_count", shared.disk.syncs.count());
     if let Some(unsynced) = &shared.disk.unsynced {
         let bytes = unsynced.load(Ordering::Relaxed);
-        page.gauge("wal_unsynced_bytes", "Bytes that a kill of this process would lose", bytes);
+        page.gauge(
+            "wal_unsynced_bytes",
+            "Unsynced bytes that would be lost if this process were killed",
+            bytes,
+        );
     }
     page.figures(more);
     page.into_text()

@@ -49,7 +49,7 @@ pub struct ClusterFlags {
     #[arg(long, value_name = "URL")]
     listen_metrics_urls: Option<String>,
 
-    /// The folder through which a testbed makes this node's clocks and disk fail; for tests
+    /// Directory through which a test harness injects clock and disk faults; for tests
     #[arg(long, value_name = "DIR", hide = true)]
     fault_dir: Option<PathBuf>,
 }
@@ -162,7 +162,7 @@ impl ClusterFlags {
     pub fn cluster(&self) -> Result<Cluster, BadFlags> {
         let metrics = self.listen_metrics_urls.as_deref().filter(|url| urls::is_https(url));
         if let Some((flag, url)) = self.https_peer().or(metrics.map(|url| ("listen-metrics-urls", url))) {
-            let why = "this server has no TLS; use http://".to_owned();
+            let why = "this server does not support TLS; use http://".to_owned();
             return Err(BadFlags::Url { flag, url: url.to_owned(), why });
         }
         self.cluster_of_any_scheme()

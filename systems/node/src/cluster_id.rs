@@ -162,7 +162,7 @@ impl Claims {
         // A stuck disk must hold up neither the node nor its end.
         std::thread::spawn(move || {
             if let Err(error) = save(&folder, claim) {
-                tracing::warn!(%error, "the ID of the cluster cannot be saved; the next start tries again");
+                tracing::warn!(%error, "cannot save the cluster ID; retrying at the next start");
             }
         });
     }
@@ -197,9 +197,10 @@ impl Claims {
         };
         is_foreign.then(|| {
             format!(
-                "{} belongs to another cluster than the other nodes, which was founded with the same flags. To keep \
-                 the data of the other nodes, remove this member and add a new one with an empty folder. To keep the \
-                 data in this folder, stop all nodes and restore a new cluster from it",
+                "{} belongs to a different cluster from the other nodes, although both clusters were \
+                 created with the same flags. To keep the data of the other nodes, remove this member and \
+                 add a new one with an empty directory. To keep the data in this directory, stop all nodes \
+                 and restore a new cluster from it",
                 self.folder.display()
             )
         })

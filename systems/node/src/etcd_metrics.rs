@@ -12,22 +12,22 @@ use crate::shared::Shared;
 type OfLink = (&'static str, &'static str, fn(&Link) -> u64);
 
 const OF_LINKS: [OfLink; 2] = [
-    ("etcd_network_peer_sent_bytes_total", "Bytes of messages to a peer", Link::sent_bytes),
+    ("etcd_network_peer_sent_bytes_total", "Bytes sent to a peer", Link::sent_bytes),
     ("etcd_network_peer_sent_failures_total", "Failed connections and dropped messages", Link::failures),
 ];
 
 /// Adds them to a page. `member_id` gives the ID by which etcd's clients know a node.
 pub(crate) fn add(page: &mut MetricsPage, shared: &Shared, member_id: &dyn Fn(NodeId) -> u64) {
     let counters = &shared.counters;
-    page.counter("etcd_server_proposals_failed_total", "Writes that failed", counters.failed_writes.get());
+    page.counter("etcd_server_proposals_failed_total", "Failed writes", counters.failed_writes.get());
     let syncs = "etcd_disk_wal_fsync_duration_seconds";
-    page.head(syncs, "Durations of syncs", "histogram");
+    page.head(syncs, "Sync latency", "histogram");
     page.histogram(syncs, "", shared.disk.syncs.histogram());
 
     let with_label = |(peer, link)| (format!("To=\"{:x}\"", member_id(peer)), link);
     let links: Vec<(String, Arc<Link>)> = shared.links.all().into_iter().map(with_label).collect();
     let received = counters.received_bytes.get();
-    page.counter("etcd_network_peer_received_bytes_total", "Bytes of messages from peers", received);
+    page.counter("etcd_network_peer_received_bytes_total", "Bytes received from peers", received);
     for (name, help, value) in OF_LINKS {
         page.head(name, help, "counter");
         for (label, link) in &links {
@@ -35,7 +35,7 @@ pub(crate) fn add(page: &mut MetricsPage, shared: &Shared, member_id: &dyn Fn(No
         }
     }
     let round_trips = "etcd_network_peer_round_trip_time_seconds";
-    page.head(round_trips, "Round trips to a peer", "histogram");
+    page.head(round_trips, "Round-trip time to a peer", "histogram");
     for (label, link) in &links {
         page.histogram(round_trips, label, &link.round_trips);
     }

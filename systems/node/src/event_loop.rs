@@ -102,7 +102,7 @@ impl<M: Machine> EventLoop<M> {
         let mut now = self.clock.now();
         loop {
             if let Some(halt) = self.hand_out(now, &mut effects) {
-                tracing::error!(reason = %halt, "the node halts");
+                tracing::error!(reason = %halt, "the node is halting");
                 return End::Halted(halt);
             }
             match self.wait(&mut signals, &mut turn).await {

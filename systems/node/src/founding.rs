@@ -38,7 +38,7 @@ impl DraftFolder {
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
         let device = |folder: &Path| fs::metadata(folder).map(|metadata| metadata.dev()).ok();
         if device(&target).is_some_and(|own| Some(own) != device(&target.join(".."))) {
-            return Err(io::Error::other("this is a mount point; name a folder inside it"));
+            return Err(io::Error::other("this is a mount point; name a directory inside it"));
         }
 
         let draft = target.with_added_extension("draft");

@@ -35,12 +35,12 @@ pub(crate) async fn add_member(
 ) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let mut last = "there is no other node to ask".to_owned();
+        let mut last = "there is no other node to contact".to_owned();
         for peer in peers {
             match timeout(ANSWER, ask(url, peer, detours, security)).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(why)) => last = format!("{peer}: {why}"),
-                Err(_elapsed) => last = format!("{peer}: no answer"),
+                Err(_elapsed) => last = format!("{peer}: no response"),
             }
         }
         if Instant::now() >= deadline {

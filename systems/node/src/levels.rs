@@ -102,7 +102,7 @@ impl Levels {
             return Ok(());
         }
         if !std::mem::replace(&mut self.has_warned, true) {
-            tracing::warn!(%member, level, needed, "command refused until this member is upgraded or removed");
+            tracing::warn!(%member, level, needed, "command rejected until this member is upgraded or removed");
         }
         Err(self.refusal())
     }

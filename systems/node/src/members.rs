@@ -33,7 +33,7 @@ pub enum BadMembers {
     #[error("{0:?} is not of the form name=http://host:port")]
     Item(String),
     /// There are more members than numbers.
-    #[error("{0} members are too many; at most 65535 can be numbered")]
+    #[error("too many members ({0}); the maximum is 65535")]
     TooMany(usize),
 }
 

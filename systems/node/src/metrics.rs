@@ -59,7 +59,7 @@ impl MetricsPage {
             }
         }
         if let Some(bytes) = resident_memory() {
-            self.gauge("process_resident_memory_bytes", "The resident memory of this process", bytes);
+            self.gauge("process_resident_memory_bytes", "Resident memory of this process", bytes);
         }
     }
 

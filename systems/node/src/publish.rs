@@ -59,7 +59,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
         };
         // Log each reason once.
         if why != last {
-            tracing::info!(node = %own, why, "cannot publish name and addresses, or get a vote, yet; trying again");
+            tracing::info!(node = %own, why, "cannot publish this node's name and addresses, or become a voter, yet; retrying");
             last = why;
         }
     }

@@ -107,7 +107,7 @@ pub(crate) async fn ask_until(
             let last = errors.into_iter().next_back().map_or("no leader is known".to_owned(), |(_, why)| why);
             let (asked, seconds) = (peers.join(", "), start.elapsed().as_secs());
             let why =
-                format!("no up-to-date member list from {asked} within {seconds} s; last answer: {last}");
+                format!("no up-to-date member list from {asked} within {seconds} s; last response: {last}");
             return Err(Silence { why, strangers });
         }
         tokio::time::sleep(PAUSE).await;
@@ -155,7 +155,7 @@ async fn ask(
     };
     match tokio::time::timeout(ANSWER, call_or_explain(cluster, &route, security)).await {
         Ok(answer) => answer.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
-        Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no answer"))),
+        Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no response"))),
     }
 }
 

@@ -48,12 +48,12 @@ impl Steady {
             _ if is_near(self.ahead) => (self.ahead, self.jump) = (ahead, None),
             Some(jump) if is_near(jump.ahead) => {
                 if now.mono >= jump.since.after(PATIENCE) {
-                    tracing::warn!(seconds, "the clock has stayed where it jumped to, and is used again");
+                    tracing::warn!(seconds, "the clock has been stable since it jumped, so it is used again");
                     (self.ahead, self.jump) = (ahead, None);
                 }
             }
             _ => {
-                tracing::warn!(seconds, "the clock has jumped. This is ignored unless it lasts for a minute");
+                tracing::warn!(seconds, "the clock jumped; ignoring the jump unless it lasts for a minute");
                 self.jump = Some(Jump { since: now.mono, ahead });
             }
         }

@@ -61,8 +61,10 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if may_be_of_a_page(&request) {
-            let refusal =
-                plain(StatusCode::FORBIDDEN, "only gRPC clients may call this port, and no web pages");
+            let refusal = plain(
+                StatusCode::FORBIDDEN,
+                "this port accepts only gRPC clients, not requests from web pages",
+            );
             return Either::Right(future::ready(Ok(refusal)));
         }
         let path = request.uri().path_and_query().filter(|_| request.method() != Method::GET);
@@ -95,7 +97,7 @@ fn named((path, server): &Context, response: Response) -> Response {
     match path {
         Some(path) if is_unserved => {
             let method = path.path().trim_start_matches('/');
-            Status::unimplemented(format!("{server} does not serve {method}")).into_http()
+            Status::unimplemented(format!("{server} does not support {method}")).into_http()
         }
         None if is_grpc(headers) => plain(StatusCode::NOT_FOUND, "there is no such page"),
         _ => response,

@@ -63,8 +63,11 @@ pub(crate) struct Emitted {
 /// Checks the type of an event to emit.
 pub(crate) fn check_type(kind: &str) -> Result<(), String> {
     let is_good = !kind.starts_with('$') && (1..=LONGEST_NAME).contains(&kind.len());
-    let why =
-        || format!("the type of an event to emit has 1 to {LONGEST_NAME} bytes, and does not begin with `$`");
+    let why = || {
+        format!(
+            "the type of an emitted event must have 1 to {LONGEST_NAME} bytes, and must not start with `$`"
+        )
+    };
     if is_good { Ok(()) } else { Err(why()) }
 }
 
@@ -141,9 +144,7 @@ impl<'a> Changes<'a> {
             check_type(kind)?;
             let size = data.len() + self.emitted.iter().map(|event| event.data.len()).sum::<usize>();
             if size > LARGEST || self.emitted.len() == MOST {
-                return Err(format!(
-                    "one event can lead to {MOST} others with {LARGEST} bytes, and not to more"
-                ));
+                return Err(format!("one event can emit at most {MOST} events with {LARGEST} bytes"));
             }
             self.emitted.push(Emitted { kind: Bytes::copy_from_slice(kind.as_bytes()), data: data.into() });
         }

@@ -100,7 +100,7 @@ impl Definition {
         };
         let document: Document = toml::from_str(text).map_err(|error| {
             let why = match error.message().trim() {
-                "invalid type: map, expected a sequence" => "a rule has double brackets: [[rule]]",
+                "invalid type: map, expected a sequence" => "a rule needs double brackets: [[rule]]",
                 why => why,
             };
             bad(error.span().unwrap_or_default(), why.to_owned())
@@ -113,7 +113,7 @@ impl Definition {
         }
         let logic = match (document.code, document.rules.first()) {
             (Some(_), Some(rule)) => {
-                let why = "a projection has either `code` or rules".to_owned();
+                let why = "a projection must have either `code` or rules".to_owned();
                 return Err(bad(rule.span(), why));
             }
             (Some(code), None) => Logic::Code(code, None),
@@ -212,9 +212,9 @@ impl Definition {
                 };
                 // The changes are ignored after an error, so it does not matter how many of them there are.
                 let applied = catch_unwind(AssertUnwindSafe(apply));
-                applied.unwrap_or_else(|_| Err("the code of the projection has panicked".to_owned()))
+                applied.unwrap_or_else(|_| Err("the projection's code panicked".to_owned()))
             }
-            Logic::Code(name, None) => Err(format!("this program has no projection `{name}` in Rust")),
+            Logic::Code(name, None) => Err(format!("this program has no Rust projection `{name}`")),
         }
     }
 

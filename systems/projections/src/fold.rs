@@ -238,7 +238,11 @@ impl Fold {
             return Ok(());
         };
         if old.lacks_code() {
-            return Err("this node lacks the code of the current version, and does not know what that has emitted. Run the command on a node that has it".to_owned());
+            return Err(
+                "this node lacks the code of the current version, so it doesn't know which events that \
+                 version emitted. Run the command on a node that has the code"
+                    .to_owned(),
+            );
         }
         // Code may emit nothing at all.
         if old.emits_by_rules() || self.emitted > 0 {

@@ -143,7 +143,7 @@ impl Outbox {
             stream,
             position,
             lost,
-            "an event from elsewhere is in the output of a projection, which ends here"
+            "the output stream of a projection contains an event that it did not emit, so it stops emitting"
         );
         self.is_blocked = true;
         self.size = 0;

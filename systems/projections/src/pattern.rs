@@ -10,7 +10,7 @@ pub(crate) struct Pattern {
 impl Pattern {
     pub(crate) fn parse(text: &str) -> Result<Pattern, String> {
         if text.is_empty() {
-            return Err("a type or a stream has a name".to_owned());
+            return Err("a type or stream name must not be empty".to_owned());
         }
         let prefix = text.strip_suffix('*');
         let name = prefix.unwrap_or(text);

@@ -104,7 +104,7 @@ enum OnError {
 
 /// A text, or a list of texts.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a text or a list of texts")]
+#[serde(untagged, expecting = "expected a string or a list of strings")]
 enum OneOrMany {
     One(String),
     Many(Vec<String>),
@@ -155,7 +155,7 @@ impl RuleTable {
             let text = given.get_ref().strip_prefix('-').unwrap_or(given.get_ref()).to_owned();
             let path = path(Spanned::new(span.clone(), text))?;
             if path.is_constant() {
-                return Err((span, format!("sum.{field}: a text cannot be added")));
+                return Err((span, format!("sum.{field}: a string cannot be summed")));
             }
             steps.push((field, Step::Sum { path, is_negative }));
         }
@@ -218,7 +218,7 @@ impl Rule {
                     Step::Sum { path, is_negative } => {
                         let value = path.find(opened)?;
                         let negated =
-                            value.negated().ok_or_else(|| format!("{} is no number", path.text()))?;
+                            value.negated().ok_or_else(|| format!("{} is not a number", path.text()))?;
                         changes.add(&key[..], field, if *is_negative { negated } else { value });
                     }
                     Step::Append(path) => changes.append(&key[..], field, path.find(opened)?),
@@ -246,7 +246,7 @@ impl Key {
                 Value::Integer(integer) => Ok(integer.to_string()),
                 _ => {
                     let path = path.text();
-                    Err(format!("{path} is neither a text nor an integer, so it cannot be a key"))
+                    Err(format!("{path} is neither a string nor an integer, so it cannot be a key"))
                 }
             },
         }

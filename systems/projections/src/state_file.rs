@@ -181,19 +181,19 @@ impl<F: ReadAt> StateFile<F> {
         let end = length
             .checked_sub(FOOTER)
             .filter(|end| *end >= HEADER)
-            .ok_or_else(|| damaged("it is cut off"))?;
+            .ok_or_else(|| damaged("it is truncated"))?;
         // In version 1, this also reads something else. The footer makes the file long enough.
         let mut head = file.read_at(0, HEADER + 16)?;
         let mut header = Bytes::from(head.clone());
         let tail = file.read_at(end as u64, FOOTER)?;
         let mut footer = Bytes::from(tail.clone());
         if *header.split_to(8) != MAGIC || footer[FOOTER - 8..] != END {
-            return Err(damaged("it is no state file, or is cut off"));
+            return Err(damaged("it is not a state file, or it is truncated"));
         }
         let version = header.get_u16_le();
         if !VERSIONS.contains(&version) {
             let known = VERSIONS[1];
-            return Err(damaged(format!("it has format {version}, and this program knows 1 to {known}")));
+            return Err(damaged(format!("it has format {version}, but this program supports 1 to {known}")));
         }
         let hash = header.split_to(32);
         let position = header.get_u64_le();
@@ -209,7 +209,7 @@ impl<F: ReadAt> StateFile<F> {
         let mut digest = Digest::default();
         footer.copy_to_slice(&mut digest);
         let begin = usize::try_from(marks_at).ok().filter(|begin| *begin <= end);
-        let begin = begin.ok_or_else(|| damaged("its marks are nowhere"))?;
+        let begin = begin.ok_or_else(|| damaged("its marks are missing"))?;
         let marks = file.read_at(marks_at, end - begin)?;
         if checksum([&head, &marks, &tail[..FOOTER - 12]]) != footer.get_u32_le() {
             return Err(damaged("its header, marks or footer are damaged"));
@@ -274,7 +274,7 @@ impl<F: ReadAt> StateFile<F> {
             }
         }
         if scope == Scope::All && records.len() as u64 != self.records {
-            return Err(damaged("it lacks records"));
+            return Err(damaged("some of its records are missing"));
         }
         let (position, last, emitted) = (self.position, self.last, self.emitted);
         Ok(Fold::resume(version, State { position, last, emitted, records, memory, size: self.size }, scope))

@@ -119,7 +119,7 @@ pub(crate) fn latest(
             // be read does not speak against it.
             match view.stored_event(archive, position).ok().flatten() {
                 Some(event) if (event.sent.id, event.stamp) != fold.last() => {
-                    Err(io::Error::new(io::ErrorKind::InvalidData, "it belongs to other events"))
+                    Err(io::Error::new(io::ErrorKind::InvalidData, "it was computed from different events"))
                 }
                 _ => Ok(fold),
             }

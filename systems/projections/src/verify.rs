@@ -40,13 +40,15 @@ impl Known {
         };
         let why = match is_same {
             Ok(true) => return Ok(()),
-            Ok(false) => "is not what the events make".to_owned(),
+            Ok(false) => "does not match the events".to_owned(),
             // The version was replaced or deleted meanwhile.
             Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(why) => {
                 let ((name, version), position) = (fold.version().id(), self.position());
                 format!(
-                    "cannot be used: {why}. The events are sound: delete `projections/{name}/{version}/{position:020}.state` in the data folder, and it is computed again"
+                    "cannot be used: {why}. The events are intact: delete \
+                     `projections/{name}/{version}/{position:020}.state` in the data directory, and it is \
+                     computed again"
                 )
             }
         };
@@ -119,7 +121,7 @@ impl Replay {
         if event.sent == *emitted {
             return Ok(());
         }
-        let why = format!("event {} of `{stream}` is not what the projection emits", event.revision);
+        let why = format!("event {} of `{stream}` differs from what the projection emits", event.revision);
         Err(Fault { position: event.position, why, is_passing: false })
     }
 
@@ -127,10 +129,10 @@ impl Replay {
         let (name, version) = self.fold.version().id();
         let mut parts = vec![match self.compared {
             0 => "no state to compare yet".to_owned(),
-            compared => format!("{compared} stored and live states are what the events make"),
+            compared => format!("{compared} stored and live states match the events"),
         }];
         if self.fold.emitted() > 0 {
-            parts.push(format!("{} emitted events are as they should be", self.stored));
+            parts.push(format!("{} emitted events are correct", self.stored));
         }
         let waiting = self.fold.emitted() - self.stored;
         if waiting > 0 {
@@ -199,8 +201,10 @@ pub fn check_with(
     let streams = audit.finish()?;
     let last = audit.view().position();
     let count = audit.view().event_count();
-    report.push(format!("events        {count}, in {streams} streams: in order, and as the state says"));
+    report.push(format!(
+        "events        {count}, in {streams} streams: in order, and consistent with the state"
+    ));
     report.extend(projections.iter().map(Replay::report));
-    report.push(format!("no fault up to position {last}"));
+    report.push(format!("no damage up to position {last}"));
     Ok(report.join("\n"))
 }

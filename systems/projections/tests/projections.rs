@@ -89,8 +89,8 @@ fn event_without_an_expected_field_stops_the_projection_before_it() {
     let good = event(1, "bank", "transferred", r#"{"from":"alice","to":"bob","amount":30}"#);
     for (data, why) in [
         (r#"{"from":"alice","amount":30}"#, "it has no data.to"),
-        (r#"{"from":"alice","to":"bob","amount":"30"}"#, "data.amount is no number"),
-        (r#"{"from":[],"to":"bob","amount":30}"#, "data.from is neither a text nor an integer"),
+        (r#"{"from":"alice","to":"bob","amount":"30"}"#, "data.amount is not a number"),
+        (r#"{"from":[],"to":"bob","amount":30}"#, "data.from is neither a string nor an integer"),
         ("30 from alice", "its data is not JSON"),
     ] {
         let fold = fold(BALANCES, &[good.clone(), event(2, "bank", "transferred", data), good.clone()]);
@@ -139,18 +139,21 @@ fn error_in_a_definition_names_its_line() {
             &format!("{rule}count = \"all\"\ntype = []"),
             "line 2: an empty list of types or streams selects nothing",
         ),
-        (&format!("{rule}count = 7"), "line 3: expected a text or a list of texts"),
-        (&format!("{rule}sum.x = \"=5\""), "line 3: sum.x: a text cannot be added"),
-        (&format!("{rule}count = \"x\"\ntype = \"\""), "line 2: a type or a stream has a name"),
-        ("name = \"n\"\n[rule]\ncount = \"x\"", "a rule has double brackets: [[rule]]"),
+        (&format!("{rule}count = 7"), "line 3: expected a string or a list of strings"),
+        (&format!("{rule}sum.x = \"=5\""), "line 3: sum.x: a string cannot be summed"),
+        (&format!("{rule}count = \"x\"\ntype = \"\""), "line 2: a type or stream name must not be empty"),
+        ("name = \"n\"\n[rule]\ncount = \"x\"", "a rule needs double brackets: [[rule]]"),
         (&format!("{rule}emit.data.x = \"data\""), "missing field `type`"),
         (
             &format!("{rule}emit.type = \"$x\""),
-            "line 3: the type of an event to emit has 1 to 4096 bytes, and does not begin with `$`",
+            "line 3: the type of an emitted event must have 1 to 4096 bytes, and must not start with `$`",
         ),
         (&format!("emit_from = 7\n{rule}count = \"x\""), "line 1: emit_from: no rule emits anything"),
         (&format!("emit_from = -7\n{rule}emit.type = \"x\""), "emit_from: expected \"start\" or a position"),
-        (&format!("code = \"n-1\"\n{rule}count = \"x\""), "line 3: a projection has either `code` or rules"),
+        (
+            &format!("code = \"n-1\"\n{rule}count = \"x\""),
+            "line 3: a projection must have either `code` or rules",
+        ),
     ] {
         let why = Definition::parse(text).unwrap_err().to_string();
         assert!(why.contains(expected), "{text}\n{why}");
@@ -226,7 +229,7 @@ fn projection_in_rust_converts_old_events_and_emits_new_ones() {
     let mut without = Fold::new(Version::new(1, definition));
     without.apply(&event(1, "ann", "scored", "1"));
     let failure = without.failure().unwrap().to_string();
-    assert!(failure.ends_with("this program has no projection `points-1` in Rust"), "{failure}");
+    assert!(failure.ends_with("this program has no Rust projection `points-1`"), "{failure}");
 }
 
 #[test]

@@ -164,7 +164,7 @@ pub(crate) struct Done {
 impl Done {
     /// The error for an answer that does not match the request: a bug, but no reason to stop the node.
     pub(crate) fn mismatch(&self) -> Status {
-        Status::internal(format!("the store returned an unexpected answer: {:?}", self.answer))
+        Status::internal(format!("the store returned an unexpected response: {:?}", self.answer))
     }
 }
 

@@ -22,9 +22,9 @@ pub(crate) const MIN_HEARTBEATS: u64 = 5;
 
 /// One node of a replicated key-value store with the etcd v3 API.
 ///
-/// The flags are a subset of etcd's, plus a few extra ones. Most other flags of etcd are accepted with a
-/// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports,
-/// and stores its data in ./default.raft.
+/// The flags are a subset of etcd's, plus a few extra ones. Most other etcd flags are accepted with a
+/// warning. Without flags, the node runs as a single-node cluster, listens on etcd's default ports, and
+/// stores its data in ./default.raft.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "raft-node", version, after_help = AFTER_HELP, max_term_width = 110, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -89,7 +89,7 @@ pub struct Args {
     #[arg(long, value_name = "URL")]
     pub listen_metrics_urls: Option<String>,
 
-    /// This node's data folder, which is created if missing [default: NAME.raft]
+    /// This node's data directory, which is created if missing [default: NAME.raft]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
@@ -105,7 +105,7 @@ pub struct Args {
     #[arg(long, value_name = "KIND", default_value = "real")]
     pub disk: Disk,
 
-    /// The folder through which a testbed makes this node's clocks and disk fail; for tests
+    /// Directory through which a test harness injects clock and disk faults; for tests
     #[arg(long, value_name = "DIR", hide = true)]
     pub fault_dir: Option<PathBuf>,
 

@@ -65,22 +65,26 @@ impl Default for Calls {
 impl Calls {
     pub(crate) fn add_to(&self, page: &mut MetricsPage) {
         let (received, sent) = (self.received_bytes.load(Relaxed), self.sent_bytes.load(Relaxed));
-        page.counter("etcd_network_client_grpc_received_bytes_total", "Bytes from clients", received);
-        page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes to clients", sent);
+        page.counter(
+            "etcd_network_client_grpc_received_bytes_total",
+            "Bytes received from clients",
+            received,
+        );
+        page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes sent to clients", sent);
 
         let all: Vec<(String, &OfMethod)> = (0..).map(labels).zip(&self.methods).collect();
-        page.head("grpc_server_started_total", "Calls that have begun", "counter");
+        page.head("grpc_server_started_total", "Requests started", "counter");
         for (labels, method) in &all {
             page.line(&format!("grpc_server_started_total{{{labels}}}"), method.started.load(Relaxed));
         }
-        page.head("grpc_server_handled_total", "Calls that have ended", "counter");
+        page.head("grpc_server_handled_total", "Requests completed", "counter");
         for (labels, method) in &all {
             let counts = CODES.iter().zip(method.handled.iter().map(|count| count.load(Relaxed)));
             for (code, count) in counts.filter(|(code, count)| **code == "OK" || *count > 0) {
                 page.line(&format!("grpc_server_handled_total{{grpc_code=\"{code}\",{labels}}}"), count);
             }
         }
-        page.head("grpc_server_handling_seconds", "Durations of calls", "histogram");
+        page.head("grpc_server_handling_seconds", "Request latency", "histogram");
         for (labels, method) in all.iter().filter(|(_, method)| method.started.load(Relaxed) > 0) {
             page.histogram("grpc_server_handling_seconds", labels, &method.durations);
         }

@@ -92,7 +92,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         if this.is_stuck(context) {
             tracing::info!(
                 waiting = this.unsent.waiting(),
-                "a client does not read its responses; closing its connection"
+                "a client is not reading its responses; closing its connection"
             );
             let text = "the client does not read its responses";
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)));

@@ -162,8 +162,8 @@ fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String])
     };
     // Otherwise the node would found an empty store beside the data, and every key would seem to be deleted.
     if plan.data_dir.join("member/wal").is_dir() && !plan.data_dir.join(wal::Identity::FILE).exists() {
-        let why = "this folder has the data of etcd, which raft-node cannot read; name another folder, and copy the keys \
-                   with `etcdctl make-mirror`";
+        let why = "this directory contains etcd data, which raft-node cannot read; choose a different directory, \
+             and copy the keys with `etcdctl make-mirror`";
         return end_with(&format!("{}: {why}", plan.data_dir.display()), USAGE);
     }
     let ports = match tls.load(&plan) {

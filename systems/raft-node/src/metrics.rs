@@ -57,17 +57,29 @@ fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
         [&latest.revision, &latest.compacted].map(|one| one.load(Relaxed).max(0).unsigned_abs());
     let figures = [
         ("etcd_server_has_leader", "Whether this node knows a leader", status.leader.is_some().into()),
-        ("etcd_server_is_leader", "Whether it leads", (status.leader == Some(status.id)).into()),
-        ("etcd_server_leader_changes_seen_total", "Its term, which rises with each election", status.term.0),
-        ("etcd_server_proposals_committed_total", "Entries that it knows to be committed", status.commit.0),
-        ("etcd_server_proposals_applied_total", "Entries that it has executed", status.applied.0),
-        ("etcd_server_proposals_pending", "Calls without an answer", status.waiting as u64),
-        ("etcd_server_quota_backend_bytes", "The quota of the store, or else the memory", quota),
-        ("etcd_mvcc_db_total_size_in_bytes", "The size of the store", latest.bytes()),
-        ("etcd_mvcc_db_total_size_in_use_in_bytes", "The same: no space is unused", latest.bytes()),
-        ("etcd_debugging_mvcc_current_revision", "The revision of the store", revision),
-        ("etcd_debugging_mvcc_compact_revision", "The revision of its last compaction", compacted),
-        ("etcd_debugging_mvcc_watch_stream_total", "Open streams of watches", streams as u64),
+        (
+            "etcd_server_is_leader",
+            "Whether this node is the leader",
+            (status.leader == Some(status.id)).into(),
+        ),
+        (
+            "etcd_server_leader_changes_seen_total",
+            "Current Raft term, which increases with each election",
+            status.term.0,
+        ),
+        ("etcd_server_proposals_committed_total", "Committed entries", status.commit.0),
+        ("etcd_server_proposals_applied_total", "Applied entries", status.applied.0),
+        ("etcd_server_proposals_pending", "Pending requests", status.waiting as u64),
+        ("etcd_server_quota_backend_bytes", "Storage quota, or the memory size if there is no quota", quota),
+        ("etcd_mvcc_db_total_size_in_bytes", "Size of the store", latest.bytes()),
+        (
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "Size of the store that is in use, which is all of it",
+            latest.bytes(),
+        ),
+        ("etcd_debugging_mvcc_current_revision", "Current revision", revision),
+        ("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction", compacted),
+        ("etcd_debugging_mvcc_watch_stream_total", "Open watch streams", streams as u64),
         ("etcd_debugging_mvcc_watcher_total", "Watches", watches as u64),
     ];
     figures.map(|(name, help, value)| Figure { name, help, value }).into()

@@ -87,7 +87,7 @@ pub enum RecoverError {
         source: io::Error,
     },
     /// The folder has no data of a node.
-    #[error("{0}: this folder contains no node data")]
+    #[error("{0}: this directory contains no node data")]
     NoData(String),
     /// The saved file cannot be used.
     #[error("{path}: {source}")]
@@ -120,7 +120,7 @@ pub enum RecoverError {
     #[error("{0}: the log of this node is empty, so there is nothing to recover")]
     EmptyLog(String),
     /// The new folder exists already.
-    #[error("--data-dir {0}: this folder already exists; choose a new one")]
+    #[error("--data-dir {0}: this directory already exists; choose a new one")]
     DataDirExists(String),
     /// All numbers for members are used up.
     #[error("all 65535 member numbers are used up")]
@@ -203,7 +203,8 @@ fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<Store>, fold
         String::new()
     } else {
         format!(
-            "\nmembers before  {members}; none of them can join the new cluster; add new members, with empty folders"
+            "\nmembers before  {members}; none of them can join the new cluster; add new members, with \
+             empty directories"
         )
     };
     format!(

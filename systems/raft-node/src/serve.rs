@@ -83,7 +83,7 @@ pub enum ServeError {
     #[error(transparent)]
     System(#[from] io::Error),
     /// The API server has ended by itself.
-    #[error("the listener for clients has failed: {0}")]
+    #[error("the client listener failed: {0}")]
     Api(#[from] tonic::transport::Error),
 }
 

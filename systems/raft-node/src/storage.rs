@@ -2,7 +2,7 @@
 
 #[derive(clap::Args)]
 pub(crate) struct StorageFlags {
-    /// Size of each file of the log, in bytes; smaller files are removed sooner after a snapshot, and make
+    /// Size of each log segment, in bytes; smaller segments are removed sooner after a snapshot, and make
     /// restarts faster
     #[arg(
         long,

@@ -22,7 +22,7 @@ const FOR_PEERS: &str = "--peer-cert-file, --peer-key-file and --peer-trusted-ca
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "TLS")]
 pub(crate) struct TlsFlags {
-    /// Certificate for the https addresses of clients and metrics, in PEM format, followed by its intermediates
+    /// Certificate for the https client and metrics addresses, in PEM format, followed by its intermediates
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
 
@@ -30,7 +30,7 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
 
-    /// Admit only clients with a certificate from an authority in this file
+    /// Accept only clients with a certificate from a CA in this file
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
 
@@ -39,11 +39,11 @@ pub(crate) struct TlsFlags {
     #[arg(value_parser = BoolishValueParser::new())]
     client_cert_auth: Option<bool>,
 
-    /// Refuse the client certificates in this revocation list
+    /// Reject the client certificates in this revocation list
     #[arg(long, value_name = "FILE", requires = "trusted_ca_file")]
     client_crl_file: Option<PathBuf>,
 
-    /// Admit only clients whose certificate is valid for one of these hosts
+    /// Accept only clients whose certificate is valid for one of these hosts
     #[arg(long, value_name = "HOST,…", value_delimiter = ',', requires = "trusted_ca_file")]
     client_cert_allowed_hostname: Vec<String>,
 
@@ -55,11 +55,11 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     peer_key_file: Option<PathBuf>,
 
-    /// Accept only peers with a certificate from an authority in this file
+    /// Accept only peers with a certificate from a CA in this file
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_trusted_ca_file: Option<PathBuf>,
 
-    /// Require certificates of peers; as in etcd, --peer-trusted-ca-file implies this
+    /// Require peer certificates; as in etcd, --peer-trusted-ca-file implies this
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", hide_possible_values = true)]
     #[arg(value_parser = BoolishValueParser::new())]
     peer_client_cert_auth: Option<bool>,
@@ -72,27 +72,27 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_client_key_file: Option<PathBuf>,
 
-    /// Refuse callers at the peer port whose certificate is in this revocation list
+    /// Reject peers whose certificate is in this revocation list
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_crl_file: Option<PathBuf>,
 
-    /// Admit only peers whose certificate has one of these common names
+    /// Accept only peers whose certificate has one of these common names
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', requires = "peer_cert_file")]
     peer_cert_allowed_cn: Vec<String>,
 
-    /// Admit only peers whose certificate is valid for one of these hosts
+    /// Accept only peers whose certificate is valid for one of these hosts
     #[arg(long, value_name = "HOST,…", value_delimiter = ',', requires = "peer_cert_file")]
     peer_cert_allowed_hostname: Vec<String>,
 
-    /// Oldest version of TLS to use
+    /// Minimum TLS version
     #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
     tls_min_version: Version,
 
-    /// Newest version of TLS to use
+    /// Maximum TLS version
     #[arg(long, value_name = "VERSION", default_value = "TLS1.3")]
     tls_max_version: Version,
 
-    /// Cipher suites to use in TLS 1.2; those without ECDHE and GCM or CHACHA20 are left out [default: all]
+    /// Cipher suites for TLS 1.2; suites without ECDHE and either GCM or CHACHA20 are ignored [default: all]
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     cipher_suites: Vec<String>,
 
@@ -126,8 +126,8 @@ impl TlsFlags {
     pub(crate) fn load(&self, plan: &Plan) -> Result<Ports, BadTls> {
         if self.auto_tls.contains(&true) {
             return Err(BadTls::new(format!(
-                "--auto-tls and --peer-auto-tls are not supported, since they authenticate no caller: use {FOR_CLIENTS}, \
-                 and {FOR_PEERS}"
+                "--auto-tls and --peer-auto-tls are not supported, because they don't authenticate anyone: \
+                 use {FOR_CLIENTS}, and {FOR_PEERS}"
             )));
         }
         if self.tls_min_version > self.tls_max_version {

@@ -49,7 +49,7 @@ pub enum PlantError {
     #[error(transparent)]
     Log(#[from] wal::OpenError),
     /// The disk has data of a node.
-    #[error("the folder already has data of: {0}")]
+    #[error("the directory already contains data of {0}")]
     NotBlank(Identity),
     /// The snapshot cannot be written.
     #[error("the snapshot cannot be written: {0}")]

@@ -564,7 +564,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             && let Err(why) = self.machine.check(command)
         {
             let index = entry.id.index;
-            let why = format!("this node needs an upgrade, since entry {index} cannot be executed: {why}");
+            let why = format!("this node must be upgraded, because it cannot apply entry {index}: {why}");
             return self.halt(Halt::Snapshot(why), effects);
         }
         self.applied = entry.id.index;

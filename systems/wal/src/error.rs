@@ -11,7 +11,7 @@ use crate::identity::Identity;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The folder belongs to another node.
-    #[error("the data folder belongs to {found}, but this node is {wanted}")]
+    #[error("the data directory belongs to {found}, but this node is {wanted}")]
     WrongIdentity {
         /// The node that it belongs to.
         found: Box<Identity>,
@@ -89,7 +89,7 @@ pub enum Reason {
     #[error("the snapshot belongs to another cluster")]
     ForeignSnapshot,
     /// Neither copy of the term and the vote is valid.
-    #[error("no copy of the term and the vote is valid")]
+    #[error("there is no valid copy of the term and the vote")]
     HardState,
     /// The log has an entry of a later term than the saved one.
     #[error("the log is ahead of the term on disk: the term, and perhaps a vote, was lost")]

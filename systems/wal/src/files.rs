@@ -14,7 +14,7 @@ pub(crate) fn corrupt(file: &str, reason: Reason) -> Corrupt {
 }
 
 fn exists<D: Disk>(disk: &D, name: &str) -> Result<bool, Failure> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data folder", &error))?;
+    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
     Ok(names.iter().any(|there| there == name))
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), O
 /// is missing, a folder with at most an initial `hard` was never used, so a crash before does no harm. The
 /// folder is synced before the renaming, because names reach the disk in any order, and after it.
 pub(crate) fn create<D: Disk>(disk: &mut D, identity: &Identity) -> Result<(FileId, Hard, bool), OpenError> {
-    let making = |error| Failure::new("creating the data folder", &error);
+    let making = |error| Failure::new("creating the data directory", &error);
     let names = disk.list().map_err(making)?;
     let has_log = names.iter().any(|name| SegmentNumber::from_file_name(name).is_some());
     let was_used = exists(disk, hard::FILE)? && {

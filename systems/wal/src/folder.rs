@@ -35,10 +35,10 @@ const LOCK: &str = "lock";
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// Another process, or another part of this one, uses it.
-    #[error("the data folder {} is in use by another process", .0.display())]
+    #[error("the data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
     /// The system refuses access.
-    #[error("the data folder {}: {error}", folder.display())]
+    #[error("the data directory {}: {error}", folder.display())]
     Io {
         /// The folder.
         folder: PathBuf,

@@ -685,7 +685,7 @@ impl<D: Disk> Wal<D> {
                     self.wait_for([removal], "removing", &name);
                 }
                 let sync = self.disk.sync_dir();
-                self.wait_for([sync], "syncing", "the data folder");
+                self.wait_for([sync], "syncing", "the data directory");
             }
             Step::Name { from, to } => {
                 let named = self.disk.rename(&from, &to);

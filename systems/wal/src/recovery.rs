@@ -186,7 +186,7 @@ fn count_covered<D: Disk>(
 }
 
 fn segments_in<D: Disk>(disk: &D) -> Result<Vec<SegmentNumber>, Failure> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data folder", &error))?;
+    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
     let mut numbers: Vec<_> = names.iter().filter_map(|name| SegmentNumber::from_file_name(name)).collect();
     numbers.sort_unstable();
     Ok(numbers)

@@ -205,7 +205,7 @@ pub(crate) struct Found {
 
 /// Looks for snapshots, and checks the latest one completely. Changes nothing on disk.
 pub(crate) fn find<D: Disk>(disk: &mut D, cluster: [u8; 16]) -> Result<Found, OpenError> {
-    let names = disk.list().map_err(|error| Failure::new("listing the data folder", &error))?;
+    let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
     let drafts = [Source::Taken, Source::Fetched].map(Source::draft);
     let mut ids: Vec<EntryId> = names.iter().filter_map(|name| from_file_name(name)).collect();
     ids.sort_unstable_by_key(|id| id.index);

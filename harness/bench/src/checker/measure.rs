@@ -132,18 +132,18 @@ fn measure(checks: &Checks, options: &Options, report: &mut RowReport) {
         report.figure("check, worst seed", maximum(&times).unwrap_or(f64::NAN), "ms", check_ms);
     }
     if let Some(worst) = maximum(&processor).filter(|worst| *worst >= MIN_PROCESSOR_MS) {
-        report.figure("of it on the processor", worst, "ms", None);
+        report.figure("CPU time", worst, "ms", None);
     }
     if let Some(worst) = maximum(&with_evidence) {
         report.figure("with evidence, worst", worst, "ms", None);
     }
     if let Some(worst) = maximum(&needs) {
-        report.figure("search state, at most", worst, "MiB", search_mib);
+        report.figure("peak search state", worst, "MiB", search_mib);
     }
     if let Some(bytes) = memory {
         let bytes = float(bytes);
-        report.figure("memory in all", bytes / f64::from(1 << 20), "MiB", None);
-        report.figure("memory for each op", bytes / float(checks.plan.ops as u64), "B", bytes_per_op);
+        report.figure("total memory", bytes / f64::from(1 << 20), "MiB", None);
+        report.figure("memory per op", bytes / float(checks.plan.ops as u64), "B", bytes_per_op);
     }
 }
 
@@ -196,7 +196,7 @@ fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowRepor
     }
     let broken = report.found(engine::Verdict::Invalid);
     report.notes.push(format!(
-        "{broken} of {histories} are invalid; in the others, the changed answer is right by chance"
+        "{broken} of {histories} are invalid; in the others, the changed result happens to be correct"
     ));
     let target = (ops >= 1000).then_some(6.0);
     let within = (ops >= 1000).then_some(0.0);
@@ -204,7 +204,7 @@ fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowRepor
         report.figure("needed ops, median", size, "ops", target);
     }
     if let Some(size) = maximum(&sizes) {
-        report.figure("needed ops, most", size, "ops", None);
+        report.figure("needed ops, max", size, "ops", None);
     }
     if broken > 0 {
         let share = 100.0 * float(minimal as u64) / float(broken as u64);

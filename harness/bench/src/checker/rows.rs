@@ -138,7 +138,7 @@ fn full_rows() -> Vec<Row> {
         },
         hard(
             "no-1k-never",
-            "a cas register, 5 values, about 22 ops unanswered, one read of a value never written",
+            "a cas register, 5 values, about 22 ops without a response, one read of a value never written",
             1000,
             2.2,
             WrongValue::NeverWritten,
@@ -146,7 +146,7 @@ fn full_rows() -> Vec<Row> {
         ),
         hard(
             "no-1k-other",
-            "the same, but the read returns another of the five values, which may be right by chance",
+            "the same, but the read returns another of the five values, which may happen to be correct",
             1000,
             2.2,
             WrongValue::Any,
@@ -154,7 +154,7 @@ fn full_rows() -> Vec<Row> {
         ),
         hard(
             "no-10k-never",
-            "a cas register, 5 values, about 100 ops unanswered, one read of a value never written",
+            "a cas register, 5 values, about 100 ops without a response, one read of a value never written",
             10_000,
             1.0,
             WrongValue::NeverWritten,
@@ -162,7 +162,7 @@ fn full_rows() -> Vec<Row> {
         ),
         hard(
             "no-10k-other",
-            "the same, but the read returns another of the five values, which may be right by chance",
+            "the same, but the read returns another of the five values, which may happen to be correct",
             10_000,
             1.0,
             WrongValue::Any,

@@ -20,8 +20,8 @@ use super::values::NodeCount;
 #[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Common {
-    /// System to test, by name [see: harness list systems]; or the path of a system file, such as
-    /// ./system.toml; or the URL of a system that already runs, such as `postgres://USER@HOST/DATABASE` [default: raft]
+    /// System to test: a name [see: harness list systems], a system file such as ./system.toml, or the URL of
+    /// an external cluster such as `postgres://USER@HOST/DATABASE` [default: raft]
     #[arg(long, value_name = "SYSTEM")]
     pub(crate) system: Option<String>,
 
@@ -36,8 +36,8 @@ pub(crate) struct Common {
     #[arg(long, value_name = "FAULTS")]
     pub(crate) nemesis: Option<String>,
 
-    /// Number of nodes. ROLE=N selects another role than the one that clients use; repeatable [default:
-    /// what the system says, mostly 3]
+    /// Number of nodes; ROLE=N sets it for one role, and is repeatable [default: depends on the system,
+    /// usually 3]
     #[arg(long = "nodes", value_name = "[ROLE=]N")]
     #[serde(rename = "nodes")]
     pub(crate) node_counts: Vec<NodeCount>,
@@ -51,14 +51,14 @@ pub(crate) struct Common {
     #[arg(long, value_name = "N|Nn", allow_hyphen_values = true)]
     pub(crate) concurrency: Option<String>,
 
-    /// Total ops per second across all clients; 0 is unlimited [default: 0 for real processes, 30 in the
-    /// simulator]
+    /// Total operations per second across all clients; 0 is unlimited [default: 0 for real processes, 30 in
+    /// the simulator]
     #[arg(long, value_name = "OPS_PER_S", allow_negative_numbers = true)]
     pub(crate) rate: Option<f64>,
 
-    /// How long to run clients and inject faults; afterwards all faults are healed and every key is read once
-    /// more [default: 30; `run` extends it if needed to inject each requested kind of fault once; with
-    /// --schedule, until the last fault is healed]
+    /// How long to run clients and inject faults, before the faults are healed and the final reads start
+    /// [default: 30, or long enough for `run` to inject each kind of fault once; with --schedule, until the
+    /// last fault is healed]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) time_limit: Option<f64>,
 
@@ -71,7 +71,7 @@ pub(crate) struct Common {
     #[arg(long, value_name = "NAME")]
     bug: Vec<String>,
 
-    /// Report the verdict unknown if a requested kind of fault had no effect
+    /// Make the verdict unknown if a requested kind of fault had no effect
     #[arg(long)]
     pub(crate) strict: bool,
 }
@@ -79,7 +79,7 @@ pub(crate) struct Common {
 /// The flags that say where the results go.
 #[derive(Args, Debug)]
 pub(crate) struct Destination {
-    /// Output folder; each run (in the simulator, each failing run) gets its own subfolder
+    /// Output directory; each run (in the simulator, each failing run) gets its own subdirectory
     #[arg(long, value_name = "DIR", default_value = "histories/runs")]
     pub(crate) out: PathBuf,
 
@@ -172,7 +172,7 @@ impl Common {
     pub(crate) fn schedule(&self) -> Result<Option<Schedule>, Refusal> {
         if let Some(role) = self.role_nodes().keys().next() {
             return Err(Refusal::wrong(format_args!(
-                "--nodes: there is no role `{role}`; all nodes are alike"
+                "--nodes: there is no role `{role}`; this system has only one kind of node"
             )));
         }
         let roles = Roles::single(nemesis::cluster(self.node_count()));
@@ -184,7 +184,7 @@ impl Common {
         }
         if schedule.steps.iter().any(AnyStep::needs_processes) {
             return Err(Refusal::wrong(
-                "--schedule: steps that follow the system need real processes; use `harness run`",
+                "--schedule: steps that react to the system need real processes; use `harness run`",
             ));
         }
         Ok(Some(schedule.built_in()))
@@ -229,7 +229,7 @@ pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
     if kinds.is_empty() {
         return String::new();
     }
-    format!("not injected, since they need more than {}: {kinds}\n", count(nodes.into(), "node"))
+    format!("not injected, because they need more than {}: {kinds}\n", count(nodes.into(), "node"))
 }
 
 fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {

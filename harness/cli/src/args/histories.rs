@@ -13,8 +13,8 @@ use super::registered::{Expected, WorkloadFlags};
 
 /// Check recorded histories.
 ///
-/// Any client can record a history: write one line of JSON when an op is sent, and another when it completes.
-/// docs/testing/histories.md describes the fields and includes a Python recorder.
+/// Any client can record a history: write one line of JSON when an operation is sent, and another when it
+/// completes. docs/testing/histories.md describes the fields and includes a Python recorder.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments or an unreadable history,
@@ -23,7 +23,7 @@ use super::registered::{Expected, WorkloadFlags};
 Example:   harness check histories/corpus/bad/stale-read.jsonl"
 )]
 pub(crate) struct CheckArgs {
-    /// History files or run folders; `-` reads standard input. For a run folder, the verdict includes
+    /// History files or run directories; `-` reads standard input. For a run directory, the verdict includes
     /// problems that the run itself found, such as diverged replicas
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
@@ -32,8 +32,8 @@ pub(crate) struct CheckArgs {
     #[arg(long = "model", value_name = "MODEL", value_parser = super::registered::models(), default_value = "auto")]
     pub(crate) model_name: String,
 
-    /// Check linearizability against your own model: a shell command that starts its program
-    /// [see: docs/testing/applications.md]
+    /// Check linearizability against your own model, which this shell command starts [see:
+    /// docs/testing/applications.md]
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["model_name", "isolation", "expect", "initial"])]
     pub(crate) model_program: Option<String>,
 
@@ -113,7 +113,7 @@ impl CheckArgs {
 #[command(after_help = "Exit code: 0 written, 254 an unreadable history, 255 the harness itself failed.
 Example:   harness convert histories/corpus/bad/stale-read.jsonl --to edn")]
 pub(crate) struct ConvertArgs {
-    /// History file or run folder; `-` reads standard input
+    /// History file or run directory; `-` reads standard input
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 

@@ -98,10 +98,10 @@ impl<'de> Deserialize<'de> for WorkloadFlags<true> {
 fn whole_seconds(text: &str, max: u32) -> Result<u32, String> {
     let seconds = in_seconds(text)?;
     if !(0.0..=f64::from(max)).contains(&seconds) {
-        return Err(format!("must be at most {max} s, and not negative"));
+        return Err(format!("must be between 0 and {max} s"));
     }
     if (seconds - seconds.round()).abs() > 1e-9 {
-        return Err(format!("only whole seconds are possible, such as {}s", seconds.ceil()));
+        return Err(format!("must be a whole number of seconds, such as {}s", seconds.ceil()));
     }
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it was compared")]
     Ok(seconds.round() as u32)

@@ -25,24 +25,25 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) destination: Destination,
 
-    /// Run once for each seed from A (inclusive) to B (exclusive); valid only if every run is
+    /// Run once for each seed from A (inclusive) to B (exclusive); the verdict is valid only if every run is
+    /// valid
     #[arg(long, value_name = "A..B", conflicts_with = "seed", allow_hyphen_values = true)]
     pub(crate) seeds: Option<String>,
 
     #[command(flatten)]
     pub(crate) part: PartArgs,
 
-    /// Smoke-test a new system file or client program: start the nodes, run ops for a few seconds without
-    /// faults, and report which kinds of op work
+    /// Smoke-test a new system file or client program: start the nodes, run for a few seconds without faults,
+    /// and report which operations work
     #[arg(long, conflicts_with_all = ["seeds", "part", "json"], conflicts_with_all = formats::flags())]
     pub(crate) check: bool,
 
-    /// Repeat the run of a case.json or a run directory, with --virtual-time or in real time; other flags replace those of
-    /// the case
+    /// Repeat a run from its directory or case.json; other flags override the saved ones. It runs in real
+    /// time unless you add --virtual-time
     #[arg(long, value_name = "FILE")]
     pub(crate) replay: Option<PathBuf>,
 
-    /// When to keep the nodes' data in the run folder [default: unless-valid; search: never]
+    /// When to keep the nodes' data in the run directory [default: unless-valid; search: never]
     #[arg(long, value_name = "WHEN", value_enum)]
     pub(crate) keep: Option<KeepArg>,
 }

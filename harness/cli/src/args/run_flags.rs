@@ -34,8 +34,8 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "ON[,OFF]")]
     pub(crate) interval: Option<String>,
 
-    /// Inject N faults that follow the system instead of the clock: until another node has taken a write, at the new leader
-    /// at once, during a recovery. The run ends after the last one
+    /// Inject N faults that react to the system instead of following the clock, for example by hitting a new
+    /// leader immediately or a node that is recovering. The run ends after the last fault
     #[arg(long, value_name = "N", conflicts_with_all = ["interval", "schedule", "check"],
         value_parser = clap::builder::RangedU64ValueParser::<u32>::new().range(CHAIN_LENGTHS))]
     pub(crate) chain: Option<u32>,
@@ -57,7 +57,7 @@ pub(crate) struct RunFlags {
         value_parser = clap::value_parser!(u64).range(DELAYS_MS))]
     pub(crate) sync_delay: Option<u64>,
 
-    /// How much data the faulty disk of each node can hold, in MiB; it is kept in memory [default: 2048]
+    /// Capacity of each node's faulty disk, in MiB; its data is kept in memory [default: 2048]
     #[arg(long, value_name = "MIB", allow_negative_numbers = true,
         value_parser = clap::value_parser!(u64).range(DISK_SIZES_MIB))]
     pub(crate) disk_size: Option<u64>,
@@ -100,7 +100,7 @@ pub(crate) struct RunFlags {
     #[arg(long)]
     pub(crate) virtual_time: bool,
 
-    /// Capture all packets for Wireshark in traffic.pcapng in the run folder, with the faults as comments
+    /// Capture all packets for Wireshark in traffic.pcapng in the run directory, with the faults as comments
     #[arg(long)]
     pub(crate) capture: bool,
 
@@ -115,32 +115,33 @@ pub(crate) struct RunFlags {
     #[serde(rename = "set")]
     pub(crate) settings: Vec<Setting>,
 
-    /// Server executable to run on each node [default: built in for raft, cache and event-store; otherwise
-    /// found on the PATH]. ROLE=PATH selects another role than the one that clients use; repeatable
+    /// Server executable to run on each node; ROLE=PATH sets it for one role, and is repeatable [default:
+    /// built in for raft, cache and event-store; otherwise found on the PATH]
     #[arg(long, value_name = "[ROLE=]PATH")]
     pub(crate) bin: Vec<PathBuf>,
 
-    /// Executable for the fault `upgrade`, which restarts the nodes that clients use one after the other. Without
-    /// --schedule, it implies that fault
+    /// New executable for the `upgrade` fault, a rolling restart of the nodes that clients connect to.
+    /// Without --schedule, this flag implies that fault
     #[arg(long, value_name = "PATH", conflicts_with = "check")]
     pub(crate) upgrade_to: Option<PathBuf>,
 
-    /// How long the nodes may take to start, and to recover after the last fault [default: 30, or what the
-    /// system says]
+    /// How long the nodes may take to start, and to recover after the last fault [default: 30, unless the
+    /// system sets it]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) start_timeout: Option<f64>,
 
-    /// How long each `prepare` or `setup` command of a system file may take [default: as --start-timeout]
+    /// How long each `prepare` or `setup` command of a system file may take [default: same as
+    /// --start-timeout]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) setup_timeout: Option<f64>,
 
-    /// How long a client waits for the outcome of an op [default: 1, or what the system says]
+    /// How long a client waits for the result of an operation [default: 1, unless the system sets it]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) op_timeout: Option<f64>,
 
-    /// Keep the first fault of each kind at the leader for up to this long, until another node leads and
-    /// takes writes; otherwise the verdict is unknown. With --schedule, it only extends the wait after the last fault
-    /// [default: what the system says]
+    /// How long to wait for a failover. The first fault of each kind stays on the leader until another node
+    /// is the leader and accepts writes; if that takes longer, the verdict is unknown. With --schedule, this
+    /// only extends the wait after the last fault [default: depends on the system]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds,
         conflicts_with = "interval")]
     pub(crate) failover_timeout: Option<f64>,
@@ -149,12 +150,13 @@ pub(crate) struct RunFlags {
     #[arg(long)]
     pub(crate) fail_fast: bool,
 
-    /// Report the verdict invalid instead of unknown if a node crashes or fails to restart, or the cluster doesn't recover
+    /// Make the verdict invalid instead of unknown if a node crashes or fails to restart, or the cluster
+    /// doesn't recover
     #[arg(long)]
     pub(crate) fail_on_crash: bool,
 
-    /// Random seed for ops and faults; the timing varies, except with --virtual-time [default: chosen at random
-    /// and printed]
+    /// Random seed for operations and faults; the timing varies, except with --virtual-time [default: chosen
+    /// at random and printed]
     #[arg(long, value_name = "N", conflicts_with = "part", value_parser = seed, allow_negative_numbers = true)]
     pub(crate) seed: Option<u64>,
 }
@@ -220,5 +222,5 @@ pub(crate) fn role_and_program(bin: &Path) -> (Option<&str>, &Path) {
 
 /// Parses a seed.
 fn seed(text: &str) -> Result<u64, String> {
-    text.trim().parse().map_err(|_| format!("expected a whole number from 0 to {}", u64::MAX))
+    text.trim().parse().map_err(|_| format!("expected an integer from 0 to {}", u64::MAX))
 }

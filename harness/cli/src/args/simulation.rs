@@ -13,7 +13,7 @@ use super::common::{Common, Destination};
 /// Simulate clusters deterministically, one run per seed, and check each run.
 ///
 /// The nodes run their real code; the network, disks and clocks are simulated. A seed produces the same run
-/// on any machine. The sweep stops at the first failure, minimizes it and saves it in a folder.
+/// on any machine. The simulator stops at the first failure, reduces it, and saves it in a directory.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -49,14 +49,14 @@ pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) part: PartArgs,
 
-    /// Replay a minimized failure from the replay.json file that a sweep saved
+    /// Replay a reduced failure from its replay.json file
     #[arg(long, alias = "life", value_name = "FILE", conflicts_with_all = [
         "system", "workload", "nemesis", "node_counts", "concurrency", "rate", "time_limit", "seeds", "schedule",
         "bug", "out", "part", "options",
     ])]
     pub(crate) replay: Option<PathBuf>,
 
-    /// Report a failure as it is, without minimizing it
+    /// Report a failure without reducing it
     #[arg(long)]
     pub(crate) no_shrink: bool,
 
@@ -82,9 +82,10 @@ impl SimArgs {
 
 /// Model-check a small cluster: explore every order of events, within bounds.
 ///
-/// Runs the real code with every interleaving of messages, crashes, timeouts and ops that the bounds allow.
-/// If a property is violated, prints a shortest path to the violation, and the same path as a script. Valid
-/// means that there is no violation within these bounds; larger clusters or longer runs may still have one.
+/// Runs the real code with every interleaving of messages, crashes, timeouts and operations that the bounds
+/// allow. If a property is violated, prints a shortest path to the violation, and the same path as a script.
+/// Valid means that there is no violation within these bounds; larger clusters or longer runs may still have
+/// one.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.

@@ -95,10 +95,11 @@ impl Case {
         let fields: Value = serde_json::from_str(text).unwrap_or_default();
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
             return Err(Refusal::wrong(format_args!(
-                "this case has format {format}, and needs a newer release"
+                "this case has format {format}, which needs a newer release"
             )));
         }
-        let not_a_case = |error| Refusal::wrong(format_args!("this is not a case of `harness run`: {error}"));
+        let not_a_case =
+            |error| Refusal::wrong(format_args!("this is not a case file from `harness run`: {error}"));
         let file: CaseFile = serde_json::from_str(text).map_err(not_a_case)?;
 
         let mut case = Case::default();

@@ -28,7 +28,7 @@ pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
 /// Returns the case of a run directory that has no `case.json`.
 pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let not_a_run =
-        || Refusal::wrong(format_args!("{}: this is not a directory of `harness run`", run.display()));
+        || Refusal::wrong(format_args!("{}: this is not a run directory from `harness run`", run.display()));
     let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
     let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
 

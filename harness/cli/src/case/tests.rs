@@ -150,7 +150,7 @@ fn run_directory_of_an_earlier_release_loads() {
 fn wrong_files_are_rejected_with_a_reason() {
     for (text, reason) in [
         (r#"{"format":3,"new":true}"#, "needs a newer release"),
-        (r#"{"workload":"echo"}"#, "not a case of `harness run`"),
+        (r#"{"workload":"echo"}"#, "not a case file from `harness run`"),
         (r#"{"format":2,"chosen":{"wrokload":"set"}}"#, "unknown flag `wrokload`"),
         (r#"{"format":2,"chosen":{"chain":0}}"#, "--chain 0"),
         (r#"{"format":2,"chosen":{"seed":1},"flags":["--seed=2"]}"#, "`flags` differs"),

@@ -37,13 +37,13 @@ pub(super) fn ignored_field(
     // Final reads come last, and would have chosen another model.
     if may_be_eventual(model, args) && unread.clone().any(|(name, _)| name == FINAL_READ) {
         return Some(format!(
-            "it has final reads, so others may be stale: choose --model {model} or eventual-{model}"
+            "it has final reads, so the other reads may be stale: choose --model {model} or eventual-{model}"
         ));
     }
     let (name, index) = unread.find(|(name, index)| name != FINAL_READ && *index <= witness.prefix_ends)?;
     Some(format!(
-        "the op at index {index} has the field `{}`, which {} does not read and which may explain \
-         this; if it has no such meaning, remove it",
+        "the op at index {index} has the field `{}`, which {} ignores and which may explain this result; \
+         if the field is irrelevant, remove it",
         printable(name),
         the_model(model)
     ))
@@ -57,7 +57,7 @@ pub(super) fn require_times(
     remarks: &Remarks,
 ) -> Result<(), Refusal> {
     match remarks.doubt.filter(|_| times == TimeUse::Required) {
-        Some(doubt) => Err(source::refuse(path, format_args!("{model} needs times, and {doubt}"))),
+        Some(doubt) => Err(source::refuse(path, format_args!("{model} needs timestamps, but {doubt}"))),
         None => Ok(()),
     }
 }
@@ -107,7 +107,8 @@ pub(super) fn require_same_verdict<O: Operation>(
 pub(super) fn ask_for_unit((guessed, other): (TimeUnit, TimeUnit)) -> String {
     let (guessed, other) = (name(guessed), name(other));
     format!(
-        "its times may be {guessed} or {other}, and the verdict depends on that: name their unit (--time-unit)"
+        "its timestamps may be in {guessed} or {other}, and the verdict depends on which: specify the unit \
+         with --time-unit"
     )
 }
 

@@ -24,7 +24,7 @@ macro_rules! files {
 pub(super) static EXAMPLES: &[Example] = &[
     Example {
         name: "course",
-        about: "the skeletons of the course, from echo to Raft, with solutions",
+        about: "the starter code for the course, from echo to Raft, with solutions",
         files: files!("docs/examples/course":
             "node.py", "raft.py", "echo.py", "gossip.py", "counter.py", "copies.py", "election.py",
             "log.py", "commit.py", "reads.py", "solutions/node.py", "solutions/raft.py",
@@ -44,7 +44,7 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "running-redis",
-        about: "a system that already runs, with a fault of its own, and three hosts to try it on",
+        about: "an external cluster with a custom fault, and three hosts to try it on",
         files: files!("docs/examples/running-redis": "system.toml", "cluster.sh"),
         commands: &["sh cluster.sh {harness} run --system ./system.toml --nemesis isolate --fail-fast"],
     },
@@ -60,7 +60,7 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "schedules",
-        about: "schedules of faults",
+        about: "fault schedules",
         files: files!("docs/examples":
             "schedule.toml", "bad-packets.toml", "blackout.toml", "kill-all.toml", "mixed-faults.toml",
             "power-at-sync.toml", "sleeper.toml"),
@@ -68,7 +68,7 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "power-failure",
-        about: "programs for `harness crash`: a file that is saved, SQLite and Redis",
+        about: "programs for `harness crash`: saving a file, SQLite and Redis",
         files: files!("docs/examples/power-failure": "save.py", "check.py", "sqlite.sh", "redis.sh"),
         commands: &["{harness} crash --check './check.py {data} {output}' -- ./save.py {data} no-sync"],
     },
@@ -80,7 +80,7 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "histories",
-        about: "the short histories that the manual checks",
+        about: "the short histories that the manual uses",
         files: files!("histories/corpus":
             "bad/stale-read.jsonl", "bad/cas-both-won.jsonl", "good/two-keys.jsonl",
             "good/cas-unanswered-chain.jsonl", "foreign/nil-after-write.edn", "foreign/timed-out-write.log",
@@ -107,7 +107,7 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "duckdb",
-        about: "a torn checkpoint that ruins a DuckDB database",
+        about: "a torn checkpoint that corrupts a DuckDB database",
         files: files!("docs/examples/duckdb": "rows.py", "torn-checkpoint.py"),
         commands: &["./torn-checkpoint.py    # after `pip install duckdb`"],
     },
@@ -119,16 +119,16 @@ pub(super) static EXAMPLES: &[Example] = &[
     },
     Example {
         name: "slurm",
-        about: "a search on many machines, as a job array of Slurm",
+        about: "a search on many machines, as a Slurm job array",
         files: files!("docs/examples": "slurm.sh"),
         commands: &["sbatch slurm.sh"],
     },
     Example {
         name: "kubernetes",
-        about: "a search on many machines, as a job of Kubernetes",
+        about: "a search on many machines, as a Kubernetes job",
         files: files!("docs/examples": "kubernetes.yaml", "Dockerfile"),
         commands: &[
-            "docker build --file Dockerfile --tag YOUR-IMAGE FOLDER-OF-THE-UNPACKED-TARBALL",
+            "docker build --file Dockerfile --tag YOUR-IMAGE UNPACKED-TARBALL-DIRECTORY",
             "kubectl apply -f kubernetes.yaml    # after you have filled in the image and the volume claim",
         ],
     },

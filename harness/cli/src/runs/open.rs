@@ -17,7 +17,7 @@ pub(super) const INDEX: &str = "index.html";
 
 /// Open the HTML report of a run, or an index of all runs, in a browser.
 ///
-/// It uses $BROWSER, or xdg-open on a desktop. It always prints the path of the page.
+/// It uses $BROWSER, or xdg-open on a desktop. It always prints the path of the report.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 there is no such report, 255 the harness itself failed.
 Example:   harness open latest")]
@@ -39,7 +39,7 @@ pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
         let runs = args.directory.scan()?;
         if runs.is_empty() {
             return Err(Refusal::wrong(format_args!(
-                "there are no runs in {}; `harness run` makes one",
+                "there are no runs in {}; start one with `harness run`",
                 out.display()
             )));
         }
@@ -52,7 +52,7 @@ pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
     if let Some(browser) = browser()
         && let Err(error) = launch(&browser, &page)
     {
-        let _ = writeln!(io::stderr(), "note: `{}` could not open the page: {error}", printable(&browser));
+        let _ = writeln!(io::stderr(), "note: `{}` could not open the report: {error}", printable(&browser));
     }
     Ok(Exit::Valid)
 }

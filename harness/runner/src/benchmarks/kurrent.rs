@@ -85,7 +85,7 @@ const LOADS: [Load; 2] = [Load { events: 1, open: 64 }, Load { events: 100, open
 
 impl fmt::Display for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "appends of {}, {} at once", count(self.events, "event"), self.open)
+        write!(f, "appends of {}, {} concurrently", count(self.events, "event"), self.open)
     }
 }
 
@@ -218,7 +218,7 @@ async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64
     while began.elapsed() < turn {
         match answers.message().await.map_err(|why| why.to_string())?.and_then(|answer| answer.result) {
             Some(batch_append_resp::Result::Success(_)) => done += 1,
-            other => return Err(format!("an append was answered with {other:?}")),
+            other => return Err(format!("unexpected response to an append: {other:?}")),
         }
         next().await?;
     }

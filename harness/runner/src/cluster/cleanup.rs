@@ -227,7 +227,7 @@ impl Cleanup {
             runs.filter(|run| run != self.folder.path() && run.join(FILE).exists() && lock(run).is_ok());
         others
             .sorted()
-            .map(|run| format!("another run has left something behind; clean up with: {}", command(&run)))
+            .map(|run| format!("an earlier run was not cleaned up; clean up with: {}", command(&run)))
             .collect()
     }
 
@@ -279,7 +279,7 @@ impl Cleanup {
     pub(crate) fn left(&self) -> Option<String> {
         let left = self.state().left.clone().filter(|left| !left.is_empty())?;
         let left = left.iter().map(|what| history::printable(what)).join(", and ");
-        Some(format!("left to heal or remove: {left}; to try again: {}", self.command()))
+        Some(format!("could not heal or remove: {left}; to try again: {}", self.command()))
     }
 
     fn write(&self, items: &[Item]) -> Result<(), Error> {
@@ -302,9 +302,10 @@ fn command(folder: &Path) -> String {
 fn lock(folder: &Path) -> Result<File, Error> {
     let file = File::open(folder).map_err(Error::file(folder))?;
     match file.try_lock() {
-        Err(TryLockError::WouldBlock) => {
-            Err(Error::Plan(format!("{}: this run is still going on; end it with Ctrl-C", folder.display())))
-        }
+        Err(TryLockError::WouldBlock) => Err(Error::Plan(format!(
+            "{}: this run is still in progress; stop it with Ctrl-C",
+            folder.display()
+        ))),
         // Some network file systems have no locks.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
@@ -319,7 +320,7 @@ fn read_items(path: &Path) -> Result<Vec<Item>, Error> {
     match serde_json::from_slice(&content) {
         Ok(Record { format: FORMAT, items }) => Ok(items),
         Ok(Record { format, .. }) => {
-            Err(Error::Plan(format!("{}: format {format} needs a later version", path.display())))
+            Err(Error::Plan(format!("{}: format {format} needs a newer release", path.display())))
         }
         Err(error) => Err(Error::Plan(format!("{}: {error}", path.display()))),
     }

@@ -45,11 +45,11 @@ impl ForeignData {
             let survey = (self.client.survey)(login, Surveyed { address, listed: addresses.len() }).await;
             let Survey { hazards, doubts } = survey.map_err(|why| {
                 let why = self.remote.explain(&why);
-                Error::Plan(format!("cannot find out whether a run would harm {host}: {}", printable(&why)))
+                Error::Plan(format!("cannot determine whether a run would harm {host}: {}", printable(&why)))
             })?;
             if !hazards.is_empty() {
                 let hazards = hazards.iter().map(|hazard| printable(hazard)).join("; ");
-                return Err(Error::Plan(format!("the run was not begun at {host}: {hazards}")));
+                return Err(Error::Plan(format!("the run was not started on {host}: {hazards}")));
             }
             warnings.extend(doubts.iter().map(|doubt| format!("{host}: {}", printable(doubt))));
         }

@@ -36,7 +36,7 @@ impl Cluster {
         fs::write(&launch.stdout, "").map_err(|error| format!("{}: {error}", launch.stdout.display()))?;
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, self.programs.run(launch)).await else {
-            return Err(format!("it did not end within {limit:?}"));
+            return Err(format!("it did not finish within {limit:?}"));
         };
         let status = status.map_err(|error| error.to_string())?;
         if status.success() {

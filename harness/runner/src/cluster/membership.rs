@@ -36,7 +36,7 @@ impl Cluster {
         let began = Instant::now();
         let leader = self.wait_for(self.probes().current_leader()).map(|seen| seen.leader);
         let removed = match self.slots.empty.first() {
-            Some(other) => Removed::none(&format!("{other} has no member at the moment")),
+            Some(other) => Removed::none(&format!("{other} is not a member at the moment")),
             None => members.remove(self, node, leader)?,
         };
         let took = since(began);

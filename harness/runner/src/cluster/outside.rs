@@ -80,7 +80,7 @@ impl Cluster {
             let addresses: Vec<_> = self.addresses().into_values().collect();
             changes.warnings = data.survey(&addresses).await?;
             cleanup.add_data(data).await?;
-            changes.announcements.push(format!("this run creates {data}, and removes them at its end"));
+            changes.announcements.push(format!("this run creates {data}, and removes them when it ends"));
         }
         if self.foreign_data.is_some() || (has_own_faults && self.records_own_faults()) {
             changes.announcements.push(format!("if it is killed, clean up with: {}", cleanup.command()));

@@ -143,7 +143,7 @@ impl Probe for Listening {
         let connected = timeout(limit, self.transport.connect(self.address));
         let why = connected.map(move |connected| match connected {
             Ok(connected) => connected.err().map(|error| error.to_string()),
-            Err(_elapsed) => Some(format!("no answer within {limit:?}")),
+            Err(_elapsed) => Some(format!("no response within {limit:?}")),
         });
         why.boxed()
     }

@@ -57,7 +57,7 @@ impl Programs {
             Ok(Ok(status)) if status.success() => return Ok(last_line(&launch.stdout)),
             Ok(Ok(status)) => format!("ended with {}", describe(status)),
             Ok(Err(error)) => format!("did not run: {error}"),
-            Err(_elapsed) => format!("did not end within {limit:?}"),
+            Err(_elapsed) => format!("did not finish within {limit:?}"),
         };
         let words =
             [launch.program.as_os_str()].into_iter().chain(launch.arguments.iter().map(AsRef::as_ref));

@@ -125,7 +125,7 @@ impl Cluster {
             let member = Member::new(node, &*system, settings, &map);
             members.insert(
                 node,
-                member.map_err(|source| Error::Machine { what: "the folder of wrong clocks", source })?,
+                member.map_err(|source| Error::Machine { what: "the directory for clock faults", source })?,
             );
         }
 
@@ -231,7 +231,7 @@ impl Cluster {
         let process = self.place.spawn(node, with_output(launch, output.to_owned()))?;
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, exit_status(process)).await else {
-            return Ok(Some(format!("it did not end within {limit:?}; --setup-timeout changes that")));
+            return Ok(Some(format!("it did not finish within {limit:?}; raise --setup-timeout")));
         };
         let status = status.map_err(Error::file(output))?;
         Ok((!status.success()).then(|| describe(status)))
@@ -256,7 +256,7 @@ impl Cluster {
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
             let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
             return Err(format!(
-                "none of {} says that it leads{answer}; check the key `leader`",
+                "none of {} reports that it is the leader{answer}; check the key `leader`",
                 nodes.iter().join(" ")
             ));
         }
@@ -300,7 +300,7 @@ impl Cluster {
             };
             format!("accepts connections at {client}{refusal}{local}")
         } else if self.layout.without_port.contains(&node) {
-            "does not pass its check `ready`".to_owned()
+            "does not pass its `ready` check".to_owned()
         } else if listening.is_empty()
             && self.system.is_user_defined()
             && !self.layout.clients.contains(&node)
@@ -338,7 +338,7 @@ impl Cluster {
             if began.elapsed() >= limit {
                 let why = self.why_not_ready(missing[0]).await + &self.last_answer(missing[0], "ready");
                 let missing =
-                    format!("{}; {why}; --start-timeout allows more time", missing.iter().join(" "));
+                    format!("{}; {why}; raise --start-timeout to wait longer", missing.iter().join(" "));
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             // A check that starts a program must leave processor time for the nodes. A slow start needs few checks.

@@ -55,12 +55,12 @@ impl Switch {
     fn objection(&self) -> Option<String> {
         let new = self.new.display();
         if self.is_same_program {
-            return Some(format!("{new} is the program that it ran before"));
+            return Some(format!("{new} is the same program that it ran before"));
         }
         let is_opened_now = match &self.opened {
             None => true,
             Some(Ok(opened)) => opened.read_events().is_ok(),
-            Some(Err(error)) => return Some(format!("it is not known whether {new} ran (inotify: {error})")),
+            Some(Err(error)) => return Some(format!("it is unknown whether {new} ran (inotify: {error})")),
         };
         // An event can be read only once.
         self.was_opened.fetch_or(is_opened_now, Ordering::Relaxed);
@@ -110,7 +110,10 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
     }
     // The way to a wrong clock depends on the program.
     if faults.as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
-        return Some(format!("--upgrade-to: {} cannot have wrong clocks during an upgrade", system.name()));
+        return Some(format!(
+            "--upgrade-to: {} does not support clock faults during an upgrade",
+            system.name()
+        ));
     }
     // Our own servers look for their program only when they start.
     if system.is_bundled() && !is_program(&find_program_of(to)) {

@@ -48,7 +48,7 @@ impl Player {
         } else if let Some(symptom) = self.recorder.symptom(onset.time, nodes) {
             Effect::Observed(symptom)
         } else {
-            Effect::NotObserved("ops and leaders were as in calm phases".to_owned())
+            Effect::NotObserved("ops and leaders were the same as without faults".to_owned())
         };
         Symptoms { effect, asked: self.recorder.nodes_asked_since(onset.time) }
     }
@@ -79,7 +79,7 @@ pub(super) fn effect(
     }
     match symptoms.effect {
         Effect::NotObserved(why) if !matches!(fault, Fault::Pause { .. }) => Effect::NotObserved(format!(
-            "only the probes and queries of the harness are known to use these links; {why}"
+            "only the harness's own probes and queries are known to use these links; {why}"
         )),
         effect => effect,
     }

@@ -81,7 +81,7 @@ impl Moments {
             if known.is_none() && moment.max_wait.is_none() {
                 self.waited.insert(step);
                 self.missed
-                    .insert(step, format!("step {} waited for {moment}, which did not come", step + 1));
+                    .insert(step, format!("step {} waited for {moment}, which never happened", step + 1));
             }
             let watch = known.map_or_else(|| Watch::begin(moment, nodes, cluster), Ok)?;
             self.watches.insert(step, watch);

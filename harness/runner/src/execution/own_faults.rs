@@ -122,7 +122,7 @@ impl Player {
     fn effect(&self, active: &ActiveOwnFault, nodes: &Nodes, played: &Played) -> Effect {
         if active.seemed_active {
             return Effect::NotObserved(
-                "`effect` succeeded even before `begin`, so it shows nothing".to_owned(),
+                "`effect` already succeeded before `begin`, so it proves nothing".to_owned(),
             );
         }
         match self.cluster.effect_of_own_fault(active.fault.name(), nodes) {
@@ -133,7 +133,7 @@ impl Player {
         }
         match self.symptoms(&active.onset, nodes, played).effect {
             Effect::NotObserved(why) => {
-                Effect::NotObserved(format!("{why}; a command `effect` can show more"))
+                Effect::NotObserved(format!("{why}; add an `effect` command to detect it"))
             }
             observed @ Effect::Observed(_) => observed,
         }

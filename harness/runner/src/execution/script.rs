@@ -17,7 +17,7 @@ impl<O: Operation> Script<O> {
         let clients = clients as u64;
         let read = |ScriptedOp { time, process, key, f, value }: &ScriptedOp| {
             let op = O::read_ask(&Asked { f: f.clone(), value: value.clone() }).map_err(|why| {
-                Error::Plan(format!("the case has an op that this workload does not have: {why}"))
+                Error::Plan(format!("the case has an op that this workload does not support: {why}"))
             })?;
             Ok((*time, process % clients, key.clone(), op))
         };

@@ -67,14 +67,16 @@ fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> 
     let why = if let Some(kind) = kinds.as_slice().iter().find(|kind| !VIRTUAL_FAULTS.contains(kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
         format!(
-            "the fault `{kind}`: it has no packets, one clock and a disk in memory, so its faults are {known}"
+            "the fault `{kind}`: virtual time has no packets, only one clock, and a disk in memory, so it \
+             supports only {known}"
         )
     } else if system.has_running_nodes() {
-        "nodes that already run: the tracer must start them".to_owned()
+        "external nodes: the tracer must start the nodes".to_owned()
     } else if plan.capture || plan.toxiproxy.is_some() || plan.network == Some(NetworkKind::Proxy) {
-        "--capture, --toxiproxy or --network proxy: it has a network of its own, without packets".to_owned()
+        "--capture, --toxiproxy or --network proxy: virtual time has its own network, without packets"
+            .to_owned()
     } else if overrides.mounts_disks {
-        "--disk faulty: its disk is in memory".to_owned()
+        "--disk faulty: virtual time has its own disk, in memory".to_owned()
     } else {
         return None;
     };

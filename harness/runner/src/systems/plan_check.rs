@@ -101,7 +101,7 @@ impl Plan {
     fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
         let all = registry::workloads().iter();
         if let Some(why) = system.protocol().objection_to(workload.entry()) {
-            return Err(format!("the workload {workload} is refused on {}: {why}", self.system));
+            return Err(format!("the workload {workload} is not allowed on {}: {why}", self.system));
         }
         if !system.protocol().serves(workload.entry()) {
             let known = all.filter(|entry| system.protocol().serves(entry)).join(", ");

@@ -43,7 +43,7 @@ async fn measured(defects: &[&str], is_spoiled: impl Fn(&Row) -> bool) -> Table 
         }
         let table = bench(&plan, |_| {}).await.unwrap();
         let row = &table.rows[0];
-        if !is_spoiled(row) && !reasons(row).contains(&"no request was answered in it") {
+        if !is_spoiled(row) && !reasons(row).contains(&"no request completed during it") {
             return table;
         }
         assert!(plan.turn < Duration::from_secs(5), "{table}");
@@ -72,7 +72,7 @@ async fn correct_systems_have_figures_and_ratios() {
 async fn system_with_errors_or_changing_leaders_has_no_figures() {
     for (defect, words) in [
         ("refused-reads", " failed, the first with: not now"),
-        ("silent-reads", "2 requests failed, the first with: no answer within "),
+        ("silent-reads", "2 requests failed, the first with: no response within "),
         ("endless-terms", "leadership changed from n1@t"),
     ] {
         // Three attempts are those of the defect. Any more are those of the correct system.

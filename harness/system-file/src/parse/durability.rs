@@ -38,8 +38,8 @@ impl Reader<'_> {
         let name = &acknowledged.path[0];
         if can_repeat(&application.ops[&acknowledged.op], name) {
             let why = format!(
-                "two ops can have the same `{name}`, so one could hide the loss of the other; use an argument that is \
-                 \"unique\" or \"uuid\", or a text that contains such an argument"
+                "two ops can have the same `{name}`, so one could hide the loss of the other; use an \
+                 argument that is \"unique\" or \"uuid\", or a string that contains such an argument"
             );
             return Err(self.error(text.span(), why));
         }

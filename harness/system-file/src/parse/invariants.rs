@@ -38,7 +38,8 @@ impl InvariantEntry {
         let is_durability = self.acknowledged.is_some();
         if is_durability && self.sql.is_some() {
             Some(
-                "with `acknowledged`, write the query as `appears-in.sql`; `sql` is for a query that must return no row",
+                "with `acknowledged`, write the query as `appears-in.sql`; `sql` is for a query that must \
+                 return no rows",
             )
         } else if !is_durability
             && (self.appears_in.is_some() || self.unless.is_some() || self.exactly_once.is_some())
@@ -51,7 +52,10 @@ impl InvariantEntry {
         } else if self.model.is_none() && (self.key.is_some() || self.ops.is_some()) {
             Some("`key` and `ops` are only for an invariant with `model`")
         } else if self.eventually.is_some() && (self.model.is_some() || self.every.is_some()) {
-            Some("`eventually` is for a rule that may be broken meanwhile, so not for `every` or `model`")
+            Some(
+                "`eventually` is for a rule that may be violated temporarily, so it cannot be combined \
+                 with `every` or `model`",
+            )
         } else {
             None
         }
@@ -79,7 +83,7 @@ impl Reader<'_> {
         let span = entry.name.span();
         let reject = |why| Err(self.error(span.clone(), why));
         if ops.is_empty() {
-            return reject("an invariant needs ops of your own: add a table [op.NAME]");
+            return reject("an invariant needs custom ops: add an [op.NAME] table");
         }
         if let Some(why) = entry.conflict() {
             return reject(why);

@@ -210,7 +210,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     // Nodes that already run limit the network, the load, and the roles that clients can use.
     let network = match document.network.as_ref() {
         Some(name) if has_running_nodes => {
-            return Err(reader.error(name.span(), "`network` is not possible with nodes that already run"));
+            return Err(reader.error(name.span(), "`network` is not supported with external nodes"));
         }
         None if has_running_nodes => Some(NetworkKind::Proxy),
         name => reader.network(name, !document.role.is_empty())?,
@@ -223,9 +223,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let client_role =
         match document.connect_to.as_ref().map(|entry| (entry.get_ref().as_slice(), entry.span())) {
             Some(([_, _, ..], span)) if has_running_nodes => {
-                return Err(
-                    reader.error(span, "with nodes that already run, `connect-to` can name only one role")
-                );
+                return Err(reader.error(span, "with external nodes, `connect-to` can name only one role"));
             }
             Some(([.., last], _)) => {
                 Some(last.trim_end_matches(".leader")).filter(|_| !document.role.is_empty())
@@ -300,8 +298,10 @@ impl Reader<'_> {
         for key in top_level.keys() {
             let name = key.get_ref().as_str();
             if !roles.is_empty() && NODE_KEYS.contains(&name) {
-                return Err(self
-                    .error(key.span(), format!("in a file with roles, `{name}` belongs to a [role.NAME]")));
+                return Err(self.error(
+                    key.span(),
+                    format!("in a file with roles, `{name}` belongs in a [role.NAME] table"),
+                ));
             }
             self.check_name("key", name, key.span(), &[&FILE_KEYS[..], &NODE_KEYS].concat())?;
         }

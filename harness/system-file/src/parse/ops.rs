@@ -142,7 +142,8 @@ impl Reader<'_> {
                 _ => false,
             };
             if is_drawn && secrets.contains(name.get_ref()) {
-                let why = "the harness draws this value from the seed, so it cannot be one of the `secrets`";
+                let why =
+                    "the harness generates this value from the seed, so it cannot be one of the `secrets`";
                 return Err(self.error(name.span(), why));
             }
         }
@@ -170,12 +171,12 @@ impl Reader<'_> {
                 return Err(self.error(key.span(), format!("`{key}` is only for the protocol `http`")));
             }
             if ops.is_empty() && !is_http && key.get_ref() == "secrets" {
-                return Err(self.error(key.span(), "`secrets` needs ops of your own: add a table [op.NAME]"));
+                return Err(self.error(key.span(), "`secrets` needs custom ops: add an [op.NAME] table"));
             }
         }
         let own_keys: &[&str] = match protocol {
             _ if ops.is_empty() && is_http => {
-                return Err(self.error(span, "the protocol `http` needs at least one table [op.NAME]"));
+                return Err(self.error(span, "the protocol `http` needs at least one [op.NAME] table"));
             }
             _ if ops.is_empty() => return Ok(false),
             Speaks::Known(HTTP) => &[&REQUEST_KEYS[..], &["steps"]].concat(),
@@ -191,9 +192,7 @@ impl Reader<'_> {
             for key in keys.keys() {
                 self.check_name("key", key.get_ref(), key.span(), &[general, own_keys].concat())?;
                 if keys.contains_key("steps") && REQUEST_KEYS.contains(&key.get_ref().as_str()) {
-                    return Err(
-                        self.error(key.span(), format!("with `steps`, `{key}` belongs into each step"))
-                    );
+                    return Err(self.error(key.span(), format!("with `steps`, `{key}` belongs in each step")));
                 }
             }
         }
@@ -218,7 +217,7 @@ impl Reader<'_> {
             Known::check_spelling_in_op(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
             let argument = self.argument(argument, name.span(), ops, &drawn)?;
             if is_login && argument.source().is_some() {
-                return Err(self.error(name.span(), "the login comes first, so it has no earlier answers"));
+                return Err(self.error(name.span(), "the login runs first, so it cannot use earlier results"));
             }
             if spec.is_final && matches!(argument, Argument::Last { .. }) {
                 return Err(self.error(name.span(), "any client may invoke a final op: use `earlier`"));
@@ -245,7 +244,7 @@ impl Reader<'_> {
             ArgumentEntry::Word(word) if word == "unique" => return Ok(Argument::Unique),
             ArgumentEntry::Word(word) if word == "uuid" => return Ok(Argument::Uuid),
             ArgumentEntry::Word(word) => {
-                format!("expected \"unique\" or \"uuid\"; for a text, write {{ text = {word:?} }}")
+                format!("expected \"unique\" or \"uuid\"; for a string, write {{ text = {word:?} }}")
             }
             ArgumentEntry::Range { min, max } if min <= max => return Ok(Argument::Range(*min..=*max)),
             ArgumentEntry::Range { .. } => "`min` is greater than `max`".to_owned(),
@@ -341,7 +340,7 @@ impl Reader<'_> {
             let verb = verb.unwrap_or_default().to_uppercase();
             if ENDS_TRANSACTION.contains(&&*verb) || (!is_postgres && COMMITS_IN_MYSQL.contains(&&*verb)) {
                 return refuse(format!(
-                    "`{verb}` is not allowed: the harness makes one transaction of an op"
+                    "`{verb}` is not allowed: the harness runs each op in one transaction"
                 ));
             }
         }

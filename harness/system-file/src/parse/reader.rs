@@ -43,7 +43,10 @@ pub(super) struct AnswerEntry {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected how to install it, or { check = [COMMAND], install = \"…\" }")]
+#[serde(
+    untagged,
+    expecting = "expected installation instructions, or { check = [COMMAND], install = \"…\" }"
+)]
 pub(super) enum NeedEntry {
     Program(String),
     Checked { check: Vec<String>, install: String },
@@ -118,7 +121,7 @@ impl Reader<'_> {
             let found = self.text.get(span.clone()).unwrap_or_default();
             let expected = match error.message().strip_prefix("invalid type: ").unwrap_or_default() {
                 kind if kind.starts_with("map") => {
-                    "expected a list; each table of a list has [[two brackets]]".into()
+                    "expected a list; each table in a list needs [[double brackets]]".into()
                 }
                 kind if kind.starts_with("string") => {
                     r#"expected a list such as ["./server", "{port}"]"#.into()
@@ -140,9 +143,11 @@ impl Reader<'_> {
         if known.contains(&name) {
             return Ok(());
         }
-        let near = meant_by(name, known).map_or_else(String::new, |near| format!("; did you mean `{near}`?"));
+        if let Some(near) = meant_by(name, known) {
+            return Err(self.error(span, format!("unknown {what} `{name}`; did you mean `{near}`?")));
+        }
         let known = if known.is_empty() { "none".to_owned() } else { known.iter().sorted().join(", ") };
-        Err(self.error(span, format!("unknown {what} `{name}`{near} (known: {known})")))
+        Err(self.error(span, format!("unknown {what} `{name}` (known: {known})")))
     }
 
     /// Checks the placeholders of a text.
@@ -179,7 +184,7 @@ impl Reader<'_> {
                 Err(self.error(span, format!("`{url}` must be an address that begins with http://")))
             }
             CheckEntry::Answer(AnswerEntry { contains, .. }) if contains.is_empty() => {
-                Err(self.error(span, "`contains` is empty, so every answer would pass"))
+                Err(self.error(span, "`contains` is empty, so every response would pass"))
             }
             CheckEntry::Answer(AnswerEntry { url, contains }) => {
                 let url = self.text(Spanned::new(span.clone(), url))?;

@@ -75,7 +75,7 @@ impl Reader<'_> {
             requests.push(self.request(step, span, around, &names)?);
             for name in step.take.keys() {
                 if names.contains(&name.get_ref().as_str()) {
-                    return Err(self.error(name.span(), format!("this op has another `{name}` already")));
+                    return Err(self.error(name.span(), format!("this op already has a `{name}`")));
                 }
                 names.push(name.get_ref());
             }
@@ -100,8 +100,10 @@ impl Reader<'_> {
             for name in names_in_braces(text) {
                 let origin = self.origin(name, span.clone(), around, if is_shared { &[] } else { names })?;
                 if around.is_login && !is_shared && matches!(origin, Origin::Login(_)) {
-                    return Err(self
-                        .error(span, "the login cannot use its own answer; `take` has it for later steps"));
+                    return Err(self.error(
+                        span,
+                        "the login cannot use its own result; use `take` to pass a value to later steps",
+                    ));
                 }
                 placeholders.insert(name.to_owned(), origin);
                 if !is_shared {
@@ -237,17 +239,18 @@ impl Reader<'_> {
                 return Ok(Origin::DecodedCookie(cookie.to_owned()));
             }
             Some(("cookie" | "decoded-cookie", _)) => {
-                "clients keep cookies only with a table [login], or with `cookies = true`"
+                "clients keep cookies only with a [login] table, or with `cookies = true`"
             }
             Some(("login", path)) if around.has_login => {
                 return Ok(Origin::Login(path.split('.').map(str::to_owned).collect()));
             }
-            Some(("login", _)) => "the file has no table [login]",
+            Some(("login", _)) => "the file has no [login] table",
             _ => {
                 let known = names.iter().copied().chain(self.known.options()).collect_vec();
                 let error = self.check_name("argument", name, span, &known).expect_err("it is not known");
                 return Err(error.with_hint(&format!(
-                    "for a variable of the environment, write {{env.NAME}}; for braces as in GraphQL, {{ {name} }}"
+                    "for an environment variable, write {{env.NAME}}; for literal braces as in GraphQL, \
+                     write {{ {name} }}"
                 )));
             }
         };

@@ -116,7 +116,7 @@ struct NodeLimitsEntry {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected the number of a port, or false for nodes without one")]
+#[serde(untagged, expecting = "expected a port number, or false for nodes without a port")]
 enum PortEntry {
     Number(i64),
     Listens(bool),
@@ -180,7 +180,8 @@ impl Reader<'_> {
             }
             (None, Some(system), None) => Runs::System(system.into_inner()),
             (None, None, None) => {
-                let why = "missing field `start`: the command that starts a node, or `addresses` if the nodes already run";
+                let why = "missing field `start`: the command that starts a node, or `addresses` for an external \
+                     cluster";
                 return Err(self.error(span, why));
             }
         };
@@ -199,7 +200,7 @@ impl Reader<'_> {
         }
         if let Runs::Already(running) = &runs {
             let count = u16::try_from(running.url.hosts.len()).expect("a URL has few hosts");
-            node_limits = NodeLimits::exactly(count, "each node that already runs has one address");
+            node_limits = NodeLimits::exactly(count, "each external node needs exactly one address");
             nodes = Some(count);
             faults = Some(Vec::new());
             protocol = self.context.client(running.url.protocol());

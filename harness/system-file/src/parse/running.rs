@@ -47,10 +47,7 @@ impl Reader<'_> {
         match keys.keys().find(|key| is_about_start(key.get_ref())) {
             Some(key) => {
                 let (name, known) = (key.get_ref(), RUNNING_KEYS.join(", "));
-                Err(self.error(
-                    key.span(),
-                    format!("nodes that already run cannot have `{name}` (allowed: {known})"),
-                ))
+                Err(self.error(key.span(), format!("external nodes cannot have `{name}` (allowed: {known})")))
             }
             None => Ok(true),
         }
@@ -74,7 +71,7 @@ impl Reader<'_> {
             url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.folder("".as_ref()));
         // A client program speaks whatever it likes.
         if let Some(protocol) = protocol.filter(|protocol| ![url.protocol(), "command"].contains(protocol)) {
-            return Err(self.error(span, format!("this URL is not one of the protocol `{protocol}`")));
+            return Err(self.error(span, format!("this URL does not match the protocol `{protocol}`")));
         }
 
         // The file's login is that of its protocol, or else that of the database for its invariants.
@@ -82,9 +79,8 @@ impl Reader<'_> {
         let has_login = if has_own_client { url.is_sql() } else { url.protocol() == file.protocol };
         let given = if has_login { file.login.clone() } else { GivenLogin::default() };
         if given.has_database() && !url.is_sql() {
-            return Err(
-                self.error(span, "`database` is only for SQL; the URL of Redis can end with a number")
-            );
+            return Err(self
+                .error(span, "`database` is only for SQL; for Redis, end the URL with the database number"));
         }
 
         // The default login of a list is that of nodes which the harness starts.
@@ -108,8 +104,7 @@ impl Reader<'_> {
             Known::check_spelling(text).map_err(|why| self.error(name.span(), why))?;
             let is_taken = text.parse::<Kind>().is_ok() || RESERVED_NAMES.contains(&text.as_str());
             if is_taken || text.starts_with("heal-") || text.starts_with("await") {
-                let why =
-                    format!("the harness uses the name `{text}` itself; choose another, such as `my-{text}`");
+                let why = format!("the name `{text}` is reserved; choose another, such as `my-{text}`");
                 return Err(self.error(name.span(), why));
             }
             let commands = FaultCommands {

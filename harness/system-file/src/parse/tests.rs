@@ -65,17 +65,17 @@ fn values_that_reach_authorization_are_secret() {
 #[test]
 fn op_that_cannot_be_sent_is_refused() {
     for (ops, said) in [
-        ("op.a.request = 'GET /{cookie.id}'", "only with a table [login], or with `cookies = true`"),
-        ("op.a.request = 'GET /{login.id}'", "the file has no table [login]"),
+        ("op.a.request = 'GET /{cookie.id}'", "only with a [login] table, or with `cookies = true`"),
+        ("op.a.request = 'GET /{login.id}'", "the file has no [login] table"),
         ("op.a = { request = 'POST /', body.query = '{user{id}}' }", "as in GraphQL, { id }"),
         ("op.a.steps = [{ request = 'GET /{id}', take.id = 'id' }]", "unknown argument `id`"),
         ("op.a.steps = [{ request = 'GET /', taek = 1 }]", "did you mean `take`?"),
-        ("op.a = { fail = [409], steps = [{ request = 'GET /' }] }", "`fail` belongs into each step"),
+        ("op.a = { fail = [409], steps = [{ request = 'GET /' }] }", "`fail` belongs in each step"),
         ("op.a = { request = 'GET /', take.id.pattern = 'id' }", "needs a group"),
         ("op.a = { request = 'PUT /', body = {}, form = {} }", "`body` or `form`, not both"),
         ("op.a = { request = 'GET /', arguments.id.last = 'a.id' }", "this op would never run"),
         ("op.login.request = 'GET /'\nlogin.request = 'GET /'", "rename [op.login]"),
-        ("op.a.request = 'GET /'\nlogin.request = 'GET /{login.id}'", "cannot use its own answer"),
+        ("op.a.request = 'GET /'\nlogin.request = 'GET /{login.id}'", "cannot use its own result"),
         (
             "op.a = { request = 'PUT /', arguments.pin = 'uuid' }\nsecrets = ['pin']",
             "cannot be one of the `secrets`",
@@ -83,7 +83,7 @@ fn op_that_cannot_be_sent_is_refused() {
         ("op.a.request = 'GET /'\nport = false", "so they need a port"),
         (
             "op.a.request = 'GET /'\ninvariant = [{ name = 'x', sql = '', every = '1s', eventually = '1s' }]",
-            "not for `every`",
+            "cannot be combined with `every`",
         ),
     ] {
         let error = parse(&format!("{SERVICE}{ops}")).unwrap_err();
@@ -116,7 +116,7 @@ fn login_is_the_usual_one_unless_given() {
 #[test]
 fn errors_name_the_line_and_the_nearest_match() {
     for (more, said) in [
-        ("strt = 1", "line 4: unknown key `strt`; did you mean `start`? (known: about, "),
+        ("strt = 1", "line 4: unknown key `strt`; did you mean `start`?"),
         ("network = \"own\"", "line 4: unknown network `own` (known: any, private, proxy)"),
         ("faults = ['membership']", "line 4: the fault `membership` needs the protocol `etcd`"),
         ("node-limits = { allowed = '3-1' }", "line 4: `allowed` must list numbers or ranges"),
@@ -130,7 +130,7 @@ fn errors_name_the_line_and_the_nearest_match() {
         ("path = 7", "line 4: invalid type: integer `7`, expected a list such as [7]"),
         (
             "[invariant]",
-            "line 4: invalid type: map, expected a list; each table of a list has [[two brackets]]",
+            "line 4: invalid type: map, expected a list; each table in a list needs [[double brackets]]",
         ),
         ("ready = \"udp\"", "line 4: `udp` must be `tcp`, an address"),
         (
@@ -158,7 +158,7 @@ fn errors_name_the_line_and_the_nearest_match() {
         ("timeouts = { op = '0s' }", "line 4: a time limit must be more than 0"),
         ("timeouts = { stat = '1s' }", "line 4: unknown field `stat`"),
         ("defaults = { isolaton = 'x' }", "line 4: unknown flag `isolaton`; did you mean `isolation`?"),
-        ("options.port = { default = 1 }", "line 4: `port` is a placeholder already"),
+        ("options.port = { default = 1 }", "line 4: `port` is already a placeholder"),
         ("options.sync = { default = 'no', values = ['on'] }", "line 4: the default `no` is not one of"),
     ] {
         let error = parse(&format!("{SMALLEST}{more}\n")).unwrap_err();
@@ -207,7 +207,7 @@ fn mistakes_with_roles_name_their_line() {
         ),
         ("connect-to = 'app'", "connect-to = 'web.leader'", "line 2: unknown role `web` (known: app, db)"),
         ("connect-to = 'app'", "", "line 1: missing field `connect-to`"),
-        ("connect-to = 'app'", "nodes = 3", "line 2: in a file with roles, `nodes` belongs to a [role.NAME]"),
+        ("connect-to = 'app'", "nodes = 3", "line 2: in a file with roles, `nodes` belongs in a [role.NAME]"),
         ("connect-to = 'app'", "network = 'proxy'", "line 2: a file with roles needs the private network"),
         ("{db.address}", "{store.address}", "line 5: unknown role in `{store.address}`"),
         ("start = ['db']", "nodes = 1", "line 7: missing field `start`"),
@@ -300,7 +300,7 @@ fn mistakes_in_ops_and_invariants_are_refused() {
     let get = |rest: &str| file("http", &format!("[op.a]\nrequest = 'GET /'\n{rest}"));
     assert!(get("").unwrap().application.ops["a"].only_reads);
     for (result, words) in [
-        (file("http", ""), "line 1: the protocol `http` needs at least one table"),
+        (file("http", ""), "line 1: the protocol `http` needs at least one [op.NAME] table"),
         (file("redis", "[op.a]"), "needs the protocol http, postgres, mysql or command"),
         (file("http", "[op.a]\nrequest = '/a'"), "line 4: `request` must be a method and a path"),
         (file("http", "[op.a]\nrequest = 'GET /{id}'"), "line 4: unknown argument `id`"),
@@ -323,7 +323,7 @@ fn mistakes_in_ops_and_invariants_are_refused() {
         (get("final = true"), "at least one op needs a `weight`"),
         (get("[[invariant]]\nname = 'x'"), "line 6: an invariant needs exactly one of"),
         (get("[[invariant]]\nname = 'x'\ncommand = ['c']\nevery = '1s'"), "only for an invariant with `sql`"),
-        (file("redis", "[[invariant]]\nname = 'x'\ncommand = ['c']"), "needs ops of your own"),
+        (file("redis", "[[invariant]]\nname = 'x'\ncommand = ['c']"), "needs custom ops"),
     ] {
         let error = result.unwrap_err();
         assert!(error.contains(words), "{error}");

@@ -128,10 +128,11 @@ impl Inference {
     pub(crate) fn ops(&self) -> Result<Model, String> {
         if let Some(unknown) = &self.unknown {
             let known = known_ops();
-            let near = meant_by(unknown, &known).map(|near| format!("; did you mean `{near}`?"));
-            let (unknown, near) = (printable(unknown), near.unwrap_or_else(|| ";".to_owned()));
-            let known = known.join(", ");
-            return Err(format!("has an unknown op `{unknown}`{near} known: {known}"));
+            let hint = match meant_by(unknown, &known) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => format!("known: {}", known.join(", ")),
+            };
+            return Err(format!("has an unknown op `{}`; {hint}", printable(unknown)));
         }
         match (self.found, self.adds, self.read) {
             (Some(ops), ..) => Ok(ops),

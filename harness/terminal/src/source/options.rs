@@ -48,7 +48,7 @@ pub enum Model {
     Set,
     /// Additions to a counter, and reads of its value
     Counter,
-    /// Requests for new ids
+    /// Requests for new IDs
     UniqueIds,
     /// Transfers between accounts that are never overdrawn, and reads of all balances
     Bank,
@@ -90,7 +90,7 @@ impl Model {
             }
             Model::Set => "clients add elements, and a read returns all of them; initially empty",
             Model::Counter => "clients add numbers, and a read returns the sum; initially 0",
-            Model::UniqueIds => "every generated id is unique",
+            Model::UniqueIds => "every generated ID is unique",
             Model::Bank => "transfers between accounts that are never overdrawn; a read returns all balances",
             Model::Events => "events are appended to streams, in one global order; initially empty",
             Model::Projection => "each balance is the sum of all transfers up to its position; initially 0",

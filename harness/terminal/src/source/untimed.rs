@@ -52,7 +52,7 @@ impl Source {
         };
         let (lines, place) = if has_steps {
             let steps = history.attempts.iter().map(|attempt| attempt.op.0.len()).sum();
-            (steps, "the number of its first line, and a read of 0 is shown as a read of nothing")
+            (steps, "the number of its first line, and a read of 0 is shown as an empty read")
         } else {
             (history.attempts.len() + history.nemesis.len(), "the index of its line")
         };

@@ -28,7 +28,7 @@ use crate::registry::{Choice, Definition};
 pub const NAME: &str = "application";
 
 pub(crate) fn definition() -> Definition<Application> {
-    let description = "the ops that a system file defines; checked: the invariants in that file";
+    let description = "the operations that a system file defines; checks the invariants in that file";
     Definition::new(NAME, description, |choice: &Choice| Application(Arc::clone(choice.ops()))).with_any_ops()
 }
 

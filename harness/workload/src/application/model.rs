@@ -25,7 +25,8 @@ const MAX_REMEMBERED: usize = 128 << 20;
 
 const NAME: &str = "user's model";
 
-const TOO_MANY_STATES: &str = "the search is faster if each key is checked by itself, and if states that behave alike are printed alike";
+const TOO_MANY_STATES: &str = "the search is faster if each key is checked separately, and if \
+                               equivalent states are printed identically";
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum State {
@@ -50,7 +51,7 @@ impl UserModel {
     /// Reads the first state from the program.
     pub fn new(mut steps: Box<dyn Steps>) -> Result<UserModel, String> {
         let Some(first) = state_in(&steps.receive()?)? else {
-            return Err("its first line must give the first state".to_owned());
+            return Err("its first line must contain the initial state".to_owned());
         };
         let memory = Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None };
         Ok(UserModel(Program { first, memory: Arc::new(Mutex::new(memory)), ignores_unclear_answers: false }))
@@ -77,7 +78,8 @@ impl UserModel {
             let lenient = Program { ignores_unclear_answers: true, ..self.0.clone() };
             if !matches!(without_evidence(lenient), Verdict::Invalid { .. }) {
                 return Err(format!(
-                    "{} ends with its argument as `value`, which may or may not be its answer: record answers in `result`",
+                    "{} completes with its argument as `value`, which may or may not be its result: record \
+                     results in `result`",
                     history::printable(&named(unclear))
                 ));
             }
@@ -107,11 +109,12 @@ impl Checker<Call, Value> for UserModel {
                 witness.minimal = false;
                 witness.shortest = false;
                 let remark = format!(
-                    "the contradiction holds, but may not be the smallest, since the model has failed on another step: {why}"
+                    "the contradiction holds, but may not be minimal, because the model failed on another \
+                     step: {why}"
                 );
                 return Assessment::new(Verdict::Invalid { witness }, vec![remark]);
             }
-            (_, Some(why)) => Caveat::Unchecked(format!("the model has failed: {why}")),
+            (_, Some(why)) => Caveat::Unchecked(format!("the model failed: {why}")),
             (Err(unclear), None) => Caveat::Unfit(unclear),
         };
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());

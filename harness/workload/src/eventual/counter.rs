@@ -21,8 +21,8 @@ use crate::registry::Definition;
 const MAX_RANGES: usize = 1 << 16;
 
 pub(crate) fn definition() -> Definition<EventualCounters> {
-    let description = "additions of small numbers to counters, and reads that may be stale; \
-            checked: in the end every node has the sum of the acknowledged ones";
+    let description = "adds of small numbers to counters, and reads that may be stale; checks that every node ends with \
+         the sum of the acknowledged adds";
     Definition::new("eventual-counter", description, |choice| EventualCounters {
         settle: choice.duration(SETTLE),
     })
@@ -129,7 +129,7 @@ impl Checker<Op, i64> for EventualCounters {
             find_wrong_sum(ops, &mut is_undecided).or_else(|| find_out_of_bounds(ops))
         });
         if is_undecided {
-            let why = "the adds without an outcome have too many possible sums to check a final read";
+            let why = "the adds with an unknown outcome have too many possible sums to check a final read";
             assessment.caveat = Some(Caveat::Unchecked(why.to_owned()));
         }
         assessment
@@ -162,7 +162,9 @@ fn find_wrong_sum(ops: &Ops<'_, Op>, is_undecided: &mut bool) -> Option<Witness>
         if !ranges.iter().any(|(low, high)| (low..=high).contains(&&(value - sum))) {
             let others = match open.len() {
                 0 => String::new(),
-                count => format!(", and no choice among the {count} without an outcome adds {}", value - sum),
+                count => {
+                    format!(", and no subset of the {count} with an unknown outcome sums to {}", value - sum)
+                }
             };
             let sentence = format!(
                 "a final read, {}, returned {value}, but the acknowledged adds sum to {sum}{others}",

@@ -72,7 +72,7 @@ fn assess_keys<O: Operation>(
     let mut assessment = Assessment::new(verdict, Vec::new());
     assessment.caveat = keys.keys().find(|key| !read.contains(*key)).map(|key| {
         let key = key.map(|key| format!(" of key {key}")).unwrap_or_default();
-        Caveat::Unchecked(format!("no final read{key} was answered"))
+        Caveat::Unchecked(format!("no final read{key} succeeded"))
     });
     assessment
 }

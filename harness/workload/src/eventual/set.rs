@@ -19,8 +19,8 @@ use crate::per_key::Subject;
 use crate::registry::Definition;
 
 pub(crate) fn definition() -> Definition<EventualSets> {
-    let description = "additions of unique values to sets, and reads that may be stale; \
-            checked: no read invents a value, and in the end every node has every acknowledged one";
+    let description = "adds of unique values to sets, and reads that may be stale; checks that no read invents a value, \
+         and that every node ends with all acknowledged values";
     Definition::new("eventual-set", description, |choice| EventualSets { settle: choice.duration(SETTLE) })
         .with_flags(&[SETTLE])
         .for_programs()

@@ -33,7 +33,7 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
 
     fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
         let mut remarks =
-            vec![format!("each lease is taken to last {} s (check --lease-time)", self.0.as_secs())];
+            vec![format!("each lease is assumed to last {} s (check --lease-time)", self.0.as_secs())];
         let is_final =
             |op: Op| matches!(op, Op::Acquire(number) if Claim::of(number).purpose == Purpose::TakeAtEnd);
         if !history.attempts.iter().any(|attempt| is_final(attempt.op)) {

@@ -36,8 +36,8 @@ const LEASE_TIME: Flag =
 const LOCKS: Locks = Locks { locks: 3, expiry_ms: TTL_SECONDS * 1000, clients_pause: false, fencing: false };
 
 pub(crate) fn definition() -> Definition<Leases> {
-    let description = "as lock, and holders renew their leases, move their keys to new leases, or leave; \
-            checked: no lease ends early, and every lease ends";
+    let description = "like lock, but holders also renew their leases, move their keys to new leases, or leave; checks \
+         that no lease expires early, and that every lease expires";
     let checker = |choice: &Choice| {
         let is_given = !choice.flags().is_empty();
         is_given.then(|| Box::new(check::LeasesEndOnTime(choice.duration(LEASE_TIME))) as _)

@@ -31,9 +31,9 @@ pub(crate) const FENCING: Flag = Flag::new(
 );
 
 pub(crate) fn definition() -> Definition<Locks> {
-    let description = "clients acquire and release a few locks, and the pause fault pauses clients too; \
-            checked: no two clients hold a lock at the same time, or with --fencing, that tokens only rise and no \
-            write with an old one succeeds";
+    let description = "clients acquire and release a few locks, and the pause fault also pauses clients; checks that no \
+         two clients hold a lock at the same time, or with --fencing, that tokens only increase and no \
+         write with an old token succeeds";
     Definition::new("lock", description, |choice| Locks { fencing: choice.has(FENCING), ..Locks::default() })
         .with_flags(&[FENCING])
         .for_programs()
@@ -94,7 +94,7 @@ impl Workload for Locks {
             (Op::Acquire(_), Outcome::Ok(Ret::Done | Ret::Token(_)))
                 if 2 * took > Duration::from_millis(self.expiry_ms) =>
             {
-                Outcome::Info("the answer came so late that the lock may have expired".to_owned())
+                Outcome::Info("the response arrived so late that the lock may have expired".to_owned())
             }
             // The client does not use the lock any more, whether it is free or not.
             (Op::Release(_), Outcome::Fail(why)) => Outcome::Info(why),

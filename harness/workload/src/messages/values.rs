@@ -16,7 +16,7 @@ pub(crate) enum Message {
 }
 
 impl Message {
-    pub(crate) const EXPECTED: &str = "a whole number or a text";
+    pub(crate) const EXPECTED: &str = "an integer or a string";
 
     pub(crate) fn read(value: &Value) -> Option<Message> {
         match value {
@@ -61,7 +61,7 @@ fn number_in(text: &str) -> Option<i64> {
 pub(crate) struct Offset(i64, Option<u32>);
 
 impl Offset {
-    pub(crate) const EXPECTED: &str = "a whole number, or a pair such as [1700000000000, 0]";
+    pub(crate) const EXPECTED: &str = "an integer, or a pair such as [1700000000000, 0]";
     /// Kafka's clients report this if they do not know the offset.
     pub(crate) const NONE: Offset = Offset(-1, None);
 

@@ -25,18 +25,22 @@ use self::op::{Op, Ret};
 use crate::generator::{Generator, Workload};
 use crate::registry::{Choice, Definition, Flag};
 
-const FIFO: Flag = Flag::guarantee("fifo", "a queue first delivers messages in the order of their enqueues");
+const FIFO: Flag = Flag::guarantee(
+    "fifo",
+    "a queue makes its first deliveries in the order in which the messages were enqueued",
+);
 const EXACTLY_ONCE: Flag = Flag::guarantee("exactly-once", "a queue delivers no message twice");
 const FLAGGED_REPEATS: Flag =
-    Flag::guarantee("flagged-repeats", "a queue marks each further delivery of a message as redelivered");
+    Flag::guarantee("flagged-repeats", "a queue marks each repeated delivery of a message as redelivered");
 
 const ALWAYS_ACK: Flag =
-    Flag::new("always-ack", "Consumers acknowledge every message, for a queue that never delivers one again");
+    Flag::new("always-ack", "Make consumers acknowledge every message; for a queue that never redelivers");
 
 /// The final reads of a run must end within a minute.
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
-    "How long a queue may take to deliver an unacknowledged message again; only then can a message count as lost",
+    "How long a queue may take to redeliver an unacknowledged message; only after that can the message \
+     count as lost",
     DEFAULT_REDELIVERY,
     40,
 );
@@ -46,8 +50,8 @@ const DEFAULT_REDELIVERY: u32 = 3;
 const MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn definition() -> Definition<Queue> {
-    let description = "enqueues, dequeues and acks of unique messages; \
-            checked: each message is delivered until a consumer acknowledges it, and none after a confirmed ack";
+    let description = "enqueues, dequeues and acks of unique messages; checks that each message is delivered until a \
+         consumer acknowledges it, and none after a confirmed ack";
     Definition::new("queue", description, Queue::chosen)
         .with_flags(&[FIFO, EXACTLY_ONCE, FLAGGED_REPEATS, REDELIVERY, ALWAYS_ACK])
         .for_programs()

@@ -51,4 +51,4 @@ impl Allowance {
 pub(super) const UNKNOWN_BATCH: &str = r#"; a dequeue without an answer may have taken a larger batch than any other: record its limit as {"max": N}"#;
 
 /// Ends the sentence about an excuse that is used up.
-pub(super) const ALL_NEEDED: &str = "; each dequeue without an answer is needed to explain other messages";
+pub(super) const ALL_NEEDED: &str = "; each dequeue without a response is needed to explain other messages";

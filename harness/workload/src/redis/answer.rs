@@ -44,7 +44,7 @@ pub enum Answer {
 
 /// The bytes are no answer in this protocol.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not an answer in the Redis protocol: `{0}`")]
+#[error("not a valid Redis response: `{0}`")]
 pub struct NotAnAnswer(String);
 
 /// Whether a command certainly did nothing if it was answered with this error.
@@ -163,7 +163,7 @@ mod tests {
             ["HTTP/1.1 400 Bad Request\r\n", "\r\n", ":x\r\n", "$999999999999\r\n", "$1\r\nabc\r\n", &deep]
         {
             let error = Answer::parse(bytes.as_bytes()).unwrap_err().to_string();
-            assert!(error.starts_with("not an answer in the Redis protocol: `"), "{error}");
+            assert!(error.starts_with("not a valid Redis response: `"), "{error}");
         }
     }
 

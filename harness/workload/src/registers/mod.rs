@@ -57,7 +57,7 @@ impl Registers {
 }
 
 pub(crate) fn register() -> Definition<Registers> {
-    let description = "reads and writes of unique values on rotating keys; checked: linearizability per key";
+    let description = "reads and writes of unique values on rotating keys; checks linearizability per key";
     Definition::new("register", description, |_| Registers::register())
         .with_flags(&[sessions::MONOTONIC_READS, sessions::READ_YOUR_WRITES])
         .with_other_checker(sessions::checker)
@@ -68,8 +68,8 @@ pub(crate) fn register() -> Definition<Registers> {
 }
 
 pub(crate) fn cas_register() -> Definition<Registers> {
-    let description = "reads, writes and compare-and-sets of a few values on rotating keys; \
-            checked: linearizability per key";
+    let description =
+        "reads, writes and compare-and-sets of a few values on rotating keys; checks linearizability per key";
     Definition::new("cas-register", description, |_| Registers::cas_register())
         .for_programs()
         .for_stores()

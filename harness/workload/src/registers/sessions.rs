@@ -16,11 +16,12 @@ use crate::registry::{Choice, Flag};
 
 pub(super) const MONOTONIC_READS: Flag = Flag::guarantee(
     "monotonic-reads",
-    "in place of linearizability, no client reads an older value of a register than it has read before",
+    "instead of linearizability, check that no client reads an older value of a register than it has read \
+     before",
 );
 pub(super) const READ_YOUR_WRITES: Flag = Flag::guarantee(
     "read-your-writes",
-    "in place of linearizability, no client reads an older value of a register than it has written",
+    "instead of linearizability, check that no client reads an older value of a register than it has written",
 );
 
 type Step = Attempt<Op, Ret>;
@@ -57,7 +58,7 @@ impl Checker<Op, Ret> for Sessions {
         for step in &history.attempts {
             keys.entry(step.key.as_ref()).or_default().push(step);
         }
-        let remark = "only the guarantees of sessions were checked, not linearizability".to_owned();
+        let remark = "only session guarantees were checked, not linearizability".to_owned();
         let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, vec![remark]);
         let mut violations = Vec::new();
         let mut compared = 0;

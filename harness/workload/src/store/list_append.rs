@@ -104,7 +104,7 @@ fn only_read(txn: &Txn) -> Vec<&Key> {
 fn lists(keys: &[&Key], answers: Vec<Answer>) -> Result<(Lists, Vec<Revision>), InvalidResponse> {
     if answers.len() != keys.len() {
         return Err(InvalidResponse(format!(
-            "{} keys were read, and there are {} answers",
+            "{} keys were read, but there are {} results",
             keys.len(),
             answers.len()
         )));

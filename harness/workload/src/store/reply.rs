@@ -118,7 +118,7 @@ impl Answer {
     }
 
     fn is_no(&self, asked: &str) -> InvalidResponse {
-        InvalidResponse(format!("a {asked} was asked for, and this is none: {self:?}"))
+        InvalidResponse(format!("expected a {asked}, but got {self:?}"))
     }
 }
 
@@ -126,7 +126,7 @@ impl Answer {
 pub(crate) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, InvalidResponse> {
     match found.iter().find(|kv| kv.key != key.as_bytes()) {
         Some(other) => Err(InvalidResponse(format!("asked for `{key}`, got `{}`", other.key.escape_ascii()))),
-        None if found.len() > 1 => Err(InvalidResponse(format!("`{key}` is there {} times", found.len()))),
+        None if found.len() > 1 => Err(InvalidResponse(format!("`{key}` appears {} times", found.len()))),
         None => Ok(found.into_iter().next()),
     }
 }

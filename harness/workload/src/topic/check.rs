@@ -330,8 +330,8 @@ impl Analysis<'_, '_> {
             {
                 findings.add(Anomaly::Unanswered, || {
                     let sentence = format!(
-                        "{} has succeeded without an answer, so it may have returned {}, which no other poll has; \
-                         in a store of Jepsen, history.txt may have that answer",
+                        "{} succeeded without a result, so it may have returned {}, which no other poll \
+                         did; in a Jepsen store, history.txt may have that result",
                         self.named(poll),
                         entry.message
                     );

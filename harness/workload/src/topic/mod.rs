@@ -18,12 +18,13 @@ use crate::registry::{Definition, Flag};
 
 const JEPSEN_RULES: Flag = Flag::guarantee(
     "jepsen-rules",
-    "a topic is checked as Jepsen does: a message that is never polled is lost, and only the sends of one client are ordered",
+    "check a topic as Jepsen does: a message that is never polled counts as lost, and only the sends of \
+     one client are ordered",
 );
 
 pub(crate) fn definition() -> Definition<Topic> {
-    let description = "sends of unique messages to logs, and polls; \
-            checked: consumers see every acknowledged message, at one offset and in one order";
+    let description = "sends of unique messages to logs, and polls; checks that consumers see every acknowledged \
+         message, at one offset and in one order";
     Definition::new("topic", description, |_| Topic)
         .with_flags(&[JEPSEN_RULES])
         .with_other_checker(|choice| choice.has(JEPSEN_RULES).then(|| Box::new(check::ByJepsen) as _))

@@ -46,8 +46,8 @@ const NO_COMPACTION_AT_DELETIONS: Flag = Flag::new(
 );
 
 pub(crate) fn definition() -> Definition<WithFlags> {
-    let description = "puts, deletes, and watches that resume on other nodes; \
-            checked: each watch receives every change once and in order, and no progress notification arrives early";
+    let description = "puts, deletes, and watches that resume on other nodes; checks that each watch receives every \
+         change once and in order, and no progress notification arrives early";
     Definition::new("watch", description, |choice| WithFlags {
         watches: Watches { requests_progress: !choice.has(NO_PROGRESS_REQUESTS) },
         compacts_at_deletions: !choice.has(NO_COMPACTION_AT_DELETIONS),

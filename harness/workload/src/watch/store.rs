@@ -85,7 +85,7 @@ impl Asking for Watches {
     ) -> Result<Asked<Self>, InvalidResponse> {
         let event = |kv: &KeyValue| {
             let part = kv.part(object(key)).map_err(|_| {
-                InvalidResponse(format!("an event of `{}`, which is not watched", kv.key.escape_ascii()))
+                InvalidResponse(format!("an event for `{}`, which is not watched", kv.key.escape_ascii()))
             })?;
             Ok(Event(number(kv.modified)?, part, (kv.version > 0).then(|| kv.number()).transpose()?))
         };
@@ -101,7 +101,7 @@ impl Asking for Watches {
             }),
             (Op::Watch(_), Answer::Compacted) => Ret::Compacted { compacted: number(reply.revision)? },
             (Op::Compact(_), Answer::Done | Answer::Compacted) => Ret::Done,
-            (_, other) => return Err(InvalidResponse(format!("an answer of another kind: {other:?}"))),
+            (_, other) => return Err(InvalidResponse(format!("an unexpected response: {other:?}"))),
         };
         Ok(Asked::Over(Outcome::Ok(ret)))
     }

@@ -88,7 +88,7 @@ async fn accept(listener: TcpListener, upstream: Arc<str>, routing: Routing) {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((client, _)) if connections.len() as u64 >= most => {
-                    tracing::warn!(%upstream, "more than {most} connections: one is turned away");
+                    tracing::warn!(%upstream, "more than {most} connections; rejecting a new one");
                     reset(&client);
                 }
                 Ok((client, _)) => {

@@ -286,7 +286,7 @@ impl LinkEntry {
             return None;
         }
         if self.counters.alive.load(Ordering::Relaxed) >= MOST_CONNECTIONS {
-            tracing::warn!("more than {MOST_CONNECTIONS} connections on one link: one is turned away");
+            tracing::warn!("more than {MOST_CONNECTIONS} connections on one link; rejecting a new one");
             reset(client);
             return None;
         }

@@ -112,7 +112,7 @@ impl Dispatcher {
                 Ok(Origin::Stranger) => ANNOUNCEMENT_TIMEOUT,
                 Ok(Origin::Gone) => TABLE_TIMEOUT,
                 Err(error) => {
-                    tracing::warn!(%peer, %error, "a connection is reset, since its process cannot be determined");
+                    tracing::warn!(%peer, %error, "resetting a connection, because its process cannot be determined");
                     return None;
                 }
             };

@@ -79,13 +79,14 @@ impl Reader<'_> {
         match who {
             Who::These(nodes) => match (nodes.first(), nodes.len()) {
                 (Some(node), 1) => Ok(Aim::Exactly(Fault::Membership { node: *node })),
-                _ => Err(self.error(&place, "only one member is replaced at a time: name one node")),
+                _ => Err(self.error(&place, "only one member can be replaced at a time: name one node")),
             },
             who if Aim::REPLACEABLE.contains(&who) => Ok(Aim::Membership { who }),
             who => {
                 let roles = itertools::join(Aim::REPLACEABLE, ", ");
                 let problem = format!(
-                    "only one member is replaced at a time: use {roles}, or a list of one node, not {who}"
+                    "only one member can be replaced at a time: use {roles}, or a list of one node, not \
+                     {who}"
                 );
                 Err(self.error(&place, problem))
             }

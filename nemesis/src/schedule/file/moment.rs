@@ -35,7 +35,7 @@ impl Reader<'_> {
             return refuse("the pattern of `on` is empty; \"*\" matches everything");
         }
         if activity != Activity::Output && (pattern.starts_with('/') || pattern.contains("{data}")) {
-            return refuse("the path of `on` must be relative to the data folder, such as \"wal/*\"");
+            return refuse("the path of `on` must be relative to the data directory, such as \"wal/*\"");
         }
         if *nth == Some(0) {
             return refuse("`nth` counts from 1");

@@ -231,7 +231,7 @@ impl Reader<'_> {
             }
             RoleOrList::List(names) => match self.known(names, &field.span())? {
                 nodes if nodes.contains(&NodeId::CLIENTS) => {
-                    Err(self.error(&field.span(), "only `partition` and `packets` can name the clients"))
+                    Err(self.error(&field.span(), "only `partition` and `packets` can target the clients"))
                 }
                 nodes => Ok(Who::These(nodes)),
             },

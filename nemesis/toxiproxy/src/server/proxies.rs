@@ -192,12 +192,12 @@ fn has_room(all: &All<'_>) -> Result<(), Refusal> {
     if all.len() < MOST_PROXIES {
         return Ok(());
     }
-    Err(Refusal::Limit(format!("this server has at most {MOST_PROXIES} proxies")))
+    Err(Refusal::Limit(format!("this server supports at most {MOST_PROXIES} proxies")))
 }
 
 fn short(text: String) -> Result<String, Refusal> {
     if text.len() <= LONGEST_TEXT {
         return Ok(text);
     }
-    Err(Refusal::Limit(format!("names and addresses have at most {LONGEST_TEXT} bytes")))
+    Err(Refusal::Limit(format!("names and addresses are limited to {LONGEST_TEXT} bytes")))
 }

@@ -116,7 +116,7 @@ impl LiveProxy {
             return Err(Refusal::ToxicExists);
         }
         if self.toxics.len() >= MOST_TOXICS {
-            return Err(Refusal::Limit(format!("a proxy has at most {MOST_TOXICS} toxics")));
+            return Err(Refusal::Limit(format!("a proxy is limited to {MOST_TOXICS} toxics")));
         }
         self.latest_toxic += 1;
         self.toxics.push((self.latest_toxic, toxic.clone()));

@@ -97,7 +97,7 @@ fn decode<T: DeserializeOwned>(body: Body) -> Reply<T> {
     match body {
         Ok(body) => read(&body),
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
-            Err(Refusal::Limit(format!("a request body has at most {LARGEST_BODY} bytes")))
+            Err(Refusal::Limit(format!("a request body is limited to {LARGEST_BODY} bytes")))
         }
         Err(rejection) => Err(Refusal::BadBody(rejection.body_text())),
     }

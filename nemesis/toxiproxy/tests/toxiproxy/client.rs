@@ -73,7 +73,7 @@ async fn errors_are_read_whatever_their_content_type() {
         let url = client.url().to_owned();
         let error = client.delete("a b").await.unwrap_err();
         let text = format!(
-            "the Toxiproxy server at {url} refuses DELETE /proxies/a%20b: {message} (status {})",
+            "the Toxiproxy server at {url} rejected DELETE /proxies/a%20b: {message} (status {})",
             &status[..3]
         );
         assert_eq!(error.to_string(), text);
@@ -84,10 +84,7 @@ async fn errors_are_read_whatever_their_content_type() {
 async fn other_server_is_recognized() {
     let (client, _server) = answer("200 OK", "<html>").await;
     let error = client.version().await.unwrap_err().to_string();
-    assert!(
-        error.ends_with("answers GET /version with an invalid response: `<html>` is not JSON"),
-        "{error}"
-    );
+    assert!(error.ends_with("sent an invalid response to GET /version: `<html>` is not JSON"), "{error}");
 }
 
 #[tokio::test]
@@ -96,7 +93,7 @@ async fn missing_server_is_named() {
     let url = format!("http://{}", port.address());
     let error = Client::new(&url).unwrap().reset().await.unwrap_err().to_string();
     assert!(
-        error.starts_with(&format!("no Toxiproxy server answers at {url}: Connection refused")),
+        error.starts_with(&format!("no Toxiproxy server responds at {url}: Connection refused")),
         "{error}"
     );
 }

@@ -120,7 +120,10 @@ async fn requests_beyond_a_limit_are_refused() {
     let server = start().await;
     let large = " ".repeat(1024 * 1024);
     assert!(
-        ask(&server, "POST /populate", &large).await.1.contains("limit exceeded: a request body has at most")
+        ask(&server, "POST /populate", &large)
+            .await
+            .1
+            .contains("limit exceeded: a request body is limited to")
     );
     let long = json!({ "name": "x".repeat(2000), "upstream": "x" });
     assert_eq!(ask_json(&server, "POST /proxies", &long).await.0, 400);
@@ -136,7 +139,7 @@ async fn requests_beyond_a_limit_are_refused() {
     let (status, reply) = ask_json(&server, "POST /populate", &Value::Array(closed)).await;
     assert_eq!(
         (status, &reply["error"]),
-        (400, &json!("limit exceeded: this server has at most 1000 proxies"))
+        (400, &json!("limit exceeded: this server supports at most 1000 proxies"))
     );
     assert_eq!(reply["proxies"].as_array().unwrap().len(), 999);
 }

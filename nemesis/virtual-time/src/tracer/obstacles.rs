@@ -79,7 +79,8 @@ impl Tracer {
                 self.hosts().needless.insert((host, what));
             } else if has_failed && !self.hosts().needless.contains(&(host, what)) {
                 let predicate = format!(
-                    "has failed right after it asked for {what}, which virtual time does not have (if it also fails in real time, that is not the cause)"
+                    "failed right after it requested {what}, which virtual time does not support (if it \
+                     also fails in real time, this is not the cause)"
                 );
                 self.record_obstacle(process, &predicate);
             }

@@ -127,8 +127,7 @@ impl Tracer {
         let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
         let is_udp = getsockopt(&file, sockopt::SockType) == Ok(SockType::Datagram);
         if let Some(address) = read_address(call).ok().filter(|address| is_udp && address.port() != 0) {
-            let what =
-                format!("listens for UDP at port {}, which virtual time does not have", address.port());
+            let what = format!("listens on UDP port {}, which virtual time does not support", address.port());
             self.record_obstacle(call.process, &what);
         }
         Ok(Reply::Kernel)
@@ -199,7 +198,7 @@ impl Tracer {
         if wanted < size(length) {
             self.record_obstacle(
                 call.process,
-                "awaits over 100 KB with MSG_WAITALL, which virtual time cannot do",
+                "waits for more than 100 KB with MSG_WAITALL, which virtual time does not support",
             );
         }
         Ok(Reply::Kernel)

@@ -170,7 +170,7 @@ fn explain(error: io::Error) -> io::Error {
             "set `kernel.yama.ptrace_scope` to 0 or 1, start a container with `--cap-add SYS_PTRACE`, and do not \
              run under a debugger"
         }
-        Some(libc::ENOSYS | libc::EINVAL) => "it takes Linux 5.6 or newer, with seccomp",
+        Some(libc::ENOSYS | libc::EINVAL) => "it requires Linux 5.6 or later, with seccomp",
         _ => return error,
     };
     io::Error::new(io::ErrorKind::Unsupported, format!("tracing is not allowed: {error}; {remedy}"))

@@ -139,6 +139,6 @@ impl Tracer {
 fn report(patched: io::Result<()>) {
     if let Err(error) = patched {
         // A panic at a full disk would kill all traced processes.
-        let _ = writeln!(io::stderr(), "a program keeps the true time: {error}");
+        let _ = writeln!(io::stderr(), "a program still sees the real time: {error}");
     }
 }

@@ -114,7 +114,7 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     }
     if !ignored.is_empty() {
         configuration.warnings.push(format!(
-            "this server does not have these settings, so they have no effect: {}",
+            "this server does not support these settings, so they have no effect: {}",
             ignored.join(", ")
         ));
     }
@@ -287,7 +287,7 @@ impl Configuration {
         };
         if addresses.count() > 1 {
             let list = list.escape_debug();
-            self.warnings.push(format!("`bind` takes one address; of {list}, only {chosen} is used"));
+            self.warnings.push(format!("`bind` takes one address, so only {chosen} from {list} is used"));
         }
         self.arguments.push(format!("--bind={chosen}").into());
         Ok(())

@@ -13,7 +13,7 @@ use crate::running::{Running, until};
 
 const PASSWORD: &str = "sesame";
 const WRONG: &str = "sesame-2";
-const DIFFER: &str = "the passwords of the two nodes differ";
+const DIFFER: &str = "the two nodes have different passwords";
 
 /// The peer ports and the data of two founders, and of a third node that joins.
 struct Cluster {
@@ -113,7 +113,7 @@ fn restart_with_wrong_password_is_logged_once() {
     until_copies(&first, 2);
     second.process.kill().unwrap();
     let second = cluster.start(2, WRONG);
-    second.until_logged("stream refused");
+    second.until_logged("stream rejected");
     // Each side logs that it refuses links, and that its own is refused. The second node also refuses streams.
     let lines = || [&first, &second].map(|node| node.log().matches(DIFFER).count());
     until("both sides log it", || (lines() == [2, 3]).then_some(()));
@@ -129,7 +129,7 @@ fn stream_without_password_is_closed() {
     let first = cluster.start(1, PASSWORD);
     let mut stream = TcpStream::connect(cluster.peers[0].address()).unwrap();
     stream.write_all(b"cache/1\n").unwrap();
-    first.until_logged("stream refused");
+    first.until_logged("stream rejected");
     assert_eq!(stream.read(&mut [0]).unwrap(), 0);
 }
 

@@ -203,10 +203,10 @@ struct Peer {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Fault {
     /// The map names this process as a member, and it has no data.
-    #[error("this process is a member of shard {0} and has no copy of it")]
+    #[error("this process is a member of shard {0}, but has no copy of it")]
     NoData(usize),
     /// Records or pieces of a copy are missing.
-    #[error("shard {shard} is at record {has}, and {from} goes on at {next}")]
+    #[error("shard {shard} is at record {has}, but {from} continues at {next}")]
     Gap {
         /// The shard.
         shard: usize,
@@ -218,7 +218,7 @@ pub enum Fault {
         next: u64,
     },
     /// Another process has registered as the same node.
-    #[error("another process runs as {0}")]
+    #[error("another process is running as {0}")]
     Replaced(NodeId),
 }
 

@@ -78,8 +78,8 @@ impl fmt::Display for Policy {
 /// There is no policy with this name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "no such policy; there are noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, \
-     volatile-random and volatile-ttl"
+    "unknown policy; use noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, \
+     volatile-random or volatile-ttl"
 )]
 pub struct UnknownPolicy;
 

@@ -25,11 +25,11 @@ use crate::verify::salvage;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Restore {
-    /// Folder of a backup, or the data folder of a stopped node
+    /// Backup directory, or the data directory of a stopped node
     #[arg(value_name = "DIR")]
     from: PathBuf,
 
-    /// The new node's data folder, which must be missing or empty [default: NAME.events]
+    /// The new node's data directory, which must be missing or empty [default: NAME.events]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -57,7 +57,10 @@ impl Restore {
         let (members, mut identity) = self.place().map_err(Failure::wrong)?;
         let target = self.data_dir.clone().unwrap_or_else(|| format!("{}.events", self.name).into());
         if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
-            return Err(Failure::wrong(format!("--data-dir {}: this folder is not empty", target.display())));
+            return Err(Failure::wrong(format!(
+                "--data-dir {}: this directory is not empty",
+                target.display()
+            )));
         }
         let mut store = self.read()?;
         let position = store.position();
@@ -119,9 +122,9 @@ impl Restore {
         } else if from.join(Identity::FILE).exists() {
             salvage(from).map_err(|fault| Failure::of_check(&fault))
         } else if from.is_dir() {
-            Err(Failure::damaged(format!("{}: this folder has no complete backup", from.display())))
+            Err(Failure::damaged(format!("{}: this directory has no complete backup", from.display())))
         } else {
-            Err(Failure::wrong(format!("{}: there is no such folder", from.display())))
+            Err(Failure::wrong(format!("{}: there is no such directory", from.display())))
         }
     }
 

@@ -46,7 +46,8 @@ impl Service {
         &self,
         pieces: impl Iterator<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<Response<Pieces>, Status> {
-        let busy = |_| Status::resource_exhausted(format!("this node already sends {MAX_TRANSFERS} backups"));
+        let busy =
+            |_| Status::resource_exhausted(format!("this node is already sending {MAX_TRANSFERS} backups"));
         let permit = Arc::clone(&self.transfers).try_acquire_owned().map_err(busy)?;
         let (sender, receiver) = mpsc::channel(3);
         // With this slot, the client learns of an error. Otherwise it could take a part for the whole.

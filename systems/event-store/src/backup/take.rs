@@ -28,8 +28,8 @@ const FILE_DRAFT: &str = "events.part";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Backup {
-    /// Folder for the backup, which is created if missing. If it has an older backup of the same store, only
-    /// what is new is copied
+    /// Backup directory, which is created if missing. If it contains an older backup of the same store, only
+    /// new data is copied
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     #[command(flatten)]
@@ -53,11 +53,12 @@ impl Backup {
     fn lock(&self) -> Result<File, Failure> {
         let folder = &self.folder;
         if folder.join(Identity::FILE).exists() {
-            return Err(Failure::wrong(format!("{}: this is a node's data folder", folder.display())));
+            return Err(Failure::wrong(format!("{}: this is a node's data directory", folder.display())));
         }
         fs::create_dir_all(folder).map_err(at(folder))?;
         let lock = File::open(folder).map_err(at(folder))?;
-        let in_use = |_| Failure::wrong(format!("{}: another backup is using this folder", folder.display()));
+        let in_use =
+            |_| Failure::wrong(format!("{}: another backup is using this directory", folder.display()));
         lock.try_lock().map_err(in_use)?;
         Ok(lock)
     }
@@ -66,7 +67,7 @@ impl Backup {
         let folder = &self.folder;
         let (path, draft) = (folder.join(state::FILE), folder.join(STATE_DRAFT));
         let older = path.exists().then(|| state::read(&path)).transpose().map_err(|mut failure| {
-            failure.why += "; delete this file, or use another folder";
+            failure.why += "; delete this file, or use another directory";
             failure
         })?;
 
@@ -110,7 +111,8 @@ impl Backup {
         }
         let folder = self.folder.display();
         Err(Failure::wrong(format!(
-            "{folder}: the backup in this folder has events that this store does not have; use another folder"
+            "{folder}: the backup in this directory has events that this store does not have; use another \
+             directory"
         )))
     }
 
@@ -127,7 +129,7 @@ impl Backup {
         fs::rename(&draft, &path).map_err(at(&path))?;
         check_file(store, &self.folder, number).map_err(|fault| {
             Failure::damaged(format!(
-                "the node has sent a damaged file ({}); back up another node",
+                "the node sent a damaged file ({}); back up a different node",
                 fault.why
             ))
         })
@@ -143,7 +145,7 @@ async fn receive(
     let mut pieces = answer.map_err(|status| told(&status))?.into_inner();
     loop {
         let next = timeout(TIMEOUT, pieces.message()).await;
-        let next = next.map_err(|_| format!("the node has sent nothing for {} s", TIMEOUT.as_secs()))?;
+        let next = next.map_err(|_| format!("the node sent nothing for {} s", TIMEOUT.as_secs()))?;
         match next.map_err(|status| told(&status))? {
             Some(piece) => write(&piece.bytes).map_err(at(path))?,
             None => return Ok(()),

@@ -31,7 +31,9 @@ pub(super) async fn warn(channel: Channel, as_of: Option<At>) {
     let (ahead, last) = ((last - now) / 1_000_000_000, shown(last));
     let _ = writeln!(
         std::io::stderr(),
-        "warning: the last event has the time {last}, {ahead} s ahead of this machine's clock. Events that were appended while a clock was wrong have times that are too late, and this answer may lack them; --as-of with a position is exact"
+        "warning: the timestamp of the last event is {last}, {ahead} s ahead of this machine's clock. \
+         Events that were appended while a clock was wrong have timestamps that are too late, so this \
+         result may omit them; --as-of with a position is exact"
     );
 }
 

@@ -221,8 +221,7 @@ impl Append {
                 }
                 Err(status) => {
                     let why = format!(
-                        "{}. It is not known whether the events were appended: check the stream before you \
-                         append them again",
+                        "{}. The events may or may not have been appended: check the stream before you retry",
                         told(&status)
                     );
                     return Err(Failed { why, is_refusal: false });

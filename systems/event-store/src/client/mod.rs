@@ -54,9 +54,9 @@ pub(crate) enum Command {
     Query(query::Query),
     /// Verify a node's data: event files, events and projection states
     Verify(verify::Verify),
-    /// Copy all events of a running store into a directory, or bring such a backup up to date
+    /// Back up all events of a running store to a directory, or update an existing backup
     Backup(Backup),
-    /// Write the data directory of a node of a new cluster from a backup
+    /// Create the data directory for a node of a new cluster from a backup
     Restore(Restore),
 }
 
@@ -127,7 +127,7 @@ pub(crate) fn told(status: &Status) -> String {
     let cause = status.source().map(|cause| innermost(cause).to_string());
     // That is how HTTP/2 reads the alert of a port with TLS.
     if cause.as_ref().is_some_and(|cause| cause.contains("frame with invalid size")) {
-        return "the node does not answer in gRPC; if it has TLS, use https:// and --cacert".to_owned();
+        return "the node did not respond with gRPC; if it uses TLS, use https:// and --cacert".to_owned();
     }
     match cause.filter(|cause| !status.message().contains(cause.as_str())) {
         // In TLS 1.3, a client learns only after its handshake that its certificate is refused.

@@ -135,7 +135,7 @@ impl Document {
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let created = client.create(CreateRequest { definition }).await;
         let created = created.map_err(|status| self.refused(&status))?.into_inner();
-        let what = if created.existed { "exists already, with the same definition" } else { "created" };
+        let what = if created.existed { "already exists, with the same definition" } else { "created" };
         Ok(format!("{}: {what}{}", created.name, emits(created.output)))
     }
 
@@ -157,10 +157,10 @@ impl Document {
                 version: building,
             } = replaced.map_err(|status| self.refused(&status))?.into_inner();
             if existed {
-                return Ok(format!("{name}: this is the current version already"));
+                return Ok(format!("{name}: this is already the current version"));
             }
             if gave_up {
-                return Ok(format!("{name}: the new version is given up, and the current one stays"));
+                return Ok(format!("{name}: the new version was discarded, and the current one stays"));
             }
             if done {
                 return Ok(format!("{name}: replaced{}", emits(output)));

@@ -87,6 +87,6 @@ impl Query {
 fn report(as_of: Option<Moment>, Found { position, folded }: Found) {
     if as_of.is_some() {
         let _ =
-            writeln!(std::io::stderr(), "as of position {position}; {folded} events applied for this answer");
+            writeln!(std::io::stderr(), "as of position {position}; {folded} events applied for this query");
     }
 }

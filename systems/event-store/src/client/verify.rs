@@ -17,7 +17,7 @@ const SHOW: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Verify {
-    /// Data folder of a stopped node [default: verify the running node at --url]
+    /// Data directory of a stopped node [default: verify the running node at --url]
     #[arg(long, value_name = "DIR", conflicts_with = "url")]
     data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -31,7 +31,7 @@ fn progress() -> impl FnMut(u64) {
         if shown.elapsed() >= SHOW {
             shown = Instant::now();
             // If it cannot be shown, the work continues all the same.
-            let _ = writeln!(std::io::stderr(), "no fault so far, up to position {position}");
+            let _ = writeln!(std::io::stderr(), "no damage so far, up to position {position}");
         }
     }
 }

@@ -66,9 +66,9 @@ impl Groups {
         match timeout(TIMEOUT, self.reports_if_leader()).await {
             Ok(Ok(reports)) => return render(&reports),
             Ok(Err(why)) => {
-                tracing::warn!(why = why.message(), "the metrics of groups are missing from a scrape");
+                tracing::warn!(why = why.message(), "group metrics are missing from a scrape");
             }
-            Err(_) => tracing::warn!("the metrics of groups took too long, and are missing from a scrape"),
+            Err(_) => tracing::warn!("group metrics took too long, and are missing from a scrape"),
         }
         String::new()
     }

@@ -29,7 +29,7 @@ impl Groups {
         match self.node.streams.writer.propose(command).await {
             Ok(Reply::Done { .. }) => Ok(Ok(())),
             Ok(Reply::Refused(Refusal::Unexpected { last, .. })) => Ok(Err(last)),
-            Ok(other) => Err(Status::internal(format!("a change of a group was answered with {other:?}"))),
+            Ok(other) => Err(Status::internal(format!("unexpected response to a group change: {other:?}"))),
             Err(why) => Err(self.node.streams.redirect.apply(why.into()).await),
         }
     }
@@ -67,7 +67,9 @@ impl PersistentSubscriptions for Groups {
             Err(Some(_)) => {
                 Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
             }
-            Err(None) => Err(Status::resource_exhausted(format!("a store can have {MAX_GROUPS} groups"))),
+            Err(None) => {
+                Err(Status::resource_exhausted(format!("a store is limited to {MAX_GROUPS} groups")))
+            }
         }
     }
 

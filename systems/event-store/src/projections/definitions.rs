@@ -31,11 +31,11 @@ impl Outputs {
             return Err(Error::Request(why.to_owned()));
         }
         if described == STREAM {
-            let why = "this stream is only changed by the service events.v1.Projections";
+            let why = "this stream can only be changed through the service events.v1.Projections";
             return Err(Error::Request(format!("{name}: {why}")));
         }
         if self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&*name) {
-            let why = "this stream is the output of a projection, which alone can write to it";
+            let why = "this stream is the output of a projection, and only that projection can write to it";
             return Err(Error::Request(format!("{name}: {why}")));
         }
         Ok(())

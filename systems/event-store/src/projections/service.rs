@@ -69,7 +69,8 @@ impl projections_server::Projections for Service {
             None => Ok(Some(Change::Created(text.clone()))),
             Some(entry) if entry.current.definition.text() == text => Ok(None),
             Some(_) => Err(Status::already_exists(format!(
-                "`{name}` exists with another definition; `projection replace` builds a new version"
+                "`{name}` already exists with a different definition; use `projection replace` to build a \
+                 new version"
             ))),
         };
         let (is_new, _) = self.change_registry(decide).await?;
@@ -97,7 +98,7 @@ impl projections_server::Projections for Service {
                 let versions = [Some(&entry.current), entry.next.as_ref()].into_iter().flatten();
                 let is_there = versions.into_iter().any(|known| Some(known.number) == version);
                 if version.is_some() && !is_there {
-                    return Err(Status::aborted(format!("another command has replaced `{name}` meanwhile")));
+                    return Err(Status::aborted(format!("another command replaced `{name}` concurrently")));
                 }
                 if entry.current.definition.text() == text {
                     // A new version that was begun is given up.
@@ -158,7 +159,7 @@ impl projections_server::Projections for Service {
         {
             let is_too_large = known.current(name).is_some_and(|(_, shown)| shown.fold.is_too_large());
             let advice =
-                if is_too_large { "" } else { ". Replace it by a version that can apply this event" };
+                if is_too_large { "" } else { ". Replace it with a version that can apply this event" };
             return Err(Status::failed_precondition(format!("`{name}` has {failure}{advice}")));
         }
         let decide = |registry: &Registry| {
@@ -304,7 +305,7 @@ impl Service {
                 Ok(Err(Error::Cluster { .. })) if Instant::now() < deadline => sleep(ELECTION).await,
                 Ok(found) => return Ok(found?),
                 Err(_elapsed) if Instant::now() < deadline => allowed *= 2,
-                Err(_elapsed) => return Err(Status::unavailable("the leader does not answer")),
+                Err(_elapsed) => return Err(Status::unavailable("the leader is not responding")),
             }
         }
     }
@@ -410,9 +411,7 @@ impl io::Write for Bounded {
 fn json(record: &Record) -> Result<String, Error> {
     let mut json = Bounded(Vec::with_capacity(128));
     serde_json::to_writer(&mut json, record).map_err(|why| match why.io_error_kind() {
-        Some(_) => {
-            Error::Request(format!("a record has more than {} MiB, the most to return", LARGEST >> 20))
-        }
+        Some(_) => Error::Request(format!("a record exceeds the response limit of {} MiB", LARGEST >> 20)),
         None => broken(&why),
     })?;
     String::from_utf8(json.0).map_err(|why| broken(&why))
@@ -456,7 +455,7 @@ impl Service {
         let is_complete = latest.failure().is_none() && latest.position() + CLOSE >= last;
         let size = is_complete.then(|| latest.memory());
         let room = if needs_room {
-            let why = "other queries about the past need the memory; try again";
+            let why = "other historical queries are using the memory; try again";
             let room = timeout(PATIENCE, self.listings.room(size)).await;
             room.map_err(|_| Status::unavailable(why))?
         } else {
@@ -510,7 +509,7 @@ impl Service {
             self.projections.ask(needed.unwrap_or(u64::MAX));
             if timeout_at(deadline, progress.changed()).await.is_err() {
                 return Err(Status::deadline_exceeded(format!(
-                    "`{name}` includes the events up to position {position}, not yet those up to {wanted}"
+                    "`{name}` has only reached position {position}, not {wanted}"
                 )));
             }
         }

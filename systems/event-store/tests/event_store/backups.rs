@@ -231,5 +231,5 @@ async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
     }
     assert_eq!(positions, (1042..=1052).collect::<Vec<u64>>());
     assert_eq!(restored.answer("query counts --as-of 500"), old.answer("query counts"));
-    assert!(restored.answer("verify").contains("no fault up to position 1052"));
+    assert!(restored.answer("verify").contains("no damage up to position 1052"));
 }

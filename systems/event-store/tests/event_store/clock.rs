@@ -49,5 +49,5 @@ async fn event_times_ahead_of_the_clock_are_reported() {
     assert!(server.metric("event_store_seconds_ahead") > 80_000);
     server.logged("ahead of this node's clock");
     let (events, messages) = read_as_of_now(&server);
-    assert!(events == 0 && messages.contains("this answer may lack them"), "{messages}");
+    assert!(events == 0 && messages.contains("this result may omit them"), "{messages}");
 }

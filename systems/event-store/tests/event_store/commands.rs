@@ -37,8 +37,8 @@ async fn events_can_be_appended_and_read_on_the_command_line() {
         ("read order", "there is no stream `order`"),
         ("read orders --as-of 5", "position 5 does not exist yet; the last one is 4"),
         ("read orders --as-of 2000-01-01T00:00:00Z", "the time is before the first event"),
-        ("append $all placed 7", "$all cannot be appended to"),
-        ("append $projections placed 7", "only changed by the service events.v1.Projections"),
+        ("append $all placed 7", "$all is reserved"),
+        ("append $projections placed 7", "only be changed through the service events.v1.Projections"),
     ] {
         let refusal = server.refusal(arguments, "");
         assert!(refusal.contains(why), "{arguments}: {refusal}");
@@ -109,7 +109,7 @@ async fn lines_too_large_together_are_appended_one_by_one() {
     let output =
         server.run("append orders placed", &format!("1\n{}2\n", line.repeat(2).replace("\"\n\"", "")));
     let why = String::from_utf8(output.stderr).unwrap();
-    assert!(why.contains("after 1 events: ") && why.contains("and may have 1024"), "{why}");
+    assert!(why.contains("after 1 events: ") && why.contains("but the limit is 1024"), "{why}");
     assert_eq!(server.answer("read orders").lines().count(), 4);
 }
 

@@ -148,12 +148,12 @@ async fn foreign_event_in_output_stops_only_its_projection() {
     let why = "`mails` has stopped at position 1, event `Tested` in stream `emitted-mails-1`: the projection did not emit this event into its output";
     assert!(refusal.contains(why), "{refusal}");
     assert_eq!(server.answer("query count --key all"), r#"{"events":1}"#);
-    assert!(server.refusal("projection resume mails", "").contains("Replace it by a version that"));
+    assert!(server.refusal("projection resume mails", "").contains("Replace it with a version that"));
     until(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
     // From now on, only the projection can write there.
     let refused = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
     assert!(
-        refused.message().contains("the output of a projection, which alone can write to it"),
+        refused.message().contains("the output of a projection, and only that projection can write to it"),
         "{refused}"
     );
 }

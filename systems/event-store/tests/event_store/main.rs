@@ -222,16 +222,16 @@ async fn bad_requests_are_refused_and_change_nothing() {
     let mut client = server.client().await;
     append(&mut client, "a", vec![event(1, "1")]).await.unwrap();
     for (stream, events, why) in [
-        ("a", vec![event(2, &"x".repeat(2 << 20))], "may have 1048576: that is --max-append-size"),
-        ("a", vec![event(2, &"x".repeat(6 << 20))], "may have 1048576: that is --max-append-size"),
-        ("a", vec![event(2, &"x".repeat(17 << 20))], "may have 1048576: that is --max-append-size"),
-        ("$$a", vec![event(2, "{")], "the metadata is no JSON object"),
+        ("a", vec![event(2, &"x".repeat(2 << 20))], "the limit is 1048576: that is --max-append-size"),
+        ("a", vec![event(2, &"x".repeat(6 << 20))], "the limit is 1048576: that is --max-append-size"),
+        ("a", vec![event(2, &"x".repeat(17 << 20))], "the limit is 1048576: that is --max-append-size"),
+        ("$$a", vec![event(2, "{")], "the metadata is not a JSON object"),
         ("$$a", vec![event(2, r#"{"$maxCount":-1}"#)], "$maxCount: -1"),
-        ("$all", vec![event(2, "2")], "$all cannot be appended to"),
+        ("$all", vec![event(2, "2")], "$all is reserved"),
         ("$idx-ce-orders", vec![event(2, "2")], "indexes, which cannot be changed"),
         ("$$$idx-ce-orders", vec![event(2, "{}")], "indexes, which cannot be changed"),
         ("", vec![event(2, "2")], "the name of a stream"),
-        ("a", vec![ProposedMessage { id: None, ..event(2, "2") }], "no valid id"),
+        ("a", vec![ProposedMessage { id: None, ..event(2, "2") }], "no valid ID"),
         ("a", vec![ProposedMessage { metadata: [].into(), ..event(2, "2") }], r#"no "type""#),
     ] {
         let refused = append(&mut client, stream, events).await.unwrap_err();
@@ -321,7 +321,7 @@ async fn missing_features_are_not_silent() {
     let mut client = server.client().await;
     for stream in ["$bc-7", "$idx-ce-orders", "$persistentsubscription-a::b-checkpoint"] {
         let refused = read(&mut client, of_stream(stream, 0)).await.unwrap_err();
-        assert!(refused.message().contains(&format!("`{stream}` is not served")), "{refused}");
+        assert!(refused.message().contains(&format!("`{stream}` is not supported")), "{refused}");
     }
     append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"ops"}}"#)]).await.unwrap();
     server.logged("$acl is stored, but not enforced");

@@ -18,7 +18,7 @@ count = "events"
 "#;
 
 /// Part of the error for a query whose projection has not applied the latest events.
-const BEHIND: &str = "not yet those up to";
+const BEHIND: &str = "has only reached position";
 
 /// An event that adds an amount to one of 50 accounts.
 fn amount(number: u64) -> ProposedMessage {
@@ -119,7 +119,10 @@ async fn queries_see_the_present_and_the_past() {
         assert!(refusal.contains(why), "{arguments}: {refusal}");
     }
     for (definition, why) in [
-        ("name = 'totals'\n[[rule]]\ncount = 'events'", "`totals` exists with another definition"),
+        (
+            "name = 'totals'\n[[rule]]\ncount = 'events'",
+            "`totals` already exists with a different definition",
+        ),
         ("name = 'other'\n[[rule]]\ncont = 'events'", "standard input: line 3: unknown field `cont`"),
     ] {
         let refusal = server.refusal("projection create -", definition);
@@ -184,7 +187,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     // A new version is built while the old one is paused, also one that was there before.
     assert_eq!(server.answer("projection pause totals"), "totals: paused");
     for (definition, said) in
-        [(TOTALS, "replaced"), (&changed, "replaced"), (&changed, "this is the current version already")]
+        [(TOTALS, "replaced"), (&changed, "replaced"), (&changed, "this is already the current version")]
     {
         let output = server.run("projection replace -", definition);
         assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("totals: {said}\n"));
@@ -196,7 +199,10 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     let mut client = server.client().await;
     for stream in ["$projections", "$$$projections"] {
         let refused = append(&mut client, stream, vec![event(7, "{}")]).await.unwrap_err();
-        assert!(refused.message().contains("only changed by the service events.v1.Projections"), "{refused}");
+        assert!(
+            refused.message().contains("only be changed through the service events.v1.Projections"),
+            "{refused}"
+        );
     }
 
     server.answer("projection delete totals");
@@ -240,7 +246,7 @@ async fn projection_that_outgrows_its_memory_stops_alone() {
         assert!(server.answer("projection list --digest").contains("--max-projection-state"));
         assert!(server.refusal("query large --as-of 7", "").contains("`large` had stopped at position 6"));
         assert!(server.answer("query large --as-of 3").len() > 300_000);
-        assert!(server.answer("verify").contains("no fault up to position 7"));
+        assert!(server.answer("verify").contains("no damage up to position 7"));
         server.process.kill().unwrap();
         server.process = spawn_with(&server.port, &server.admin, &server.folder, &limit);
         server.client().await;
@@ -263,7 +269,7 @@ async fn record_that_is_too_large_is_not_returned() {
     }
     for arguments in ["query large", "query large --key all"] {
         let refusal = server.refusal(arguments, "");
-        assert!(refusal.contains("a record has more than 32 MiB"), "{refusal}");
+        assert!(refusal.contains("a record exceeds the response limit of 32 MiB"), "{refusal}");
     }
 }
 
@@ -312,7 +318,7 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     }
     let sum: u64 = (1..=200).chain(1_000..9_000).filter(|number| number % 50 == 1).sum();
     assert_eq!(server.answer("query totals --key a01"), format!(r#"{{"events":164,"total":{sum}}}"#));
-    server.stays_behind("query late --key all", "includes the events up to position 101, not yet");
+    server.stays_behind("query late --key all", "has only reached position 101, not");
 }
 
 #[tokio::test]
@@ -328,7 +334,7 @@ async fn stuck_disk_delays_only_projections() {
     for first in (0..132_000).step_by(4_000) {
         append(&mut client, "a", (first..first + 4_000).map(amount).collect()).await.unwrap();
     }
-    server.stays_behind("query totals --key a07", "not yet those up to 132001");
+    server.stays_behind("query totals --key a07", ", not 132001");
     append(&mut client, "a", vec![amount(7)]).await.unwrap();
     assert_eq!(server.answer("read a --from 132000").lines().count(), 1);
     // The disk answers again, but with an error.
@@ -378,10 +384,7 @@ async fn state_files_save_time_and_change_no_answer() {
     assert_eq!(std::fs::read(&file).unwrap(), sound);
 
     let verified = server.answer("verify");
-    assert!(
-        verified.contains("totals, version 1: 2 stored and live states are what the events make"),
-        "{verified}"
-    );
+    assert!(verified.contains("totals, version 1: 2 stored and live states match the events"), "{verified}");
     server.process.kill().unwrap();
     let verify = || {
         let data = server.folder.path().join("data");
@@ -390,7 +393,7 @@ async fn state_files_save_time_and_change_no_answer() {
     };
     let output = verify();
     let report = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success() && report.ends_with("no fault up to position 140001\n"), "{report}");
+    assert!(output.status.success() && report.ends_with("no damage up to position 140001\n"), "{report}");
     let mut damaged = sound;
     damaged[900] ^= 1;
     std::fs::write(&file, damaged).unwrap();

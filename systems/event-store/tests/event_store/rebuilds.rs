@@ -33,7 +33,7 @@ async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
     assert_eq!(past.stderr, b"as of position 3; 0 events applied for this answer\n");
 
     std::fs::write(file, "damaged").unwrap();
-    assert!(server.answer("projection snapshots mails").ends_with("(unusable: it is cut off)"));
+    assert!(server.answer("projection snapshots mails").ends_with("(unusable: it is truncated)"));
     let rebuilt = server.run("projection rebuild mails", "");
     assert!(rebuilt.stderr.starts_with(b"mails: replaying all events from the start\n"), "{rebuilt:?}");
     assert_eq!(rebuilt.stdout, b"mails: rebuilt up to position 4, with 1 record\n");

@@ -99,7 +99,7 @@ impl Index {
         let next = at.first().copied().unwrap_or_default();
         let behind = self.records.partition_point(|(_, position)| *position <= next);
         let Some(first) = behind.checked_sub(1) else {
-            return Err(self.damaged(format!("it has no position {next}")));
+            return Err(self.damaged(format!("position {next} is missing")));
         };
         let behind = self.together(first, at, enough);
         match self.read_events(files, first..behind, at) {
@@ -136,7 +136,7 @@ impl Index {
         let mut rest = files.read(self.number, begin, size(begin, end))?;
         let mut here: Vec<u64> = at.iter().copied().take_while(|at| (position..upto).contains(at)).collect();
         if here.is_empty() {
-            return Err(self.damaged("its marks are not those of its events"));
+            return Err(self.damaged("its marks do not match its events"));
         }
         let is_back = here.first() > here.last();
         if is_back {
@@ -151,9 +151,7 @@ impl Index {
             }
             let event = Event::decode(&mut rest).map_err(malformed)?;
             if event.position != wanted {
-                return Err(
-                    self.damaged(format!("position {} stands where {wanted} should be", event.position))
-                );
+                return Err(self.damaged(format!("found position {} instead of {wanted}", event.position)));
             }
             position = wanted + 1;
             events.push(event);

@@ -193,10 +193,10 @@ pub enum InvalidGroup {
     #[error("a group needs a name and a stream")]
     Unnamed,
     /// The names do not fit into the name of a stream.
-    #[error("the names of a group and its stream may have {0} bytes together")]
+    #[error("the names of a group and its stream are limited to {0} bytes in total")]
     LongNames(usize),
     /// The filter is too large.
-    #[error("the filter of a group may have {MAX_FILTER} bytes")]
+    #[error("the filter of a group is limited to {MAX_FILTER} bytes")]
     LongFilter,
     /// The filter is invalid.
     #[error(transparent)]

@@ -124,7 +124,8 @@ impl Share {
         if !is_known_full.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 connections = size,
-                "no file descriptor is left for more {kind}: silent connections are closed, others wait (see ulimit -n)"
+                "out of file descriptors for {kind}: closing idle connections, and delaying new ones (see \
+                 ulimit -n)"
             );
         }
         if let Some(silent) = self.oldest_silent() {
@@ -179,7 +180,7 @@ impl Listener {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if !self.share.0.is_known_full.swap(true, Ordering::Relaxed) {
-                        tracing::warn!(%error, "cannot accept connections of {}; trying again", self.share.0.kind);
+                        tracing::warn!(%error, "cannot accept connections for {}; retrying", self.share.0.kind);
                     }
                     tokio::time::sleep(PAUSE).await;
                 }

@@ -27,7 +27,7 @@ pub(super) enum ClusterError {
     Manifest(PathBuf, serde_json::Error),
     #[error("{node} needs port {port}, which is stored in its data: {source}")]
     PortInUse { node: String, port: u16, source: io::Error },
-    #[error("there is no free port from {first} on: {source}\n  hint: choose a different --port")]
+    #[error("there is no free port from {first} upward: {source}\n  hint: choose a different --port")]
     NoFreePort { first: u16, source: io::Error },
     #[error("{0}: {1}")]
     Directory(PathBuf, io::Error),
@@ -37,7 +37,7 @@ pub(super) enum ClusterError {
     Spawn(PathBuf, io::Error),
     #[error("{node} {exit} before the cluster was ready:\n{log}")]
     Startup { node: String, exit: Exit, log: String },
-    #[error("an action has failed")]
+    #[error("an action failed")]
     ActionFailed,
     #[error(transparent)]
     System(#[from] io::Error),

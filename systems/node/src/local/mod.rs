@@ -71,8 +71,8 @@ pub struct ClusterCommand {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=i64::from(MAX_NODES)))]
     nodes: Option<u8>,
 
-    /// Keep the data and logs in this directory, and continue with them next time; the cache keeps only
-    /// its members, not its keys [default: a temporary directory that is deleted on exit]
+    /// Keep the data and logs in this directory, and reuse them next time; the cache keeps only its members,
+    /// not its keys [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -81,7 +81,7 @@ pub struct ClusterCommand {
     #[arg(long)]
     port: Option<u16>,
 
-    /// More flags for every node
+    /// Extra flags to pass to every node
     #[arg(last = true, value_name = "FLAGS")]
     flags: Vec<OsString>,
 }

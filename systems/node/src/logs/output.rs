@@ -127,7 +127,7 @@ fn write_line(file: &mut impl Write, line: &[u8], torn: &mut Option<bool>) -> io
 
 /// The line that reports lost ones.
 fn missing(lost: u64, format: Format) -> Vec<u8> {
-    let text = "log lines are missing here: standard error did not take them";
+    let text = "log lines were dropped here, because standard error was blocked";
     match format {
         Format::Text => format!("{lost} {text}\n").into_bytes(),
         Format::Json => {
@@ -194,7 +194,7 @@ mod tests {
         output.flush(LONG);
         assert_eq!(
             text(),
-            "first\nseco\n2 log lines are missing here: standard error did not take them\nfourth\n"
+            "first\nseco\n2 log lines were dropped here, because standard error was blocked\nfourth\n"
         );
     }
 
@@ -207,7 +207,7 @@ mod tests {
         drop(allow);
         output.push("second\n".into());
         output.flush(LONG);
-        assert_eq!(text(), "\n1 log lines are missing here: standard error did not take them\nsecond\n");
+        assert_eq!(text(), "\n1 log lines were dropped here, because standard error was blocked\nsecond\n");
     }
 
     #[test]
@@ -223,7 +223,9 @@ mod tests {
         output.flush(LONG);
         output.push("last\n".into());
         output.flush(LONG);
-        assert!(text().ends_with("x6 log lines are missing here: standard error did not take them\nlast\n"));
+        assert!(
+            text().ends_with("x6 log lines were dropped here, because standard error was blocked\nlast\n")
+        );
     }
 
     #[test]

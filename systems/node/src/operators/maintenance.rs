@@ -58,7 +58,7 @@ impl<M: Machine> Operators<M> {
 }
 
 fn unserved<T>(what: &str) -> Result<T, Status> {
-    Err(Status::unimplemented(format!("this server does not serve Maintenance.{what}")))
+    Err(Status::unimplemented(format!("this server does not support Maintenance.{what}")))
 }
 
 #[tonic::async_trait]

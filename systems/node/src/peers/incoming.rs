@@ -40,7 +40,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many bytes may be in flight from a peer.
 const WINDOW: u32 = 4 << 20;
 /// How peers are served.
-const PEERS: Http = Http { name: "the port for nodes", accepts_http1: false, window: Some(WINDOW) };
+const PEERS: Http = Http { name: "the peer port", accepts_http1: false, window: Some(WINDOW) };
 
 /// How many reasons for refusals are remembered, so that each is logged once.
 const MAX_REASONS: usize = 16;
@@ -152,7 +152,11 @@ impl<M: StateMachine> Incoming<M> {
     fn refuse(&self, address: Option<SocketAddr>, why: &str) {
         self.shared.counters.refused_links.add(1);
         if self.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_new(why) {
-            tracing::warn!(?address, why, "link refused; further ones for the same reason are only counted");
+            tracing::warn!(
+                ?address,
+                why,
+                "peer connection rejected; further rejections for the same reason are only counted"
+            );
         }
     }
 }
@@ -170,14 +174,14 @@ impl<M: Machine> Peer for Incoming<M> {
         let first = frames
             .message()
             .await?
-            .ok_or_else(|| Status::invalid_argument("the link ended before its first frame"))?;
+            .ok_or_else(|| Status::invalid_argument("the connection closed before its first frame"))?;
         let admitted = self
             .gate
             .admit(&first, &self.shared.members())
             .and_then(|peer| self.gate.check_receiver(&first).map(|()| peer))
             .and_then(|peer| self.gate.trust(claims.own(), peer, claim).map(|_| peer));
         let peer = admitted.inspect_err(|why| self.refuse(address, why.message()))?;
-        tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer has linked");
+        tracing::info!(node = %self.gate.identity.node, %peer, boot = first.boot, "peer connected");
         claims.note_peer(peer, claim);
         self.shared.links.introduce(peer, &first.peer_urls);
         let (answer, answers) = mpsc::channel(1);
@@ -185,7 +189,7 @@ impl<M: Machine> Peer for Incoming<M> {
         self.tasks.spawn(async move {
             let end = receive::<M>(&gate, (peer, claim), first, &mut frames, &queue, &shared).await;
             if let Err(status) = end {
-                tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer's link ended");
+                tracing::info!(node = %gate.identity.node, %peer, reason = status.message(), "peer disconnected");
                 // Best effort: the connection may be closed already.
                 let _ = answer.send(Err(status)).await;
             }
@@ -309,7 +313,11 @@ fn require(password: Password, shared: Arc<Shared>) -> impl Interceptor + Clone 
         let host = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
         if hosts.lock().unwrap_or_else(PoisonError::into_inner).is_new(&host) {
             let why = refusal.message();
-            tracing::warn!(host, why, "caller refused; further ones from this host are only counted");
+            tracing::warn!(
+                host,
+                why,
+                "connection rejected; further rejections of this host are only counted"
+            );
         }
         Err(refusal)
     }
@@ -336,7 +344,7 @@ pub(crate) async fn listen<M: Machine>(
         routes = routes.add_service(ClusterServer::with_interceptor(operators, check));
     }
     if let Err(error) = PEERS.serve(routes, connections, stop).await {
-        tracing::error!(%error, "the listener for peers has failed");
+        tracing::error!(%error, "the peer listener failed");
     }
 }
 

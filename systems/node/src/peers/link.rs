@@ -277,7 +277,7 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
             }
             // Log each reason once: a peer that is down for an hour would repeat it twice a second.
             Err(status) if status.message() != last => {
-                tracing::warn!(%from, peer = %link.peer, uri = %route.uri, reason = status.message(), "cannot connect to peer; trying again");
+                tracing::warn!(%from, peer = %link.peer, uri = %route.uri, reason = status.message(), "cannot connect to peer; retrying");
                 status.message().clone_into(&mut last);
             }
             // A link that ended soon may have been refused, so it does not reset the wait.

@@ -112,7 +112,7 @@ impl Links {
             link.send(envelope);
             self.close_later(envelope.to);
         } else {
-            tracing::debug!(%envelope, "message dropped: the address of its receiver is unknown");
+            tracing::debug!(%envelope, "message dropped: the address of its recipient is unknown");
         }
     }
 

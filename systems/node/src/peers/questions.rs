@@ -47,7 +47,7 @@ impl Service<http::Request<Body>> for Questions {
                 if topic == PING {
                     return Ok(Response::new(Bytes::new()));
                 }
-                let extension = extension.ok_or_else(|| Status::unavailable("the server does not run"))?;
+                let extension = extension.ok_or_else(|| Status::unavailable("the server is not running"))?;
                 extension.answer(&topic, question.into_inner()).await.map(Response::new)
             }
         });

@@ -46,7 +46,7 @@ impl clap::Args for ClientFlags {
         let is_taken = command.get_arguments().any(|known| known.get_long() == Some("key"));
         let alias = (!is_taken).then_some("key");
         command.args([
-            flag("cacert", "Connect with TLS, and trust the authorities in this PEM file"),
+            flag("cacert", "Connect with TLS, and trust the CAs in this PEM file"),
             flag("cert", "Client certificate to present, in PEM format").requires("cacert"),
             flag("cert-key", "Private key of --cert").requires("cacert").visible_aliases(alias),
         ])

@@ -82,7 +82,7 @@ fn read_folder(folder: &File) -> Result<Vec<Content>, BadTls> {
         }
     }
     if certificates.is_empty() {
-        return Err(folder.error("this folder has no .crt or .pem file with a certificate in PEM format"));
+        return Err(folder.error("this directory has no .crt or .pem file with a certificate in PEM format"));
     }
     Ok(certificates)
 }

@@ -155,7 +155,7 @@ impl Port {
         let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(unlogged) = refusals.record(Instant::now(), caller.ip(), why) {
             let unlogged = (unlogged > 0).then_some(unlogged);
-            tracing::warn!(port = %self.address, %caller, why, unlogged, "TLS connection refused");
+            tracing::warn!(port = %self.address, %caller, why, unlogged, "TLS connection rejected");
         }
     }
 }

@@ -140,5 +140,5 @@ impl std::fmt::Debug for Tls {
 
 /// Logs that a server with certificates admits anonymous callers at this port. `remedy` names the flags that prevent it.
 pub fn warn_of_open_port(port: &str, remedy: &str) {
-    tracing::warn!("{port} is open to callers without a certificate: {remedy}");
+    tracing::warn!("{port} accepts connections without a certificate: {remedy}");
 }

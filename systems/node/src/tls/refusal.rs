@@ -25,7 +25,7 @@ impl Route {
                 .answers_with_alert()
                 .await
                 .ok()?
-                .then(|| "it needs TLS, and this node has none".to_owned()),
+                .then(|| "it requires TLS, which this node doesn't use".to_owned()),
         }
     }
 
@@ -39,7 +39,7 @@ impl Route {
         match stream.read_u8().await {
             Ok(_) => None,
             Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),
-            Err(_) => Some("it does not admit this node's certificate; its log says why".to_owned()),
+            Err(_) => Some("it rejected this node's certificate; see its log for the reason".to_owned()),
         }
     }
 

@@ -189,7 +189,7 @@ async fn node_halts_at_a_later_command_and_resumes_when_upgraded() {
 
     cluster.restart(third, Version::Earlier).await;
     let ended = tokio::time::timeout(Duration::from_mins(2), cluster.nodes[&third].ended()).await.unwrap();
-    assert!(matches!(ended, End::Halted(_)) && ended.to_string().contains("needs an upgrade"), "{ended}");
+    assert!(matches!(ended, End::Halted(_)) && ended.to_string().contains("must be upgraded"), "{ended}");
     assert_eq!(ended.exit_code(), 3);
 
     cluster.restart(third, Version::Later).await;

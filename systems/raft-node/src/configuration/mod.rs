@@ -25,9 +25,9 @@ const ETCD_ELECTION_TIMEOUT: u64 = 1000;
 
 /// The flags that name the other sources.
 #[derive(clap::Args)]
-#[command(next_help_heading = "Configuration of etcd")]
+#[command(next_help_heading = "etcd configuration")]
 pub(crate) struct Sources {
-    /// Read settings from this YAML file of etcd; flags and variables take precedence
+    /// Read settings from this etcd YAML file; flags and environment variables take precedence
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
 
@@ -108,7 +108,7 @@ pub(crate) fn resolve(
     }
     if !ignored.is_empty() {
         warnings.push(format!(
-            "this server does not have these settings, so they have no effect: {}",
+            "this server does not support these settings, so they have no effect: {}",
             ignored.join(", ")
         ));
     }
@@ -208,7 +208,7 @@ pub(crate) fn choose_addresses(args: &mut Args) -> Vec<String> {
         let is_loopback =
             |url: &&str| node::urls::listen(url).is_ok_and(|address| address.ip().is_loopback());
         let chosen = list.split(',').min_by_key(is_loopback).unwrap_or_default().to_owned();
-        warnings.push(format!("--{flag} takes one address; of {list}, only {chosen} is used"));
+        warnings.push(format!("--{flag} takes one address, so only {chosen} from {list} is used"));
         *list = chosen;
     }
     warnings

@@ -36,7 +36,7 @@ pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Opt
             "without it this node would keep the only copy of its data; use --initial-cluster instead",
         ),
         ("host-whitelist", _) => {
-            refusal("without it more clients would be admitted; use client certificates")
+            refusal("without it more clients would have access; use client certificates")
         }
         _ if name.contains("transport-security") => refusal("without it the node may be less protected"),
         ("force-new-cluster", _) => with_note("use `raft-node recover`"),

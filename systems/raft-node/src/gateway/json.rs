@@ -44,7 +44,7 @@ fn encode_field(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), S
     let (number, bytes) = match field.kind {
         Kind::Bool => (value.as_bool().ok_or("must be true or false")?.into(), None),
         Kind::Int64 => (digits().parse::<i64>().or(Err("must be an integer"))?.cast_unsigned(), None),
-        Kind::Uint64 | Kind::Uint32 => (digits().parse().or(Err("must be an integer of at least 0"))?, None),
+        Kind::Uint64 | Kind::Uint32 => (digits().parse().or(Err("must be a non-negative integer"))?, None),
         Kind::Enum(names) => {
             let named = (0..).zip(names).find(|(_, name)| value == **name).map(|(number, _)| number);
             (named.or(value.as_u64()).ok_or_else(|| format!("must be one of {}", names.join(", ")))?, None)
@@ -53,7 +53,7 @@ fn encode_field(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), S
         Kind::Bytes => {
             let decoded =
                 value.as_str().and_then(|text| BASE64.decode(text.replace('-', "+").replace('_', "/")).ok());
-            (0, Some(decoded.ok_or("must be a string in base64")?))
+            (0, Some(decoded.ok_or("must be a base64 string")?))
         }
         Kind::Message(kind) => (0, Some(encode(kind, value)?)),
     };

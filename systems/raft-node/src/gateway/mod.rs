@@ -139,7 +139,7 @@ fn with_json(code: StatusCode, text: String) -> Response {
 fn page(services: &Services, request: &Request) -> Option<Response> {
     Some(match request.uri().path() {
         _ if request.headers().contains_key(ORIGIN) => {
-            failure(&Status::permission_denied("web pages may not call this port"))
+            failure(&Status::permission_denied("this port does not accept requests from web pages"))
         }
         "/version" => {
             let versions = json!({ "etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION });
@@ -181,7 +181,7 @@ async fn translate(
 ) -> Result<Response, Status> {
     let (head, body) = request.into_parts();
     let method = method_at(head.uri.path()).filter(|_| head.method == Method::POST).ok_or_else(|| {
-        Status::not_found(format!("raft-node does not serve {} {}", head.method, head.uri.path()))
+        Status::not_found(format!("raft-node does not support {} {}", head.method, head.uri.path()))
     })?;
     let body = Limited::new(body, LONGEST).collect().await.map_err(|_| crate::refusal::Rejected::TooLarge)?;
     let body = body.to_bytes();
@@ -275,7 +275,7 @@ impl Results {
             let length = self.bytes.get(1..HEAD).map(|mut length| HEAD + length.get_u32() as usize);
             if let Some(length) = length.filter(|length| *length <= self.bytes.len()) {
                 let (kind, message) = (self.kind, self.bytes.split_to(length));
-                let unfit = || Status::internal("a response does not fit its schema");
+                let unfit = || Status::internal("a response does not match its schema");
                 let decode =
                     move || Ok(Some(json::decode(kind, &message[HEAD..]).ok_or_else(unfit)?.to_string()));
                 return compute(length, decode).await;

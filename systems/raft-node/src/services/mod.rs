@@ -104,7 +104,7 @@ impl node::Extension for Services {
         Box::pin(async move {
             match topic {
                 lease::TIME_TO_LIVE => self.answer_time_to_live(question).await,
-                _ => Err(Status::unimplemented(format!("raft-node answers no question about {topic}"))),
+                _ => Err(Status::unimplemented(format!("raft-node does not support requests about {topic}"))),
             }
         })
     }

@@ -399,7 +399,7 @@ async fn unknown_methods_are_unimplemented_by_name() {
         let codec = tonic_prost::ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();
         let path = PathAndQuery::try_from(format!("/{method}")).unwrap();
         let answer = raw.unary(Request::new(pb::StatusRequest {}), path, codec).await;
-        assert_eq!(error(answer), (Code::Unimplemented, format!("raft-node does not serve {method}")));
+        assert_eq!(error(answer), (Code::Unimplemented, format!("raft-node does not support {method}")));
     }
 }
 

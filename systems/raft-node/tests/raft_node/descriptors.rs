@@ -44,7 +44,7 @@ async fn idle_clients_leave_descriptors_to_the_node() {
     for client in &mut idle {
         client.write_all(GREETING).await.unwrap();
     }
-    cluster.nodes[0].until_logged("no file descriptor is left").await;
+    cluster.nodes[0].until_logged("out of file descriptors").await;
 
     cluster.nodes[1].kill().await;
     cluster.nodes[1].start();
@@ -55,7 +55,7 @@ async fn idle_clients_leave_descriptors_to_the_node() {
     assert_eq!(eventually("a read is confirmed", || value(&cluster.nodes[1], "a")).await, b"2");
     drop(idle);
     put_at_last(&cluster.nodes[0], "a", "3").await;
-    assert_eq!(cluster.nodes[0].log().matches("no file descriptor is left").count(), 1);
+    assert_eq!(cluster.nodes[0].log().matches("out of file descriptors").count(), 1);
 }
 
 #[tokio::test]
@@ -77,9 +77,9 @@ async fn silent_clients_do_not_keep_others_out() {
     put_at_last(&cluster.nodes[1], "a", "4").await;
     assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"4");
     for kind in ["clients", "peers"] {
-        cluster.nodes[0].until_logged(&format!("no file descriptor is left for more {kind}")).await;
+        cluster.nodes[0].until_logged(&format!("out of file descriptors for {kind}")).await;
     }
     let log = cluster.nodes[0].log();
-    let logged = |kind: &str| log.matches(&format!("no file descriptor is left for more {kind}")).count();
+    let logged = |kind: &str| log.matches(&format!("out of file descriptors for {kind}")).count();
     assert_eq!((logged("clients"), logged("peers")), (1, 1), "{log}");
 }

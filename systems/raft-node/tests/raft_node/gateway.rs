@@ -69,7 +69,7 @@ async fn json_is_served_as_by_etcd() {
         ("GET /readyz?exclude=data_corruption", "", "200 OK"),
         ("GET /livez", "", "200 OK"),
         ("POST /v3/election/observe", r#"{"name":"YQ=="}"#, "500 Internal Server Error"),
-        ("POST /v3/kv/put", r#"{"key":"a b"}"#, "key: must be a string in base64"),
+        ("POST /v3/kv/put", r#"{"key":"a b"}"#, "key: must be a base64 string"),
         ("POST /v3/kv/put", "key=a", "the request is not JSON"),
         ("GET /v2/keys", "", "404 Not Found"),
     ] {

@@ -255,8 +255,7 @@ async fn unreachable_new_member_learns_of_its_removal() {
     let elsewhere = cluster.joiner("n3");
     second.give("--listen-peer-urls", &elsewhere.peer_url);
     second.start();
-    let called =
-        || async { cluster.nodes[0].log().contains("peer has linked node=n1 peer=n2").then_some(()) };
+    let called = || async { cluster.nodes[0].log().contains("peer connected node=n1 peer=n2").then_some(()) };
     eventually("it calls", called).await;
     gone(&cluster.nodes[0], added.id).await;
     assert_eq!(second.exit().await.code(), Some(0), "{}", second.log());

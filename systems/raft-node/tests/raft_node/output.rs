@@ -55,7 +55,7 @@ async fn log_goes_on_when_there_is_room_again() {
     cluster.nodes[1].start();
     let linked = || async {
         let text = std::fs::read_to_string(&log).unwrap();
-        (text.contains(" log lines are missing here") && text.contains("link is up")).then_some(())
+        (text.contains(" log lines were dropped here") && text.contains("link is up")).then_some(())
     };
     eventually("the log says what was lost, and that the link is back", linked).await;
     let back = || async { value(&cluster.nodes[1], "a").await };

@@ -203,7 +203,7 @@ async fn folder_of_an_earlier_cluster_with_the_same_flags_exits() {
     eventually("they know the ID", || async { cluster.nodes[1..].iter().all(has_id).then_some(()) }).await;
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].exit().await.code(), Some(3));
-    assert!(cluster.nodes[0].log().contains("belongs to another cluster"), "{}", cluster.nodes[0].log());
+    assert!(cluster.nodes[0].log().contains("belongs to a different cluster"), "{}", cluster.nodes[0].log());
     assert_eq!(value_at_last(&cluster.nodes[2], "a").await, b"new");
 }
 

@@ -56,7 +56,7 @@ pub enum Wrong {
     #[error("the nodes never stop sending messages")]
     Endless,
     /// The script needs a bug, and this build has none.
-    #[error("this build has no bugs to switch on: it lacks the feature `bugs`")]
+    #[error("this build has no bugs to enable: it lacks the feature `bugs`")]
     NoBugs,
 }
 

@@ -107,7 +107,11 @@ fn command_of_a_later_version_stops_the_node_before_it_is_executed() {
     cluster.heartbeat(N1);
     assert!(!cluster.halts.is_empty());
     for (node, why) in &cluster.halts {
-        assert!(why.to_string().ends_with("cannot be executed: unknown version"), "{node}: {why}");
+        assert!(
+            why.to_string().starts_with("this node must be upgraded")
+                && why.to_string().ends_with("unknown version"),
+            "{node}: {why}"
+        );
     }
     let read = cluster.call(N1, Call::Stale(()));
     assert_eq!(cluster.outcome(read), Some(&Outcome::Failed(Failed::Halted)));

@@ -60,7 +60,7 @@ fn rows_have_figures_and_the_expected_verdicts() {
     for valid in ["register-1m", "register-10m", "cas-1m"] {
         let row = row(&table, valid);
         assert_eq!(row["verdicts"], serde_json::json!({ "valid": 1 }));
-        assert!(figure(row, "check") > 0.0 && figure(row, "memory for each op") >= 0.0);
+        assert!(figure(row, "check") > 0.0 && figure(row, "memory per op") >= 0.0);
     }
     assert_eq!(row(&table, "register-1m")["by"][0]["engine"], "zones");
     assert_eq!(row(&table, "cas-1m")["by"][0]["engine"], "frontier");
@@ -145,7 +145,7 @@ fn failing_peer_is_reported() {
 
 #[test]
 fn invalid_flags_are_refused() {
-    refused(&["--only", "cas-2m"], &["cas-2m", "cas-1m", "witnesses"]);
+    refused(&["--only", "nothing"], &["nothing", "cas-1m", "witnesses"]);
     refused(&["--threads", "0"], &["--threads"]);
     refused(&["--against", "porcupine"], &["porcupine", "NAME=BINARY"]);
     refused(&["--against", "porcupine=/no/such/file"], &["porcupine=/no/such/file"]);

@@ -74,13 +74,13 @@ fn poll_without_an_answer_may_have_had_any_message() {
         &after("1 poll [[:poll]] -> [[:poll]]"),
         "",
         2,
-        "poll (index 5) has succeeded without an answer",
+        "poll (index 5) succeeded without a result",
     );
     assert_checks(
         &after("1 poll [[:poll]] -> [[:poll nil]]"),
         "--expect jepsen-rules",
         2,
-        "without an answer",
+        "without a result",
     );
     assert_checks(&after(r#"1 poll [[:poll]] -> [[:poll {1 [["0" "7"]]}]]"#), "", 0, "verdict: valid");
     assert_checks(&after("1 poll [[:poll]] -> [[:poll {1 [[0 {:id 7}]]}]]"), "", 1, "phantom");
@@ -124,7 +124,7 @@ fn every_model_that_reads_times_asks_for_their_unit() {
         ("cached-reads", &["0 write 1 -> 1", "0 write 2 -> 2", "1 read nil -> 1"], 1, 0),
     ] {
         let history = timed(ops, |line| format!("{line}.5"));
-        assert_checks(&history, &format!("--model {model}"), 254, "may be seconds or milliseconds");
+        assert_checks(&history, &format!("--model {model}"), 254, "may be in seconds or milliseconds");
         assert_checks(&history, &format!("--model {model} --time-unit s"), in_seconds, "verdict");
         assert_checks(&history, &format!("--model {model} --time-unit ms"), in_milliseconds, "verdict");
     }
@@ -134,9 +134,9 @@ fn every_model_that_reads_times_asks_for_their_unit() {
 fn time_of_a_lease_is_named_and_can_be_changed() {
     let ops = ["0 acquire 1 -> 1", "1 acquire 2 -> 2"];
     let history = timed(&ops, |line| format!("{line}000000000"));
-    assert_checks(&history, "--model lease", 0, "each lease is taken to last 3 s");
+    assert_checks(&history, "--model lease", 0, "each lease is assumed to last 3 s");
     assert_checks(&history, "--model lease --lease-time 10", 1, "verdict: invalid");
-    assert_checks(&edn(&ops), "--model lease", 254, "lease needs times");
+    assert_checks(&edn(&ops), "--model lease", 254, "lease needs timestamps");
 }
 
 #[test]
@@ -221,8 +221,8 @@ fn lease_says_what_it_needs() {
     let history = with("1 acquire 2 -> 2");
     assert_checks(&history, "--model lease", 0, "not checked: that every lease ends");
     assert!(!check(&with("1 acquire 1000000002 -> 1000000002"), "--model lease").1.contains("not checked"));
-    assert_checks(&history, "--model lease --lease-time 1m", 1, "taken to last 60 s");
-    assert_checks(&history, "--model lease --lease-time 500ms", 254, "only whole seconds");
+    assert_checks(&history, "--model lease --lease-time 1m", 1, "assumed to last 60 s");
+    assert_checks(&history, "--model lease --lease-time 500ms", 254, "whole number of seconds");
     assert_checks(&history, "--model lease --lease-time 0", 254, "must be at least 1 s");
     assert_checks(&history, "--lease-time 2", 254, "add --model lease");
 }

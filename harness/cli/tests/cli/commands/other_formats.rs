@@ -168,7 +168,7 @@ fn unit_of_time_is_asked_for_where_it_decides() {
     for (times, unit, verdict) in [(milliseconds, "ms", 0), (microseconds, "us", 1)] {
         let stale = history(times, 1);
         for flags in ["", " --together", " --online"] {
-            assert_says(check(flags, &stale), 254, "the verdict depends on that: name their unit");
+            assert_says(check(flags, &stale), 254, "the verdict depends on which: specify the unit");
             assert_says(check(&format!("{flags} --time-unit {unit}"), &stale), verdict, "verdict: ");
         }
         assert_says(check("", &history(times, 2)), 0, "verdict: valid");
@@ -185,7 +185,10 @@ fn flags_without_effect_get_a_note() {
     assert_says(with_file("check --time-unit ms", without_times), 0, "--time-unit had no effect");
     assert_says(with_file("check --online --time-limit 5", write), 0, "--time-limit had no effect");
     let (code, said) = with_file("check --semantics literal --time-unit ms --online", refused);
-    assert!(code == 1 && said.contains("another value: cas-failed") && !said.contains("no effect"), "{said}");
+    assert!(
+        code == 1 && said.contains("different value: cas-failed") && !said.contains("no effect"),
+        "{said}"
+    );
 }
 
 #[test]

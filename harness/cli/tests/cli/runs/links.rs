@@ -131,7 +131,7 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["verdict"]), (Some(2), &"unknown".into()), "{said:#?}");
     let reason = report["reason"].as_str().unwrap();
-    assert!(reason.contains(&format!("no Toxiproxy server answers at {}", server.url)), "{reason}");
+    assert!(reason.contains(&format!("no Toxiproxy server responds at {}", server.url)), "{reason}");
     assert!(!reason.contains("did not resume serving"), "the nodes reach each other again: {reason}");
     let partition = report["faults"][0]["text"].as_str().unwrap();
     assert!(partition.contains("no effect: its effect is unknown"), "{partition}");
@@ -157,6 +157,6 @@ fn missing_toxiproxy_server_is_wrong_input() {
     let url = format!("http://{}", closed.address());
     let run = run(&folder(&[]), &format!("--toxiproxy {url}"));
     assert_eq!(run.code, Some(254), "{run}");
-    let expected = format!("--toxiproxy: no Toxiproxy server answers at {url}");
+    let expected = format!("--toxiproxy: no Toxiproxy server responds at {url}");
     assert!(run.report["error"].to_string().contains(&expected), "{run}");
 }

@@ -126,7 +126,7 @@ fn fault_of_a_killed_run_can_be_healed() {
 fn last_line_says_what_could_not_be_healed() {
     let Some(folder) = system(&["stuck"], ENDLESS_MARK) else { return };
     let (code, last) = end(begin(&folder), Signal::SIGTERM);
-    assert!(code == Some(255) && last.contains("left to heal or remove: the fault `mark n1`"), "{last}");
+    assert!(code == Some(255) && last.contains("could not heal or remove: the fault `mark n1`"), "{last}");
     assert!(last.contains(" heal /"), "{last}");
 
     assert_eq!(heal(&folder.path().join("latest"), "").code, Some(255));
@@ -137,7 +137,7 @@ fn last_line_says_what_could_not_be_healed() {
 #[test]
 fn fault_that_cannot_work_is_refused() {
     for (table, why) in [
-        ("[fault.kill]\nbegin = ['true']\nheal = ['true']", "line 6: the harness uses the name `kill`"),
+        ("[fault.kill]\nbegin = ['true']\nheal = ['true']", "line 6: the name `kill` is reserved"),
         ("[fault.cut]\nbegin = ['true']", "missing field `heal`"),
         ("[fault.cut]\nbegin = ['true']\nheal = ['./missing']", "`heal`: "),
         ("[fault.cut]\nbegin = ['true']\nheal = ['true']\nnodes = 'db.one'", "line 6: unknown role `db`"),

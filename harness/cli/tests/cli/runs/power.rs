@@ -124,7 +124,7 @@ fn step_begins_at_a_line_or_says_that_none_came() {
     let run = run(&folder, WRAPPED);
     assert_eq!(run.faults().len(), 1, "{run}");
     assert!(run.report["skipped"].to_string().contains("step 2 waited for line 2 with `tock`"), "{run}");
-    assert!(!run.report["skipped"].to_string().contains("its time was over"), "{run}");
+    assert!(!run.report["skipped"].to_string().contains("its end time had already passed"), "{run}");
     assert!(run.report["untested"].to_string().contains("moment never came"), "{run}");
 }
 
@@ -169,7 +169,7 @@ fn file_that_is_hidden_from_its_node_is_unknown() {
     fs::write(&system, fs::read_to_string(&system).unwrap() + "setup = ['sh', 'setup.sh']\n").unwrap();
     let run = run(&folder, "--system system.toml --disk faulty --nemesis none --rate 100 --time-limit 1");
     run.assert_verdict("unknown");
-    assert!(run.reason().contains("`settings` in the data folder of n1 was changed"), "{run}");
+    assert!(run.reason().contains("`settings` in the data directory of n1 was changed"), "{run}");
 }
 
 /// A node that starts only once on the same data, and a step of this fault.
@@ -282,5 +282,5 @@ fn command_that_needs_the_data_folder_is_refused() {
     let system = "protocol = 'redis'\nstart = ['true']\nready = ['test', '-e', '{data}/up']\n";
     let run = run(&folder(&[("system.toml", system)]), "--system system.toml --nemesis power");
     assert_eq!(run.code, Some(254), "{run}");
-    assert!(format!("{run}").contains("`ready` uses the data folder"), "{run}");
+    assert!(format!("{run}").contains("`ready` uses the data directory"), "{run}");
 }

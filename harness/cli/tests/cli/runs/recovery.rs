@@ -45,7 +45,7 @@ fn rare_op_that_stays_broken_is_unknown() {
     let run = run_with(&server("broken-export", "kill"), "");
     run.assert_verdict("unknown");
     assert!(run.reason().starts_with("no `export` succeeded after the last fault"), "{run}");
-    assert!(run.reason().contains("clients waited 30 s, and --start-timeout"), "{run}");
+    assert!(run.reason().contains("clients waited 30 s; raise --start-timeout"), "{run}");
 }
 
 #[test]

@@ -182,11 +182,11 @@ fn postgres_is_left_as_it_was_found() {
         "postgres://tester:s3cr-wrong@HOST/scratch?ca=ca.pem",
         "password authentication failed",
     );
-    server.assert_refuses("postgres://tester@HOST/scratch?ca=other.pem", "not from a trusted authority");
+    server.assert_refuses("postgres://tester@HOST/scratch?ca=other.pem", "not signed by a trusted CA");
     server.assert_refuses("postgres://tester@127.0.0.1:PORT/scratch?ca=ca.pem", "not valid for name");
     let any_name = "postgres://tester:s3cr-wrong@127.0.0.1:PORT/scratch?ca=ca.pem&sslmode=verify-ca";
     server.assert_refuses(any_name, "password authentication failed");
-    server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not from a trusted authority");
+    server.assert_refuses(&any_name.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
 
@@ -266,12 +266,12 @@ fn mariadb_is_left_as_it_was_found() {
     assert_eq!(server.shell(tables), "lists\n");
 
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
-    server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not from a trusted authority");
+    server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not signed by a trusted CA");
 
     // The source need not answer.
     server.shell(r#"mariadb --no-defaults -S socket -u root -e "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=$SECOND_PORT""#);
     fs::write(server.folder.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
-    server.assert_refuses("mysql://localhost/scratch", "it is a replica that takes writes");
+    server.assert_refuses("mysql://localhost/scratch", "it is a replica that accepts writes");
 }
 
 /// With a self-signed certificate. Its user cannot touch other keys, so every workload shows that it needs none.
@@ -331,7 +331,7 @@ fn redis_keeps_its_other_keys() {
     let mut harness = command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 30")));
     let mut killed = harness.env("REDISCLI_AUTH", PASSWORD).stderr(Stdio::null()).spawn().unwrap();
     assert!(becomes_true(|| keys() != before));
-    assert!(heal(&server.folder.path().join("latest"), PASSWORD).stderr.contains("still going on"));
+    assert!(heal(&server.folder.path().join("latest"), PASSWORD).stderr.contains("still in progress"));
     killed.kill().unwrap();
     killed.wait().unwrap();
     let killed = fs::canonicalize(server.folder.path().join("latest")).unwrap();
@@ -345,7 +345,7 @@ fn redis_keeps_its_other_keys() {
     );
     let refused = heal(&killed, "wrong");
     assert!(
-        refused.code == Some(255) && refused.stderr.contains("left to heal or remove: the keys"),
+        refused.code == Some(255) && refused.stderr.contains("could not heal or remove: the keys"),
         "{refused}"
     );
     assert_eq!((heal(&killed, PASSWORD).code, keys()), (Some(0), before));
@@ -390,7 +390,7 @@ fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
     }
     server.assert_refuses(&format!("{url} --workload watch"), "compacts the history of the whole store");
     server.assert_refuses("etcds://tester:s3cr-wrong@HOST?ca=ca.pem", "invalid user ID or password");
-    server.assert_refuses(&url.replace("ca.pem", "other.pem"), "not from a trusted authority");
+    server.assert_refuses(&url.replace("ca.pem", "other.pem"), "not signed by a trusted CA");
 }
 
 #[test]
@@ -411,9 +411,9 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         ("--nemesis partition", "'partition:clients->node'"),
         ("--nemesis packets:n1->n2", "'packets:clients->node'"),
         ("--schedule schedule.toml", "only between the clients and"),
-        ("--nodes 3", "has one address"),
-        ("--set quota-backend-bytes=1", "--set is not possible"),
-        ("--network private", "--network private is not possible"),
+        ("--nodes 3", "needs exactly one address"),
+        ("--set quota-backend-bytes=1", "--set is not supported"),
+        ("--network private", "--network private is not supported"),
         ("--no-such-flag", "--no-such-flag"),
         ("", "Connection refused"),
     ] {
@@ -431,5 +431,5 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         assert!(run.code == Some(254) && !run.to_string().contains("s3cr"), "{run}");
     }
     let both = run(&folder, "--system system.toml");
-    assert!(both.stderr.contains("line 3: nodes that already run cannot have `start`"), "{both}");
+    assert!(both.stderr.contains("line 3: external nodes cannot have `start`"), "{both}");
 }

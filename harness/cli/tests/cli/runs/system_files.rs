@@ -96,7 +96,7 @@ fn several_leaders_are_reported_before_the_run() {
     let run = run(&folder, "--system system.toml --time-limit 1");
 
     let before_the_run = run.stderr.split("running").next().unwrap();
-    assert!(before_the_run.contains("warning: n1 n2 n3 all seem to lead"), "{run}");
+    assert!(before_the_run.contains("warning: n1 n2 n3 all seem to be the leader"), "{run}");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn client_that_never_answers_ends_the_run_at_once() {
     let run = run(&folder, "--system system.toml --time-limit 1000");
 
     run.assert_verdict("unknown");
-    assert!(run.reason().contains("no client program answered its first op"), "{run}");
+    assert!(run.reason().contains("no client program responded to its first op"), "{run}");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn node_that_does_not_come_up_gets_one_sentence() {
     assert_refused("start = ['sh', '-c', 'echo only on stdout; exit 3']", "", "only on stdout");
     assert_refused(WITHOUT_READY, "--start-timeout 1", "within 1 s: n1");
     let without_leader = format!("{ONE_NODE}leader = ['false']");
-    assert_refused(&without_leader, "--start-timeout 5", "none of n1 says that it leads");
+    assert_refused(&without_leader, "--start-timeout 5", "none of n1 reports that it is the leader");
 }
 
 #[test]

@@ -103,12 +103,12 @@ fn what_the_tracer_lacks_is_named() {
     );
     let gossip = run(&folder, "--virtual-time --system system.toml --start-timeout 1");
     gossip.assert_verdict("unknown");
-    assert!(gossip.reason().contains("n1 listens for UDP at port 7946"), "{gossip}");
+    assert!(gossip.reason().contains("n1 listens on UDP port 7946"), "{gossip}");
 
     let ipv6 = one_node(r#"python3 -c "import socket; socket.socket(socket.AF_INET6)""#);
     let ipv6 = run(&ipv6, "--virtual-time --system system.toml");
     ipv6.assert_verdict("unknown");
-    assert!(ipv6.reason().contains("n1 has failed right after it asked for IPv6"), "{ipv6}");
+    assert!(ipv6.reason().contains("n1 failed right after it requested IPv6"), "{ipv6}");
 
     let power = run(&folder, "--virtual-time --nemesis power");
     assert_eq!(power.code, Some(254), "{power}");

@@ -42,7 +42,7 @@ class Flags(WithCertificates):
             for right, wrong, said in [
                 ("node.crt", "missing.crt", "No such file"),
                 ("node.crt", "node.key", "contains no certificate"),
-                ("node.crt", "cut.crt", "the certificate is cut off"),
+                ("node.crt", "cut.crt", "the certificate is truncated"),
                 ("node.crt", "expired.crt", "the certificate has expired"),
                 ("node.key", "client.key", "this key does not belong to"),
                 ("node.key", "node.crt", "contains no private key"),
@@ -50,7 +50,7 @@ class Flags(WithCertificates):
                 ("node.key", "encrypted-sec1.key", "the key is encrypted"),
                 ("node.key", "folder", "not a regular file"),
                 ("ca.crt", "empty.crt", "contains no certificate"),
-                ("ca.crt", "folder", "this folder has no"),
+                ("ca.crt", "folder", "this directory has no"),
             ]:
                 self.assert_refused(command.replace(right, wrong), f"{wrong}: {said}")
 
@@ -69,7 +69,7 @@ class Flags(WithCertificates):
             (f"{plain} --peer-auto-tls", "not supported"),
             (f"{etcd} --listen-peer-urls http://{HOST}:{node.peer}", "with --peer-cert-file, write https://"),
             (f"{etcd} --cipher-suites TLS_RSA_WITH_RC4_128_SHA", "none is supported"),
-            (f"{etcd} --client-crl-file ca.crt", "not a revocation list"),
+            (f"{etcd} --client-crl-file ca.crt", "not a version 2 revocation list"),
             (f"cache-server --tls-port {node.client}", "--tls-port needs --tls-cert-file"),
             (redis.replace("--tls-port", "--port"), "--tls-cert-file needs --tls-port"),
             (redis.replace("--tls-ca-cert-file ca.crt", ""), "needs --tls-ca-cert-file"),
@@ -111,8 +111,8 @@ class Flags(WithCertificates):
         kurrent.start(f"{servers.event_store(kurrent)} --client-cert-auth=false")
         for node in [etcd, redis]:
             for port in [node.client, node.metrics, node.peer]:
-                node.wait_for(f"{port} is open to callers without a certificate")
-        kurrent.wait_for(f"{kurrent.client} is open to callers without a certificate")
+                node.wait_for(f"{port} accepts connections without a certificate")
+        kurrent.wait_for(f"{kurrent.client} accepts connections without a certificate")
         for node, request in [(etcd, get("/version")), (redis, PING), (kurrent, get("/"))]:
             self.assertNotEqual(ask(node.client, context(None), request), b"")
 
@@ -164,10 +164,10 @@ class Flags(WithCertificates):
         running.wait_for("ready")
         urls = f"--listen-client-urls http://{HOST}:{empty.client} --listen-peer-urls http://{HOST}:{empty.peer}"
         for command, said in [
-            (f"{servers.raft_node(empty, peer='foreign')} {members(nodes)}", "refused the TLS connection"),
-            (f"{servers.raft_node(empty, peer='unlisted')} {members(nodes)}", "does not admit"),
+            (f"{servers.raft_node(empty, peer='foreign')} {members(nodes)}", "rejected the TLS connection"),
+            (f"{servers.raft_node(empty, peer='unlisted')} {members(nodes)}", "rejected this node"),
             (f"{servers.raft_node(empty).replace('ca.crt', 'other.crt')} {members(nodes)}", "not signed by a trusted"),
-            (f"raft-node --name empty {urls} {members(nodes, 'http')}", "it needs TLS"),
+            (f"raft-node --name empty {urls} {members(nodes, 'http')}", "it requires TLS"),
         ]:
             done = run(f"{command} --data-dir empty-folder")
             self.assertEqual(done.returncode, 1, f"{command}\n{done.stderr}")

@@ -26,4 +26,4 @@ class Kurrent(WithCertificates):
         with self.assertRaises(KurrentDBClientError):
             KurrentDBClient(f"{address}&maxDiscoverAttempts=1").get_stream("orders")
         for node in nodes:
-            node.wait_for("the caller has sent no certificate")
+            node.wait_for("the client sent no certificate")

@@ -60,7 +60,7 @@ class Ports(WithCertificates):
 
     def test_stranger_is_refused_with_one_line(self) -> None:
         node = self.nodes[0]
-        strangers = {None: "no certificate", "foreign": "not signed by a trusted authority", "expired": "has expired"}
+        strangers = {None: "no certificate", "foreign": "not signed by a trusted CA", "expired": "has expired"}
         for (port, protocol, request), certificate in itertools.product(self.ports(), strangers):
             for version in [ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2]:
                 known, stranger = context("client", protocol), context(certificate, protocol)
@@ -73,7 +73,7 @@ class Ports(WithCertificates):
             for reason in [*strangers.values(), "does not speak TLS"]:
                 wait_until(f"the log says {reason}", lambda p=port, r=reason: node.lines(f"port={HOST}:{p} ", r))
                 self.assertEqual(len(node.lines(f"port={HOST}:{port} ", reason)), 1, node.log())
-        self.assertEqual(node.lines("is open to") + node.lines("will not accept"), [])
+        self.assertEqual(node.lines("accepts connections without") + node.lines("will not accept"), [])
 
     def test_open_address_serves_only_health_and_metrics(self) -> None:
         requests = [("GET", "/metrics"), ("GET", "/"), ("GET", "/version"), ("POST", "/v3/kv/range")]
@@ -141,7 +141,7 @@ class RaftNodePorts(Ports):
         add = f"{self.etcdctl(self.nodes[0])} member add n4 --learner --peer-urls https://{HOST}:{new.peer}"
         wait_until("the member is added", lambda: run(add).returncode == 0 or "exists" in run(add).stderr)
         new.start(f"{self.command(new)} {members([*self.nodes, new])} --initial-cluster-state existing")
-        new.wait_for("peer has linked")
+        new.wait_for("peer connected")
 
 
 class CacheServerPorts(Ports):
@@ -189,11 +189,11 @@ class EventStorePorts(Ports):
         self.assertIn("absent", query.stderr)
         settled(f"etcdctl {CLIENT} --endpoints {second.split()[1]} member list", expected="n3, https://")
 
-        self.assertIn("if it has TLS", run(f"event-store read orders {third.replace('https', 'http')}").stderr)
+        self.assertIn("if it uses TLS", run(f"event-store read orders {third.replace('https', 'http')}").stderr)
         for flags, code, said in [
             ("", 1, "needs --cacert"),
             ("--cacert ca.crt", 1, "requires a client certificate"),
-            ("--cacert other.crt", 1, "not signed by a trusted authority"),
+            ("--cacert other.crt", 1, "not signed by a trusted CA"),
             ("--cacert missing.crt", 254, "--cacert missing.crt"),
         ]:
             done = run(f"event-store read orders {third} {flags}")

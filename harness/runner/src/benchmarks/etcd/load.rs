@@ -159,7 +159,7 @@ impl Load {
         for client in clients {
             match tokio::time::timeout_at(deadline, client).await {
                 Ok(done) => all.add(&done.expect("clients do not panic")),
-                Err(_elapsed) => all.error(&format!("no answer within {:?}", self.drain)),
+                Err(_elapsed) => all.error(&format!("no response within {:?}", self.drain)),
             }
         }
         (all, before, after)
@@ -282,6 +282,6 @@ mod tests {
         };
         let (done, (), ()) = load.drive(|| ()).await;
         assert_eq!((done.ops, done.errors), (0, 2));
-        assert_eq!(done.first_error.as_deref(), Some("no answer within 5ms"));
+        assert_eq!(done.first_error.as_deref(), Some("no response within 5ms"));
     }
 }

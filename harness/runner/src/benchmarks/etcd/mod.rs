@@ -224,7 +224,7 @@ impl Subject {
         };
         let (done, began, ended) = load.run(move || Usage::of(&pids)).await;
         all_alive(&mut self.cluster, &self.plan.system)?;
-        let machine = |source: io::Error| Error::Machine { what: "what a node has used", source };
+        let machine = |source: io::Error| Error::Machine { what: "the resource usage of a node", source };
         let (began, ended) = (began.map_err(machine)?, ended.map_err(machine)?);
         let after = await_leader(&mut self.cluster, &self.plan.system).await?;
         Ok(why_discarded(before, after, &done).map_or_else(|| Ok(sample(&done, began, ended)), Err))
@@ -266,7 +266,7 @@ fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<S
             count(done.errors.into(), "request")
         ));
     }
-    (done.ops == 0).then(|| "no request was answered in it".to_owned())
+    (done.ops == 0).then(|| "no request completed during it".to_owned())
 }
 
 fn sample(done: &Done, began: Usage, ended: Usage) -> Sample {
@@ -305,6 +305,6 @@ mod tests {
         assert_eq!(why(lead(3, 2), 9, 0).unwrap(), "leadership changed from n1@t2 to n2@t3");
         assert_eq!(why(lead(4, 1), 9, 0).unwrap(), "leadership changed from n1@t2 to n1@t4");
         assert_eq!(why(lead(2, 1), 9, 1).unwrap(), "1 request failed, the first with: no");
-        assert_eq!(why(lead(2, 1), 0, 0).unwrap(), "no request was answered in it");
+        assert_eq!(why(lead(2, 1), 0, 0).unwrap(), "no request completed during it");
     }
 }

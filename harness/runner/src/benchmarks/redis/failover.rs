@@ -110,7 +110,7 @@ pub fn failover<'a>(
             let (own, foreign) = (millis(own), millis(foreign));
             let longest = own.iter().copied().fold(0.0, f64::max);
             tell(&format!(
-                "kill {} of {}: {node}, its keys {longest:.0} ms at most",
+                "kill {} of {}: {node}, whose keys were unavailable for up to {longest:.0} ms",
                 number + 1,
                 asked.kills
             ));

@@ -128,7 +128,7 @@ impl fmt::Display for Delays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:34}{:>12}{:>10}{:>10}", "from the change until", "median ms", "p99 ms", "max ms")?;
         for (what, delay) in
-            [("another client is notified", self.invalidation), ("the change is answered", self.reply)]
+            [("another client is notified", self.invalidation), ("the change is acknowledged", self.reply)]
         {
             let Delay { median_ms, p99_ms, max_ms } = delay;
             writeln!(f, "{what:34}{median_ms:>12.2}{p99_ms:>10.2}{max_ms:>10.2}")?;

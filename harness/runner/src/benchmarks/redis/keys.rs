@@ -57,7 +57,7 @@ pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::R
 pub(super) async fn replicas(address: SocketAddr) -> io::Result<i64> {
     match Connection::open(address).await?.call(&["WAIT".into(), "1".into(), "1".into()]).await? {
         Answer::Reply(Reply::Integer(replicas)) => Ok(replicas),
-        other => Err(io::Error::other(format!("WAIT was answered with {other:?}"))),
+        other => Err(io::Error::other(format!("unexpected response to WAIT: {other:?}"))),
     }
 }
 

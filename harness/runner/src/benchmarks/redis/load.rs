@@ -179,7 +179,7 @@ impl Load {
             }
             let [first, last] = moments?.expect("a client that fails returns its error");
             if last.answered == first.answered {
-                return Err(io::Error::other("no command was answered in a turn"));
+                return Err(io::Error::other("no command completed during a turn"));
             }
             Ok(sample(&first, &last, &latencies))
         })
@@ -237,7 +237,7 @@ impl Load {
             }
             Ok(())
         };
-        let silent = || io::Error::other(format!("{} did not answer in time", requests.address));
+        let silent = || io::Error::other(format!("{} did not respond in time", requests.address));
         timeout(WARM + self.turn + SILENCE, work).await.unwrap_or_else(|_elapsed| Err(silent()))
     }
 }
@@ -301,7 +301,7 @@ impl Connection {
         };
         let _ = timeout(REST, rest).await;
         let line = seen.split(|byte| *byte == b'\r').next().unwrap_or_default();
-        io::Error::other(format!("a command was answered with `{}`", String::from_utf8_lossy(line)))
+        io::Error::other(format!("a command returned `{}`", String::from_utf8_lossy(line)))
     }
 }
 
@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     const TURN: Duration = Duration::from_millis(50);
-    const NO_ANSWER: &str = "no command was answered in a turn";
+    const NO_ANSWER: &str = "no command completed during a turn";
 
     /// Times that double. A stall of a process can be longer than the first ones.
     fn longer_and_longer() -> impl Iterator<Item = Duration> {
@@ -357,7 +357,7 @@ mod tests {
     fn other_reply_ends_the_load_with_its_text() {
         for answer in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
             let error = load(3, answer, Duration::from_mins(2), Duration::ZERO).unwrap_err();
-            assert_eq!(error.to_string(), "a command was answered with `-ERR no space`");
+            assert_eq!(error.to_string(), "a command returned `-ERR no space`");
         }
     }
 

@@ -117,7 +117,7 @@ impl Subject {
             match block_in_place(|| load.run(&self.routes, &self.pids())) {
                 Ok(sample) => return Ok(sample),
                 Err(error) if left > 0 && error.to_string().contains("`-MOVED ") => {
-                    tell(&format!("{}: a turn is repeated, because keys have moved", self.system.name()));
+                    tell(&format!("{}: repeating a turn, because keys have moved", self.system.name()));
                     let keys = self.routes.values().map(Vec::len).sum::<usize>();
                     self.fill(u32::try_from(keys).expect("keys have numbers of 32 bits"), VALUE).await?;
                 }

@@ -242,7 +242,7 @@ impl Client {
             }
             Some(Ok(answer)) if answer.len() as u64 == LONGEST => {
                 return Err(ClientError::Program(format!(
-                    "when sent {sent}, it answered with a line of more than {} MiB",
+                    "it responded to {sent} with a line of more than {} MiB",
                     LONGEST >> 20
                 )));
             }
@@ -251,14 +251,14 @@ impl Client {
             None => {
                 let hint = match self.program.fastest_first_answer() {
                     Some(_) => "",
-                    None => ", and no earlier op was answered either",
+                    None => ", and it did not respond to any earlier op either",
                 };
-                pending.unknown(format!("client program: no answer within {:?}{hint}", pending.timeout()));
+                pending.unknown(format!("client program: no response within {:?}{hint}", pending.timeout()));
                 return Ok(());
             }
         };
         if self.program.fastest_first_answer().is_none() {
-            return Err(ClientError::Program(format!("no op was answered: {why}")));
+            return Err(ClientError::Program(format!("no op got a response: {why}")));
         }
         pending.unknown(format!("client program: {why}"));
         Ok(())
@@ -302,7 +302,7 @@ fn take_in(
 ) -> Result<(), ClientError> {
     let strange = |why: &dyn std::fmt::Display| {
         let answer: String = answer.trim_end().chars().take(200).collect();
-        ClientError::Program(format!("when sent {sent}, it answered `{answer}`: {why}"))
+        ClientError::Program(format!("it responded to {sent} with `{answer}`: {why}"))
     };
     let line: Line = serde_json::from_str(answer)
         .map_err(|error| strange(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;

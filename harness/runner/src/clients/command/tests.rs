@@ -97,7 +97,7 @@ async fn program_without_any_answer_ends_the_run() {
     let _clock = stop_clock();
     let clients = Clients::of("echo 'no such driver' >&2; exit 1");
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
-    let said = "no op was answered: it exited (exit 1); last line of its output: no such driver";
+    let said = "no op got a response: it exited (exit 1); last line of its output: no such driver";
     assert_eq!(error.to_string(), said);
 }
 
@@ -105,13 +105,16 @@ async fn program_without_any_answer_ends_the_run() {
 async fn invalid_line_is_an_error_of_the_program() {
     let _clock = stop_clock();
     for (answer, said) in [
-        ("hello", "it answered `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
+        ("hello", "with `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
         (r#"{"type": "maybe"}"#, "unknown variant `maybe`"),
         (r#"{"type": "ok", "value": [1]}"#, "the value of `read` must be one value"),
     ] {
         let clients = Clients::of(&script(&[answer]));
         let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err().to_string();
-        assert!(error.starts_with(r#"when sent {"f":"read","key":"k1","value":null}, it "#), "{error}");
+        assert!(
+            error.starts_with(r#"it responded to {"f":"read","key":"k1","value":null} with "#),
+            "{error}"
+        );
         assert!(error.contains(said), "{error}");
     }
 }
@@ -137,7 +140,7 @@ async fn op_of_a_silent_program_is_info_and_the_program_is_killed() {
     let clients = Clients::of(script);
     let mut client = clients.client();
     assert_eq!(ask(&mut *client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
-    let silent = Outcome::Info("client program: no answer within 1s".to_owned());
+    let silent = Outcome::Info("client program: no response within 1s".to_owned());
     let (outcome, ()) = tokio::join!(biased; ask(&mut *client, Op::Write(2)), let_ops_time_out());
     assert_eq!(outcome, Ok(silent));
     clients.await_state(|state| matches!(state, None | Some('Z')));

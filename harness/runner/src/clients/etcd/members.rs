@@ -51,7 +51,7 @@ impl MembershipClient {
     /// A client for the nodes with these client addresses, in this order.
     pub(crate) fn of(addresses: impl IntoIterator<Item = SocketAddr>) -> MembershipClient {
         let nodes = addresses.into_iter().map(channel).collect();
-        MembershipClient { nodes, turn: 0, last: "no node answered".to_owned() }
+        MembershipClient { nodes, turn: 0, last: "no node responded".to_owned() }
     }
 
     /// The current members, if a node answers.
@@ -166,7 +166,7 @@ impl MembershipClient {
         match timeout(ANSWER, request(node)).await {
             Ok(Ok(answer)) => return Some(answer),
             Ok(Err(status)) => status.message().clone_into(&mut self.last),
-            Err(_elapsed) => self.last = format!("no answer within {ANSWER:?}"),
+            Err(_elapsed) => self.last = format!("no response within {ANSWER:?}"),
         }
         None
     }

@@ -100,7 +100,7 @@ impl Membership for Members {
         let votes = matches!(promoted, Changed::Done(_));
         if let Changed::Refused(why) | Changed::Unknown(why) = promoted {
             let (named, seconds) = (number(member.id), JOIN.as_secs());
-            let doubt = format!("member {named} on {node} could not vote within {seconds} s: {why}");
+            let doubt = format!("member {named} on {node} did not become a voter within {seconds} s: {why}");
             cluster.slots.doubts.push(doubt);
         }
         let learned = Some(since(added));

@@ -81,7 +81,7 @@ pub struct Etcd;
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "etcd",
-    description: "the gRPC API of etcd v3",
+    description: "the etcd v3 gRPC API",
     login: None,
     create: |_| Box::new(Etcd),
     for_running: Some(ForRunning {
@@ -163,7 +163,7 @@ impl Client {
             Ok(Ok(token)) => token,
             refused => {
                 let why = refused.ok().and_then(Result::err).map(|status| root(&status));
-                pending.failed(format!("not logged in: {}", why.as_deref().unwrap_or("no answer in time")));
+                pending.failed(format!("not logged in: {}", why.as_deref().unwrap_or("no response in time")));
                 return Ok(());
             }
         };
@@ -176,7 +176,7 @@ impl Client {
                     Some(answer) => next = pending.advance(Reply { revision: Revision(0), answer })?,
                     None => classify(pending, changes, &status),
                 },
-                Err(_elapsed) => pending.unanswered(changes, format!("no answer within {limit:?}")),
+                Err(_elapsed) => pending.unanswered(changes, format!("no response within {limit:?}")),
             }
         }
         Ok(())

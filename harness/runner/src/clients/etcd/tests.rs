@@ -125,7 +125,7 @@ async fn timeout_means_info_for_writes_and_fail_for_reads() {
             stream
         };
         let (outcome, _stream) = tokio::join!(ask(address, op), stay_silent);
-        let expected = "no answer within 1s".to_owned();
+        let expected = "no response within 1s".to_owned();
         let expected = if changes(op) { Outcome::Info(expected) } else { Outcome::Fail(expected) };
         assert_eq!(outcome, expected);
     }
@@ -203,7 +203,7 @@ async fn transfer(looks: bool, says: Said) -> Result<Outcome<bank::Ret>, ClientE
 #[tokio::test]
 async fn timeout_of_the_second_call_means_info() {
     let _clock = stop_clock();
-    let silence = || "no answer within 1s".to_owned();
+    let silence = || "no response within 1s".to_owned();
     let look = transfer(false, Said::Nothing).await;
     let change = transfer(true, Said::Nothing).await;
     assert_eq!(look.unwrap(), Outcome::Fail(silence()), "the first call only reads");

@@ -65,7 +65,7 @@ async fn next_revision(node: &Channel, key: Bytes) -> Result<Revision, Status> {
 }
 
 fn ended() -> Status {
-    Status::unavailable("the stream of the watch has ended")
+    Status::unavailable("the watch stream has ended")
 }
 
 impl Stream {

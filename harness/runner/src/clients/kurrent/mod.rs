@@ -79,7 +79,7 @@ impl Kurrent {
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "kurrent",
-    description: "the streams of KurrentDB (EventStoreDB)",
+    description: "the KurrentDB (EventStoreDB) streams API",
     login: None,
     create: |_| Box::new(Kurrent::KURRENT),
     for_running: None,
@@ -181,7 +181,7 @@ impl Client {
                 let request = append(&stream, *expected, events);
                 match timeout(limit, self.append(request)).await {
                     Ok(heard) => heard?,
-                    Err(_elapsed) => Heard::Doubt(format!("no answer within {limit:?}")),
+                    Err(_elapsed) => Heard::Doubt(format!("no response within {limit:?}")),
                 }
             }
             Op::Delete { .. } | Op::SetMetadata { .. } => {
@@ -193,7 +193,7 @@ impl Client {
                     Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
                     // A read changes nothing.
                     Ok(Err(status)) => Heard::Refusal(told(&status)),
-                    Err(_elapsed) => Heard::Refusal(format!("no answer within {patience:?}")),
+                    Err(_elapsed) => Heard::Refusal(format!("no response within {patience:?}")),
                 }
             }
         };
@@ -205,7 +205,7 @@ impl Client {
         let answer = async { self.streams.batch_append(sent).await?.into_inner().message().await };
         let answer = match answer.await {
             Ok(Some(answer)) => answer,
-            Ok(None) => return Ok(Heard::Doubt("the call ended without an answer".to_owned())),
+            Ok(None) => return Ok(Heard::Doubt("the call ended without a response".to_owned())),
             Err(status) if !was_sent(&status) => return Ok(Heard::Refusal(told(&status))),
             // The call has no other append.
             Err(status) if is_refusal(&status) => return Ok(Heard::Refusal(told(&status))),
@@ -286,7 +286,7 @@ impl Client {
         let deadline = Instant::now() + FOLLOWED;
         let request = follow(stream, after, prefix);
         let answer = timeout_at(deadline, self.streams.read(request)).await;
-        let late = |_| Status::deadline_exceeded("no answer to the subscription");
+        let late = |_| Status::deadline_exceeded("no response to the subscription");
         let mut messages = answer.map_err(late)??.into_inner();
         let (mut events, mut upto, mut caught_up) = (Vec::new(), after, false);
         while events.len() < MOST_FOLLOWED

@@ -61,7 +61,9 @@ struct Consumer {
 impl Consumer {
     fn answer(&self, content: Content) -> Result<(), Status> {
         let request = ReadReq { content: Some(content) };
-        self.answers.try_send(request).map_err(|_| Status::unavailable("the subscription takes no answers"))
+        self.answers
+            .try_send(request)
+            .map_err(|_| Status::unavailable("the subscription does not accept acknowledgements"))
     }
 }
 
@@ -170,7 +172,7 @@ impl Queue {
             let id = event.link.and_then(|link| link.id);
             let message = event.event.and_then(|order| serde_json::from_slice::<u64>(&order.data).ok());
             let Some((id, message)) = id.zip(message) else {
-                return Ok(Err(InvalidResponse("an event that is no link to an order".to_owned())));
+                return Ok(Err(InvalidResponse("an event that is not a link to an order".to_owned())));
             };
             self.arrived += 1;
             if self.arrived.is_multiple_of(CYCLE) {
@@ -229,7 +231,7 @@ impl Client {
             Ok(Ok(Heard::Refusal(why))) => pending.failed(why),
             Ok(Ok(Heard::Doubt(why))) => pending.unknown(why),
             Ok(Err(invalid)) => return Err(invalid.into()),
-            Err(_elapsed) => pending.unknown(format!("no answer within {limit:?}")),
+            Err(_elapsed) => pending.unknown(format!("no response within {limit:?}")),
         }
         Ok(())
     }

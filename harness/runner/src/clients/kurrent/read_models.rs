@@ -110,7 +110,7 @@ impl Client {
             Op::Query { .. } if key.as_str() == ALL => match timeout(LONG, self.transfers()).await {
                 Ok(Ok(all)) => Ok(Heard::Answer(Ret::Transfers(Arc::new(all?)))),
                 Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
-                Err(_elapsed) => Ok(Heard::Refusal(format!("no answer within {LONG:?}"))),
+                Err(_elapsed) => Ok(Heard::Refusal(format!("no response within {LONG:?}"))),
             },
             Op::Query { after } => match timeout(limit, self.read_models.balance(key, *after)).await {
                 Ok(Ok((record, position))) => {
@@ -122,7 +122,7 @@ impl Client {
                     Ok(Heard::Answer(Ret::Balance { balance, position }))
                 }
                 Ok(Err(status)) => Ok(Heard::Refusal(told(&status))),
-                Err(_elapsed) => Ok(Heard::Refusal(format!("no answer within {limit:?}"))),
+                Err(_elapsed) => Ok(Heard::Refusal(format!("no response within {limit:?}"))),
             },
         }
     }
@@ -139,11 +139,11 @@ impl Client {
         let request = append_of("transferred", stream, Expected::Any, vec![(*event, data)]);
         let heard = match timeout(limit, self.append(request)).await {
             Ok(heard) => heard?,
-            Err(_elapsed) => Heard::Doubt(format!("no answer within {limit:?}")),
+            Err(_elapsed) => Heard::Doubt(format!("no response within {limit:?}")),
         };
         match heard {
             Heard::Answer(Event::Appended { position, .. }) => Ok(Heard::Answer(Ret::Appended { position })),
-            Heard::Answer(_) => Err(invalid("an append in any state was refused")),
+            Heard::Answer(_) => Err(invalid("an unconditional append was rejected")),
             Heard::Refusal(why) => Ok(Heard::Refusal(why)),
             Heard::Doubt(why) => Ok(Heard::Doubt(why)),
         }

@@ -32,7 +32,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
             Err(status) if is_absent(&status) => return None,
             Err(status) => status.message().to_owned(),
         };
-        Some(format!("{node} has found a fault in its data: {fault}"))
+        Some(format!("{node} found damage in its data: {fault}"))
     });
     join_all(all).await.into_iter().flatten().next()
 }

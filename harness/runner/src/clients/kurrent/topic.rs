@@ -26,7 +26,7 @@ impl Client {
         pending: &mut dyn PendingOp,
     ) -> Result<(), ClientError> {
         let limit = pending.timeout();
-        let late = || format!("no answer within {limit:?}");
+        let late = || format!("no response within {limit:?}");
         let heard = match f.as_str() {
             "send" => {
                 let message = value.as_u64().expect("the workload sends numbers");

@@ -224,7 +224,7 @@ impl Client {
 }
 
 fn late(limit: Duration) -> String {
-    format!("no answer within {limit:?}")
+    format!("no response within {limit:?}")
 }
 
 /// The address that a node redirects to.
@@ -260,7 +260,9 @@ impl Connection {
             let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.expose()]).collect();
             // A server that does not know the command repeats its arguments.
             let without_password = |error: io::Error| match error.to_string() {
-                said if said.starts_with("ERR unknown") => io::Error::other("the server does not know AUTH"),
+                said if said.starts_with("ERR unknown") => {
+                    io::Error::other("the server does not support AUTH")
+                }
                 _ => error,
             };
             connection.configure(&words).await.map_err(without_password)?;

@@ -64,7 +64,7 @@ async fn states(
     let all = addresses.iter().map(async |(node, address)| {
         let reply = ask_as(*address, login, ["INFO"])
             .await
-            .ok_or_else(|| NoAgreement::Unreadable(*node, "no answer".to_owned()))?;
+            .ok_or_else(|| NoAgreement::Unreadable(*node, "no response".to_owned()))?;
         Ok((*node, Fields::of_lines(&reply.ok().as_ref().and_then(text).unwrap_or_default())))
     });
     join_all(all).await.into_iter().collect()

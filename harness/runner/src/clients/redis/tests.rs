@@ -70,7 +70,7 @@ async fn late_answer_is_not_used_for_the_next_command() {
     let _clock = stop_clock();
     let address = server(vec!["", "$1\r\n7\r\n"]).await;
     let mut client = Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local);
-    assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Fail("no answer within 1s".to_owned()));
+    assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Fail("no response within 1s".to_owned()));
     assert_eq!(ask(&mut *client, Op::Read).await.unwrap(), Outcome::Ok(Ret::Value(Some(7))));
 }
 
@@ -85,7 +85,7 @@ async fn write_is_in_doubt_if_its_connection_breaks() {
     });
     let mut client = Redis(Dialect::Redis).client(NodeId(1), &endpoints, Reads::Local);
     let written = ask(&mut *client, WRITE).await.unwrap();
-    assert!(matches!(&written, Outcome::Info(why) if !why.contains("no answer within")), "{written:?}");
+    assert!(matches!(&written, Outcome::Info(why) if !why.contains("no response within")), "{written:?}");
 }
 
 #[tokio::test]

@@ -118,7 +118,7 @@ async fn open(dialect: Dialect, address: SocketAddr, login: &Login) -> Result<Bo
 
 pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     name: "postgres",
-    description: "PostgreSQL, and databases with its protocol",
+    description: "PostgreSQL and compatible databases",
     login: Some(("postgres", "postgres")),
     create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
     for_running: Some(ForRunning {
@@ -133,7 +133,7 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
 
 pub(crate) const MYSQL: ClientEntry = ClientEntry {
     name: "mysql",
-    description: "MySQL and MariaDB, and databases with their protocol",
+    description: "MySQL, MariaDB and compatible databases",
     login: Some(("root", "test")),
     create: |login| Box::new(Sql::new(Dialect::MySql, login)),
     for_running: Some(ForRunning {

@@ -123,8 +123,9 @@ impl Sql {
                 Ok(None) if self.can_write_to_replica(nodes[&node]).await => {
                     let user = &self.login.user;
                     return Some(format!(
-                        "{node} is read-only, but the user `{user}` may write to it, so clients would make the nodes \
-                         differ: set `user` in the system file to a user without the privileges SUPER and READ_ONLY ADMIN"
+                        "{node} is read-only, but the user `{user}` may write to it, so the nodes would \
+                         diverge: set `user` in the system file to a user without the privileges SUPER and \
+                         READ_ONLY ADMIN"
                     ));
                 }
                 _ => {}
@@ -213,7 +214,7 @@ pub(super) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::Lost(format!("no answer within {limit:?}"))))
+    timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::Lost(format!("no response within {limit:?}"))))
 }
 
 /// Repeats a check until it succeeds. After [`CLUSTER_TIMEOUT`], returns its last error.

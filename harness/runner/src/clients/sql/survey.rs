@@ -19,29 +19,29 @@ const IN_POSTGRES: [Hazard; 4] = [
     Hazard {
         what: "publication",
         query: "SELECT pubname FROM pg_catalog.pg_publication WHERE puballtables",
-        effect: "includes all tables, and its subscribers would stop at those of the run; use another database",
+        effect: "includes all tables, and its subscribers would fail on the test tables; use another database",
     },
     Hazard {
         what: "publication",
         query: "SELECT pubname FROM pg_catalog.pg_publication p \
             JOIN pg_catalog.pg_publication_namespace m ON m.pnpubid = p.oid \
             JOIN pg_catalog.pg_namespace n ON n.oid = m.pnnspid WHERE n.nspname = current_schema()",
-        effect: "includes all tables of this schema, and its subscribers would stop at those of the run; \
-            use another database, or another schema with ?options=-csearch_path%3DNAME",
+        effect: "includes all tables of this schema, and its subscribers would fail on the test tables; use \
+             another database, or another schema with ?options=-csearch_path%3DNAME",
     },
     // Only the plugin `pgoutput` keeps to publications.
     Hazard {
         what: "replication slot",
         query: "SELECT slot_name FROM pg_catalog.pg_replication_slots \
             WHERE slot_type = 'logical' AND plugin <> 'pgoutput' AND database = current_database()",
-        effect: "would pass the rows of the run on to its consumer; use another database",
+        effect: "would send the test rows to its consumer; use another database",
     },
     Hazard {
         what: "event trigger",
         query: "SELECT evtname FROM pg_catalog.pg_event_trigger \
             WHERE evtenabled <> 'D' AND evtevent IN ('ddl_command_start', 'ddl_command_end', 'sql_drop') \
             AND (evttags IS NULL OR evttags && ARRAY['CREATE TABLE', 'DROP TABLE'])",
-        effect: "would act on the tables of the run; use another database",
+        effect: "would act on the test tables; use another database",
     },
 ];
 
@@ -68,7 +68,9 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
             Err(failure) if Dialect::Postgres.is_missing_table(&failure) => {}
             // Any other refusal, such as a timeout, may hide a hazard.
             Err(Failure::Refused { code, message }) if is_permanent(&code) => {
-                survey.doubts.push(format!("cannot look for any {what} that would reach the run: {message}"));
+                survey
+                    .doubts
+                    .push(format!("cannot check for any {what} that would affect the run: {message}"));
             }
             Err(failure) => return Err(failure),
         }
@@ -86,8 +88,8 @@ async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Fa
     let mut survey = Survey::default();
     if listed == 1 && is_replica(session).await? && !is_on(session, "SELECT @@read_only").await? {
         survey.hazards.push(
-            "it is a replica that takes writes, and transactions that its source lacks can stop replication; \
-             list the source as well"
+            "it is a replica that accepts writes, and transactions that are missing on its source can stop \
+             replication; list the source too"
                 .to_owned(),
         );
     }
@@ -105,14 +107,14 @@ async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Fa
         Some((readers, replicas)) if readers.rows.len() > replicas.rows.len() => {
             let names = itertools::join(readers.rows.into_iter().flatten().flatten(), ", ");
             survey.hazards.push(format!(
-                "not every reader of its binary log ({names}) is a replica, so the rows of the run would be passed \
-                 on; use another server"
+                "not every reader of its binary log ({names}) is a replica, so the test rows would reach \
+                 other systems; use another server"
             ));
         }
         Some(_) if sees_all => {}
         _ => survey
             .doubts
-            .push("its binary log gets the rows of the run, and this user cannot see who reads it".into()),
+            .push("its binary log would contain the test rows, and this user cannot see who reads it".into()),
     }
     Ok(survey)
 }

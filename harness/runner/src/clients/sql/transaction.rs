@@ -78,7 +78,7 @@ impl<'a> Transaction<'a> {
     }
 
     async fn send(&mut self, sql: &str) -> Result<Answer, Failure> {
-        let late = |_| Failure::Lost(format!("no answer within {:?}", self.limit));
+        let late = |_| Failure::Lost(format!("no response within {:?}", self.limit));
         timeout_at(self.deadline, self.session.run(sql)).await.map_err(late)?
     }
 

@@ -150,7 +150,10 @@ impl MountedDisks {
             self.nodes.iter().filter(|(_, own)| own.power_failures > 0 && own.disk.counts().syncs == 0);
         let nodes = unsynced.map(|(node, _)| node).join(" ");
         (!nodes.is_empty()).then(|| {
-            format!("{nodes} never synced anything in {{data}}; a power failure loses no data outside of that folder")
+            format!(
+                "{nodes} never synced anything in {{data}}; a power failure loses no data outside that \
+                 directory"
+            )
         })
     }
 
@@ -159,12 +162,12 @@ impl MountedDisks {
     pub(crate) fn failure(&self) -> Option<String> {
         self.nodes.iter().find_map(|(node, own)| {
             if let Some(why) = own.disk.failure() {
-                return Some(format!("the file system that the harness gave to {node} failed: {why}"));
+                return Some(format!("the harness's file system for {node} failed: {why}"));
             }
             let path = own.hidden_change()?;
             Some(format!(
-                "`{}` in the data folder of {node} was changed outside of its faulty disk, so {node} did not see that; \
-                 only `prepare` and `start` can write there",
+                "`{}` in the data directory of {node} was changed outside its faulty disk, so {node} did \
+                 not see the change; only `prepare` and `start` can write there",
                 path.display()
             ))
         })
@@ -175,7 +178,7 @@ impl MountedDisks {
         let megabytes = self.settings.map_or(0, |settings| settings.capacity >> 20);
         let full = self.nodes.iter().filter(|(_, own)| own.disk.has_overflowed());
         full.map(move |(node, _)| {
-            format!("the disk of {node} was full at {megabytes} MiB; --disk-size allows more")
+            format!("the disk of {node} was full at {megabytes} MiB; raise --disk-size")
         })
     }
 

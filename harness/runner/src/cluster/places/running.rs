@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     name: "running",
-    description: "some or all nodes already run, on any hosts",
+    description: "some or all nodes are external, on any hosts",
     open: |run, map| Box::pin(open(run, map)),
 };
 
@@ -57,7 +57,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
     let disturbs_links =
         settings.faults.kinds().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
     if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
-        return Err(Error::Plan(format!("faults of links need TCP, and {host} is a Unix socket")));
+        return Err(Error::Plan(format!("network faults need TCP, but {host} is a Unix socket")));
     }
     let links = real_addresses.iter().map(|(node, real)| (from_clients(*node), *real));
     let proxies = Network::open(links.filter(|_| disturbs_links).collect::<Vec<_>>()).await?;

@@ -119,7 +119,7 @@ impl Run {
                 op.sources().map(|(source, path)| format!("`{source}` with `{}`", path.join(".")));
             let why = sources.next().map_or_else(String::new, |first| {
                 format!(
-                    "; it needs an answer to {}",
+                    "; it needs a result of {}",
                     itertools::join([first].into_iter().chain(sources), " and ")
                 )
             });
@@ -197,7 +197,7 @@ impl Run {
         self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
         let missing = match (end, drive.given_up()) {
             (End::Done, 0) | (End::Cancelled, _) => return Ok(()),
-            (End::Done, some) => format!("{some} of the final reads were never answered"),
+            (End::Done, some) => format!("{some} of the final reads never got a response"),
             (End::OutOfTime, _) => format!("the final reads did not finish within {limit:.0?}"),
         };
         let error = recorder

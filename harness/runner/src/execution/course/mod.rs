@@ -223,7 +223,7 @@ impl Run {
             None => of_protocol,
             Some(Ok(version)) => Some(version),
             Some(Err(why)) => {
-                self.warn(format!("the version is not known: the command `version` failed ({why})"));
+                self.warn(format!("the version is unknown: the `version` command failed ({why})"));
                 None
             }
         };
@@ -487,8 +487,9 @@ impl Run {
         let is_silent = counts.ok + counts.fail == 0 && recorder.time().since(Time::default()) >= limit;
         if is_silent {
             self.interrupt(Reason::ClientSilent.because(format!(
-                "no client program answered its first op within {limit:?}: it starts slowly or the system is not ready \
-                 (see `timeouts.client` and `ready`), or it does not flush each line that it prints"
+                "no client program responded to its first op within {limit:?}. Either it starts slowly, \
+                 the system is not ready (see `timeouts.client` and `ready`), or it does not flush each \
+                 line that it prints"
             )));
         }
         Ok(!is_silent)

@@ -78,8 +78,8 @@ pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
         .collect_vec();
     (leaders.len() > 1).then(|| {
         format!(
-            "{} all seem to lead, so faults at the leader hit any one of them; if there should be only one, set or \
-             correct the key `leader`",
+            "{} all seem to be the leader, so a fault aimed at the leader may hit any of them; if there \
+             should be only one leader, set or correct the key `leader`",
             leaders.iter().join(" ")
         )
     })

@@ -88,7 +88,7 @@ impl Run {
         // More time would only help a node that is still running.
         let has_waited = missing.iter().any(|node| !cluster.has_ended(*node).unwrap_or(true));
         let wait = if has_waited {
-            format!("; the harness waited {} s, and --start-timeout allows more time", limit.as_secs())
+            format!("; the harness waited {} s, so raise --start-timeout to wait longer", limit.as_secs())
         } else {
             String::new()
         };

@@ -150,7 +150,8 @@ pub(super) fn silence(
     let is_silent = all.iter().all(|deposed| deposed.ops == 0) && longest.lasted >= LONGEST_SILENCE;
     (is_silent && asks_deposed_leaders(layout)).then(|| {
         format!(
-            "no client asked {} in the {:.1?} in which it was a deposed leader; lower --op-timeout, or raise --concurrency or --rate",
+            "no client sent a request to {} during the {:.1?} in which it was a deposed leader; lower \
+             --op-timeout, or raise --concurrency or --rate",
             longest.node, longest.lasted
         )
     })

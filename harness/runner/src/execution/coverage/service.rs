@@ -64,7 +64,7 @@ impl Gap {
     pub(crate) fn sentence(&self, waited: Duration, flag: &str) -> String {
         let Gap { subject, since, last_error, .. } = self;
         let attempts = count(self.attempts, "attempt");
-        let wait = format!("clients waited {} s, and {flag} allows more time", waited.as_secs());
+        let wait = format!("clients waited {} s; raise {flag} to wait longer", waited.as_secs());
         match self.cause {
             Cause::NotInvoked => format!("no {subject} was invoked after {since}; raise --rate"),
             Cause::FewErrors | Cause::Errors => {

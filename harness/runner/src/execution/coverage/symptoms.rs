@@ -77,7 +77,7 @@ pub(crate) fn symptom(
             let usual = share(&calm);
             if now.is_clearly_above(usual) {
                 return Some(format!(
-                    "{} of {} ops{place} {what}, against {} of {} in calm phases",
+                    "{} of {} ops{place} {what}, compared with {} of {} without faults",
                     now.with_symptom, now.all, usual.with_symptom, usual.all
                 ));
             }

@@ -182,8 +182,8 @@ fn survived_fault_does_not_excuse_the_last_one() {
     run.writes(5, &[Success]).inject().writes(5, &[Unknown, Success]).heal();
     assert_eq!(run.doubt(1, false).unwrap(), "no write was invoked after the last fault; raise --rate");
     run.writes(4, &[Unknown]);
-    let doubt = "no write succeeded after the last fault, in 4 attempts (clients waited 30 s, and --start-timeout allows \
-                 more time); the last error: boom";
+    let doubt = "no write succeeded after the last fault, in 4 attempts (clients waited 30 s; raise --start-timeout to \
+                 wait longer); the last error: boom";
     assert_eq!(run.doubt(1, false).unwrap(), doubt);
     assert_eq!(run.writes(1, &[Success]).doubt(1, false), None);
 }
@@ -339,7 +339,7 @@ fn errors_at_their_usual_rate_are_no_symptom() {
     run.writes(50, &[Success, Unknown]).inject().writes(20, &[Success, Unknown, Unknown]);
     assert_eq!(run.symptom(&[]), None);
     let symptom = run.writes(40, &[Unknown]).symptom(&[]).unwrap();
-    assert_eq!(symptom, "80 of 100 ops ended with an error, against 50 of 100 in calm phases");
+    assert_eq!(symptom, "80 of 100 ops ended with an error, compared with 50 of 100 without faults");
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn ops_that_hang_are_a_symptom() {
     run.writes(50, &[Success, Unknown]).inject();
     assert_eq!(run.symptom(&[(NodeId(2), Duration::from_millis(20)); 4]), None);
     let symptom = run.symptom(&[(NodeId(2), Duration::from_secs(1)); 4]).unwrap();
-    assert_eq!(symptom, "4 of 4 ops took more than 300 ms, against 0 of 100 in calm phases");
+    assert_eq!(symptom, "4 of 4 ops took more than 300 ms, compared with 0 of 100 without faults");
 }
 
 fn effective(fault: Fault, began: Time, healed: Time) -> FaultReport {
@@ -405,7 +405,7 @@ fn deposed_leader_must_be_asked() {
         played.faults.push(effective(partition, run.fault.unwrap(), Time::seconds(seconds)));
         silence(&Layout::of_one_role(3, Ports::starting_at(1), Duration::ZERO), &played, &leaders, &run.log)
     };
-    assert!(doubt(0, 5).unwrap().starts_with("no client asked n1 in the 5.0s"));
+    assert!(doubt(0, 5).unwrap().starts_with("no client sent a request to n1 during the 5.0s"));
     assert_eq!([doubt(1, 5), doubt(0, 1)], [None, None]);
 }
 

@@ -23,6 +23,6 @@ pub(super) fn obstacle(file: &Description, roster: &Roster) -> Option<String> {
     let names_data = |word: &String| word.contains("{data}") || word.contains("HARNESS_DATA");
     let (key, _) = commands.into_iter().find(|(_, words)| words.iter().any(names_data))?;
     Some(format!(
-        "`{key}` uses the data folder, but only `start` and the programs that it starts see a faulty disk"
+        "`{key}` uses the data directory, but only `start` and the programs that it starts see a faulty disk"
     ))
 }

@@ -17,16 +17,16 @@ pub(super) enum Unfit {
     // Included systems.
     #[error(transparent)]
     Unreadable(Box<Error>),
-    /// `hint` is empty, or names the nearest match.
-    #[error("unknown system `{name}`;{hint} known: {known}")]
-    UnknownSystem { name: String, hint: String, known: String },
+    /// `hint` suggests a similar name, or lists the known ones.
+    #[error("unknown system `{name}`; {hint}")]
+    UnknownSystem { name: String, hint: String },
     #[error("system files include each other")]
     IncludeCycle,
-    #[error("{system} has nodes that already run, so it cannot be included; use `addresses` here")]
+    #[error("{system} has external nodes, so it cannot be included; use `addresses` here")]
     IncludesRunning { system: String },
-    #[error("{system} needs a private network, which cannot reach nodes that already run")]
+    #[error("{system} needs a private network, which cannot reach external nodes")]
     PrivateBesideRunning { system: String },
-    #[error("{system} has a `setup` of its own; use `prepare` of a later role instead")]
+    #[error("{system} has its own `setup`; use `prepare` in a later role instead")]
     TwoSetups { system: String },
     #[error("this file and an included one both have a role `{role}`")]
     RoleTwice { role: String },
@@ -50,9 +50,9 @@ pub(super) enum Unfit {
     NoPrimary { primary: NodeId, nodes: usize },
     #[error("it refers to {{{placeholder}}}, but `--nodes` is only {nodes}")]
     NoNode { placeholder: String, nodes: usize },
-    #[error("it refers to {{{placeholder}}}, but the options switch the role `{role}` off")]
+    #[error("it refers to {{{placeholder}}}, but the options disable the role `{role}`")]
     RoleIsOff { placeholder: String, role: String },
-    #[error("`sql` needs a role whose `protocol` or `system` is that of PostgreSQL or MySQL")]
+    #[error("`sql` needs a role whose `protocol` or `system` is PostgreSQL or MySQL")]
     NoDatabase,
     #[error("`on` must name the role that runs the query: {roles}")]
     WhichDatabase { roles: String },

@@ -387,7 +387,7 @@ impl System for Described {
         if roster.timeouts.failover.is_some() && !is_observed {
             let file = &self.file.name;
             return Err(Error::Plan(format!(
-                "{file}: `timeouts.failover` needs the key `leader`, to see a failover"
+                "{file}: `timeouts.failover` needs the key `leader` to detect a failover"
             )));
         }
 

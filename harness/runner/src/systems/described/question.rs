@@ -68,7 +68,7 @@ impl Question {
                     (Ok((200..=299, body)), Some(text)) if !body.contains(text) => {
                         let one_line = itertools::join(body.split_whitespace(), " ");
                         let quote: String = one_line.chars().take(MAX_QUOTE).collect();
-                        format!("`{text}` is not in the answer `{}`", history::printable(&quote))
+                        format!("`{text}` is not in the response `{}`", history::printable(&quote))
                     }
                     (Ok((200..=299, _)), _) => return Some(true),
                     (Ok((status, _)), _) => format!("status {status}"),
@@ -149,6 +149,6 @@ mod tests {
             assert_eq!(answer, expected, "{text}");
         }
         let said = fs::read_to_string(output.path()).unwrap();
-        assert!(said.ends_with("`n1` is not in the answer `leader: n2`\n"), "{said}");
+        assert!(said.ends_with("`n1` is not in the response `leader: n2`\n"), "{said}");
     }
 }

@@ -185,9 +185,11 @@ impl Roster {
         let Some(system) = bundled().into_iter().find(|system| system.name() == name) else {
             let known = catalogue::names();
             let known = known.iter().map(String::as_str).collect_vec();
-            let hint =
-                meant_by(name, &known).map_or_else(String::new, |near| format!(" did you mean `{near}`?"));
-            return Err(Unfit::UnknownSystem { name: name.clone(), hint, known: known.join(", ") });
+            let hint = match meant_by(name, &known) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => format!("known: {}", known.join(", ")),
+            };
+            return Err(Unfit::UnknownSystem { name: name.clone(), hint });
         };
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();

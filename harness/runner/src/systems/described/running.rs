@@ -23,8 +23,8 @@ use crate::settings::plan::Plan;
 const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
 
 /// Why there is no other built-in fault.
-const NOT_OURS: &str =
-    "the harness did not start these nodes; a table [fault.NAME] in a system file can run your own commands";
+const NOT_OURS: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
+     table to a system file";
 
 /// These roles, by name. They are always those of the file itself: an included file cannot have any.
 pub(super) struct RunningRoles(BTreeMap<String, RunningRole>);
@@ -175,7 +175,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
         ("--link-delay", !plan.link_delay.is_zero()),
     ];
     if let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) {
-        return Err(Error::Plan(format!("{flag} is not possible with nodes that already run")));
+        return Err(Error::Plan(format!("{flag} is not supported with external nodes")));
     }
 
     let is_proxied =
@@ -191,14 +191,15 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
             let role = &roster.roles[roster.client_role].spec.name;
             let possible = if has_clients {
                 format!(
-                    "is possible only between the clients and nodes that already run, as in --nemesis \
+                    "is supported only between the clients and external nodes, as in --nemesis \
                      '{kind}:clients->{role}'"
                 )
             } else {
-                "is not possible beside nodes that already run".to_owned()
+                "is not supported together with external nodes".to_owned()
             };
             return Err(Error::Plan(format!(
-                "fault `{kind}` {possible}; for links between nodes, a table [fault.NAME] can run your own commands"
+                "fault `{kind}` {possible}; for links between nodes, add a [fault.NAME] table with your \
+                 own commands"
             )));
         }
     }

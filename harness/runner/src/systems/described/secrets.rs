@@ -25,7 +25,7 @@ pub(super) fn is_secret_option(file: &Description, setting: &str) -> bool {
 pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets) -> Result<Settings, Error> {
     let read = |variable: &str| {
         let value = env::var(variable).map_err(|_| {
-            Error::Plan(format!("{}: the environment variable {variable} is needed, and not set", file.name))
+            Error::Plan(format!("{}: the environment variable {variable} is not set", file.name))
         })?;
         secrets.learn(&value);
         Ok::<_, Error>(value)

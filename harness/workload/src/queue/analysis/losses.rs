@@ -198,7 +198,7 @@ impl<'a> Analysis<'a> {
         let needed = if timeouts.are_used_up { ALL_NEEDED } else { "" };
         match (drain, ending.last_empty) {
             _ if timeouts.excuse == Excuse::Holds => {
-                (None, "; a dequeue or drain whose answer is missing may have taken it".into())
+                (None, "; a dequeue or drain whose response is missing may have taken it".into())
             }
             (Some(drain), _) => {
                 (Some(drain), format!(", not even by {}{needed}", named(&self.attempts[drain])))
@@ -209,8 +209,8 @@ impl<'a> Analysis<'a> {
             (None, None) => {
                 let required = self.queue.empty_for().as_secs();
                 let why = format!(
-                    "; to prove a loss, the history must end with {required} s of empty answers (it has {seconds:.1} s), \
-                     or with a `drain` that begins {when}"
+                    "; to prove a loss, the history must end with {required} s of empty responses (it has \
+                     {seconds:.1} s), or with a `drain` that begins {when}"
                 );
                 (None, why)
             }

@@ -10,8 +10,8 @@ use crate::queue::op::{Op, Ret};
 use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
 
 /// Ends the sentence about a message whose first delivery cannot be in the history. A prefetch would explain it.
-const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue is left that can have taken it; \
-    if clients prefetch messages, switch that off";
+const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue could have taken \
+                                it; if clients prefetch messages, disable prefetching";
 
 /// A message that was delivered, with the op that sent it and two of those that returned it.
 #[derive(Clone, Copy)]

@@ -10,7 +10,7 @@ pub(super) const VERSION_1: &str =
 
 pub(super) fn explain(error: &Error) -> String {
     match error {
-        Error::NoCertificatesPresented => "the caller has sent no certificate".to_owned(),
+        Error::NoCertificatesPresented => "the client sent no certificate".to_owned(),
         Error::InvalidCertificate(why) => format!("the certificate {}", defect(why)),
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
@@ -18,7 +18,7 @@ pub(super) fn explain(error: &Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the server requires a client certificate".to_owned()
         }
-        Error::AlertReceived(alert) => format!("the other side has refused the TLS connection: {alert:?}"),
+        Error::AlertReceived(alert) => format!("the other side rejected the TLS connection: {alert:?}"),
         other => format!("TLS: {other}"),
     }
 }
@@ -31,7 +31,7 @@ fn defect(error: &CertificateError) -> String {
         E::Revoked => "has been revoked",
         // Another authority may have the name of a trusted one.
         E::UnknownIssuer | E::BadSignature | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "is not signed by a trusted authority"
+            "is not signed by a trusted CA"
         }
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
             "is not meant for this use: in extendedKeyUsage, a client needs clientAuth, a server serverAuth, and a \
@@ -43,7 +43,7 @@ fn defect(error: &CertificateError) -> String {
         E::Other(why) => match why.0.downcast_ref() {
             Some(webpki::Error::UnsupportedCertVersion) => VERSION_1,
             Some(webpki::Error::CaUsedAsEndEntity) => {
-                "belongs to an authority (CA:TRUE); use one that a trusted authority has issued"
+                "is a CA certificate (CA:TRUE); use a certificate that a trusted CA has issued"
             }
             _ => return format!("is invalid: {why}"),
         },

@@ -43,7 +43,7 @@ impl Context {
     pub(super) fn new(settings: &Settings, contents: &Contents) -> Result<Context, BadTls> {
         let provider = Arc::new(provider(&settings.cipher_suites)?);
         let versions = versions(&settings.disabled_versions);
-        let no_version = |_| BadTls::new("the flags leave no version of TLS to use");
+        let no_version = |_| BadTls::new("the flags exclude every TLS version");
         let identity = |pair| pem::identity(pair, &provider).map(|own| Arc::new(SingleCertAndKey::from(own)));
         let own = contents.identity.as_ref().map(identity).transpose()?;
         let as_caller = contents.caller_identity.as_ref().map(identity).transpose()?.or(own.clone());
@@ -88,7 +88,7 @@ impl Context {
 
     /// The client's side of a new connection.
     pub(super) fn connect(&self, host: &str, protocols: Protocols) -> io::Result<Box<Session>> {
-        let mut config = self.client.clone().ok_or_else(|| io::Error::other("no authority is trusted"))?;
+        let mut config = self.client.clone().ok_or_else(|| io::Error::other("no CA is trusted"))?;
         config.alpn_protocols = names_of(protocols);
         let name =
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;

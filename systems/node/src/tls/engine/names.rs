@@ -16,7 +16,7 @@ pub(super) fn check(certificate: Option<&CertificateDer<'_>>, settings: &Setting
         return Ok(());
     }
     let certificate = certificate.and_then(|der| EndEntityCert::try_from(der).ok());
-    let certificate = certificate.ok_or("the caller has sent no certificate")?;
+    let certificate = certificate.ok_or("the client sent no certificate")?;
 
     let name = common_name(certificate.subject()).unwrap_or_default();
     if !common_names.is_empty() && !common_names.iter().any(|allowed| is_match(allowed, name)) {

@@ -83,6 +83,6 @@ fn invalid(content: &Content, expected: &str, why: &pem::Error) -> BadTls {
             "contains no {expected} in PEM format; convert DER and PKCS #12 with openssl, and save UTF-16 as UTF-8"
         )),
         // The library's message could quote a part of a key.
-        _ => content.file.error(format_args!("the {expected} is cut off, or is not valid PEM")),
+        _ => content.file.error(format_args!("the {expected} is truncated, or is not valid PEM")),
     }
 }

@@ -69,7 +69,7 @@ impl<V: ?Sized> WithLists<V> {
         let algorithms = provider.signature_verification_algorithms;
         let mut lists = Vec::new();
         if let Some(file) = revoked {
-            let invalid = |why| file.file.error(format_args!("not a revocation list of version 2: {why}"));
+            let invalid = |why| file.file.error(format_args!("not a version 2 revocation list: {why}"));
             for der in pem::revocation_lists(file)? {
                 let content = OwnedCertRevocationList::from_der(&der).map_err(invalid)?.into();
                 lists.push(List { content, der: der.to_vec() });

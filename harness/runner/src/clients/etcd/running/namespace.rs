@@ -158,7 +158,7 @@ impl Namespace {
                 self.notice(&status);
                 Err(root(&status))
             }
-            Err(_elapsed) => Err(format!("no answer within {limit:?}")),
+            Err(_elapsed) => Err(format!("no response within {limit:?}")),
         }
     }
 

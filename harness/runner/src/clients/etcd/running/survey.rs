@@ -34,7 +34,8 @@ fn of_metrics(page: &str) -> Survey {
     }
     if let Some(watches) = metric("etcd_debugging_mvcc_watcher_total").filter(|watches| *watches > 0.0) {
         survey.doubts.push(format!(
-            "open watches: {watches}. One of all keys, such as that of `etcdctl make-mirror`, gets the keys of the run"
+            "open watches: {watches}. A watch on all keys, such as the one of `etcdctl make-mirror`, would \
+             see the test keys"
         ));
     }
     survey

@@ -29,7 +29,7 @@ impl Membership for Members {
     fn remove(&self, cluster: &mut Cluster, node: NodeId, _: Option<NodeId>) -> io::Result<Removed> {
         let deadline = Instant::now() + LEAVE;
         let (mut named, mut is_asked) = (None, false);
-        let mut last = "no other node answers".to_owned();
+        let mut last = "no other node responds".to_owned();
         while Instant::now() < deadline {
             for address in others(cluster, node) {
                 let Some(members) = cluster.wait_for(status(address)) else { continue };
@@ -83,7 +83,7 @@ impl Membership for Members {
             cluster.slots.doubtful.remove(&node);
         }
         if !cluster.slots.is_empty(node) {
-            cluster.slots.doubts.push(format!("{node} was asked to leave, and has not left in time"));
+            cluster.slots.doubts.push(format!("{node} was asked to leave, but did not leave in time"));
             return Ok((None, Vec::new()));
         }
         cluster.slots.empty.remove(&node);

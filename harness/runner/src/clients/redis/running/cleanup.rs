@@ -43,7 +43,7 @@ async fn delete_keys_at(address: SocketAddr, login: &Login, prefix: &str) -> Res
     loop {
         let scan = ["SCAN".into(), cursor, "MATCH".into(), pattern.clone(), "COUNT".into(), "1000".into()];
         let page = page(&session.call(&scan).await?);
-        let (next, keys) = page.ok_or("the answer to SCAN is not a cursor and a list")?;
+        let (next, keys) = page.ok_or("the response to SCAN is not a cursor and a list")?;
         session.delete(&keys).await?;
         if next == "0" {
             return Ok(true);

@@ -24,7 +24,7 @@ pub(in crate::clients::redis) async fn survey(login: &Login, node: Surveyed) -> 
 
     for (command, what) in OF_MODULES.iter().filter(|_| info.get("module").is_some()) {
         if matches!(session.call(&words(command)).await, Ok(Reply::List(found)) if !found.is_empty()) {
-            survey.doubts.push(format!("it has {what}, which may act on the keys of the run"));
+            survey.doubts.push(format!("it has {what}, which may act on the test keys"));
         }
     }
 
@@ -44,7 +44,7 @@ fn lack_of_memory(info: &Fields) -> Option<String> {
     let limit = info.number("maxmemory").filter(|limit| *limit > 0)?;
     let free = limit.saturating_sub(info.number("used_memory")?);
     let effect = match info.get("maxmemory_policy")? {
-        "noeviction" => "the writes of others could fail".to_owned(),
+        "noeviction" => "other clients' writes could fail".to_owned(),
         policy => format!("{policy} could evict other keys"),
     };
     (free < u64::from(MIN_FREE_BYTES))
@@ -64,7 +64,7 @@ async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str
 
     let database: u64 = database.parse().unwrap_or_default();
     let channels = texts(session, &format!("PUBSUB CHANNELS __keyevent@{database}__:*")).await;
-    let remedy = "would be told of the keys of the run; use another";
+    let remedy = "would be notified about the test keys; use another";
     for channel in channels.iter().flatten() {
         survey.hazards.push(format!("the subscribers of `{channel}` {remedy} database"));
     }
@@ -73,9 +73,10 @@ async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str
             .hazards
             .push(format!("`notify-keyspace-events` is on, and subscribers of a pattern {remedy} server"));
     } else if patterns > 0 || channels.is_none() {
-        survey
-            .doubts
-            .push("it has subscribers, and this user cannot see whether they are told of keys".to_owned());
+        survey.doubts.push(
+            "it has subscribers, and this user cannot see whether they receive keyspace notifications"
+                .to_owned(),
+        );
     }
 }
 

@@ -270,8 +270,6 @@ fn answer_to_another_request_is_invalid() {
             .to_string()
     };
     assert_eq!(understood(register::Op::Read, reply.clone()), "asked for `k1`, got `k2`");
-    assert!(understood(register::Op::Write(1), reply.clone()).starts_with("a put was asked for"));
-    assert!(
-        understood(register::Op::Cas { from: 1, to: 2 }, reply).starts_with("a transaction was asked for")
-    );
+    assert!(understood(register::Op::Write(1), reply.clone()).starts_with("expected a put"));
+    assert!(understood(register::Op::Cas { from: 1, to: 2 }, reply).starts_with("expected a transaction"));
 }
