@@ -38,7 +38,7 @@ fn final_reads_make_a_set_or_a_counter_eventual() {
             assert_checks(&ending_with(stale, field), "", 1, "A final read");
             assert_checks(&ending_with(whole, field), &format!("--model {strict}"), 1, "verdict: invalid");
             assert_checks(&ending_with(whole, field), "--online", 0, "it has final reads");
-            assert_checks(&ending_with(whole, field), &format!("--initial {stale}"), 2, "it has final reads");
+            assert_checks(&ending_with(whole, field), &format!("--initial {stale}"), 2, "It has final reads");
         }
         assert_checks(&ending_with(whole, ":final? false"), "", 1, "verdict: invalid");
     }

@@ -4,6 +4,10 @@
 //! any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite` and review the difference.
 //! No transcript starts a cluster: summaries of real runs are rendered from the results in `stored/`.
 
+mod arguments;
+mod bad_input;
+mod crash;
+mod help;
 mod series;
 mod summaries;
 
@@ -21,11 +25,17 @@ const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/transcri
 pub(crate) struct Transcript {
     directory: TempDir,
     text: String,
+    records_stderr: bool,
 }
 
 impl Transcript {
     pub(crate) fn new() -> Transcript {
-        Transcript { directory: tempfile::tempdir().unwrap(), text: String::new() }
+        Transcript { directory: tempfile::tempdir().unwrap(), text: String::new(), records_stderr: true }
+    }
+
+    /// Leaves out standard error, for commands whose progress lines depend on the speed of the machine.
+    pub(crate) fn hide_progress(&mut self) {
+        self.records_stderr = false;
     }
 
     /// The working directory of the commands.
@@ -50,7 +60,9 @@ impl Transcript {
         let output = harness.output().unwrap();
 
         writeln!(self.text, "$ harness {arguments}").unwrap();
-        self.text += &String::from_utf8_lossy(&output.stderr);
+        if self.records_stderr {
+            self.text += &String::from_utf8_lossy(&output.stderr);
+        }
         self.text += &String::from_utf8_lossy(&output.stdout);
         if !output.status.success() {
             writeln!(self.text, "[exit code {}]", output.status.code().unwrap()).unwrap();
