@@ -170,7 +170,7 @@ fn reader_refuses_every_breach_of_the_rules() {
     let node = after(r#"{"index":1,"time":5,"process":0,"type":"ok","f":"bump","value":3,"node":"n2"}"#);
     assert_eq!(node, "line 2 has node n2, but the op that it ends (index 0) has n1");
     let f = after(r#"{"index":1,"time":5,"process":1,"type":"invoke","f":"drop","value":3}"#);
-    assert_eq!(f, "line 2 cannot be understood: unknown f `drop`: this model knows bump");
+    assert_eq!(f, "line 2 cannot be understood: unknown f `drop`: this model supports bump");
     let value = after(r#"{"index":1,"time":5,"process":1,"type":"invoke","f":"bump","value":"three"}"#);
     assert_eq!(value, "line 2 cannot be understood: the value of `bump` must be a number, found \"three\"");
     let process = after(r#"{"index":1,"time":5,"process":"nemisis","type":"info","f":"kill","value":3}"#);

@@ -162,6 +162,6 @@ mod tests {
         };
         assert!(error("fault = 'drain'\npace = 'stuck'").starts_with("fault `drain` has no field `pace`"));
         assert!(error("fault = 'isolat'").ends_with(", isolate, drain"));
-        assert!(error("fault = 'drain'\nnodes = 'leader'").starts_with("the leader of `app` is not known"));
+        assert!(error("fault = 'drain'\nnodes = 'leader'").starts_with("the leader of `app` is unknown"));
     }
 }

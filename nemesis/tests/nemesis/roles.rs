@@ -114,7 +114,7 @@ fn steps_name_roles() {
 fn wrong_target_is_refused_with_its_line() {
     for (nodes, expected) in [
         ("cache.one", "line 5: unknown role `cache`; known: db, store, proxy"),
-        ("store.leader", "line 5: the leader of `store` is not known"),
+        ("store.leader", "line 5: the leader of `store` is unknown"),
         ("all-roles.leader", "line 5: `all-roles` has no leader"),
         ("db.half", "line 5: unknown nodes `db.half`"),
         ("proxy.one", "line 5: the role `proxy` does not allow the fault `kill`"),

@@ -67,7 +67,7 @@ fn op_that_cannot_be_sent_is_refused() {
     for (ops, said) in [
         ("op.a.request = 'GET /{cookie.id}'", "only with a [login] table, or with `cookies = true`"),
         ("op.a.request = 'GET /{login.id}'", "the file has no [login] table"),
-        ("op.a = { request = 'POST /', body.query = '{user{id}}' }", "as in GraphQL, { id }"),
+        ("op.a = { request = 'POST /', body.query = '{user{id}}' }", "as in GraphQL, write { id }"),
         ("op.a.steps = [{ request = 'GET /{id}', take.id = 'id' }]", "unknown argument `id`"),
         ("op.a.steps = [{ request = 'GET /', taek = 1 }]", "did you mean `take`?"),
         ("op.a = { fail = [409], steps = [{ request = 'GET /' }] }", "`fail` belongs in each step"),

@@ -30,7 +30,7 @@ async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
         (&3.into(), &1.into(), &file.into())
     );
     let past = server.run("query mails --as-of 3", "");
-    assert_eq!(past.stderr, b"as of position 3; 0 events applied for this answer\n");
+    assert_eq!(past.stderr, b"as of position 3; 0 events applied for this query\n");
 
     std::fs::write(file, "damaged").unwrap();
     assert!(server.answer("projection snapshots mails").ends_with("(unusable: it is truncated)"));
