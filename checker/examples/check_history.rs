@@ -19,7 +19,7 @@ const LOST_WRITE: &str = r#"
 fn main() -> Result<(), ReadError> {
     let history = Reader::<_, Op>::new(LOST_WRITE.as_bytes()).read_all()?;
     match register::register().check(&history, &Budget::default()) {
-        Verdict::Valid { .. } => println!("valid: some order of the ops explains all answers"),
+        Verdict::Valid { .. } => println!("valid: some order of the ops explains all results"),
         Verdict::Invalid { witness } => println!("invalid: {}", witness.sentence),
         Verdict::Unknown { why } => println!("unknown: {why:?}"),
     }

@@ -29,7 +29,7 @@ pub enum NotALinearization {
     #[error("the op of index {0} is listed after one that began only when it had ended")]
     OutOfOrder(u64),
     /// The model gives another answer.
-    #[error("the op of index {0} cannot have given its answer there")]
+    #[error("the op of index {0} cannot have returned its result there")]
     WrongAnswer(u64),
 }
 

@@ -15,6 +15,8 @@ use crate::verdict::{By, Witness, WitnessOp};
 pub struct IsolationAnomaly {
     /// The name that Adya and Elle use, such as `G-single`.
     pub label: String,
+    /// The isolation level that was checked, such as `serializable`.
+    pub level: Option<String>,
     /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
     pub cycles: Vec<Vec<Dependency>>,
     /// The fact that a proof by cases starts from. The first dependency of each cycle is then an assumption.

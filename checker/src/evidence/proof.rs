@@ -54,7 +54,7 @@ fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     let names = history.attempts.iter().map(|attempt| attempt.op.ask().f);
     let mut names = names.take_while(|f| ["append", "read", "delete", "set-metadata"].contains(&f.as_str()));
     let change = names.find(|f| f == "delete" || f == "set-metadata")?;
-    Some(format!("`{change}` can hide events, and no read of `{ALL}` was answered, which shows them"))
+    Some(format!("`{change}` can hide events, and no read of `{ALL}`, which shows them, returned"))
 }
 
 /// Which sorts of ops there are.
@@ -111,9 +111,9 @@ impl Tally {
         } else if !acknowledged.any && !refused.any {
             "no op was acknowledged"
         } else if asked.read && !acknowledged.read {
-            if refused.read { "no read returned any data" } else { "no read was answered" }
+            if refused.read { "no read returned any data" } else { "no read returned" }
         } else if asked.write && !acknowledged.write {
-            if refused.write { "every write that was answered was refused" } else { "no write was answered" }
+            if refused.write { "every write that returned was rejected" } else { "no write returned" }
         } else if !asked.read && !asked.write {
             "no op reads or writes any data"
         } else {
@@ -352,9 +352,9 @@ mod tests {
         let then = |done: &str, other: &str, end: &str| {
             reason(&format!("0 txn {done}\n0 ! {done}\n0 txn {other}\n0 {end}"))
         };
-        assert_eq!(then(read, write, "x"), "nothing to check: no write was answered");
-        assert_eq!(then(read, both, "?"), "nothing to check: no write was answered");
-        assert_eq!(then(write, both, "x"), "nothing to check: no read was answered");
+        assert_eq!(then(read, write, "x"), "nothing to check: no write returned");
+        assert_eq!(then(read, both, "?"), "nothing to check: no write returned");
+        assert_eq!(then(write, both, "x"), "nothing to check: no read returned");
         assert_eq!(then("[]", "[]", "x"), "nothing to check: no op reads or writes any data");
         assert_eq!(then(both, write, "x"), "");
         assert_eq!(then(read, read, "x"), "");
@@ -431,8 +431,8 @@ mod tests {
     fn unproven_without_acknowledged_ops_of_each_sort() {
         assert_eq!(reason_for(&[]), "nothing to check: the history has no op of any client");
         assert_eq!(reason_for(&[Wrote(false), Read(false)]), "nothing to check: no op was acknowledged");
-        assert_eq!(reason_for(&[Wrote(false), Read(true)]), "nothing to check: no write was answered");
-        assert_eq!(reason_for(&[Wrote(true), Read(false)]), "nothing to check: no read was answered");
+        assert_eq!(reason_for(&[Wrote(false), Read(true)]), "nothing to check: no write returned");
+        assert_eq!(reason_for(&[Wrote(true), Read(false)]), "nothing to check: no read returned");
         assert_eq!(reason_for(&[Wrote(true), Read(true)]), "");
         assert_eq!(reason_for(&[Read(true)]), "", "clients asked for no write");
     }

@@ -26,7 +26,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
     pub(super) fn bare_witness(&self, by: By, refutation: &Refutation<M::State>) -> Witness {
         let Refutation { stuck, bad, .. } = *refutation;
         Witness {
-            sentence: format!("no order explains all answers up to index {bad}"),
+            sentence: format!("no order explains all results up to index {bad}"),
             key: self.key.cloned(),
             by,
             prefix_ends: bad,

@@ -202,9 +202,9 @@ fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
     let asked: Vec<&Attempted> = history.attempts.iter().filter(|attempt| attempt.op == Op::Losses).collect();
     let told: Vec<&Ret> = asked.iter().filter_map(|attempt| attempt.ret()).collect();
     let why = if told.is_empty() && !asked.is_empty() {
-        "no `losses` was answered, so it is not checked how many adds are lost"
+        "no `losses` returned, so the number of lost adds was not checked"
     } else if told.windows(2).any(|pair| pair[0] != pair[1]) {
-        "`losses` has different answers, and only the last one is checked: ask once, after the last reads"
+        "`losses` returned different results, and only the last one is checked: call it once, after the last reads"
     } else {
         return None;
     };
@@ -365,9 +365,9 @@ fn check_count<'a>(
     lost.sort_by_key(|add| add.invoked.index);
     let (all, known) = (missing.lost.len() as u64, lost.len() as u64);
     let sentence = if window == 0 && all > 0 {
-        format!("{all} answered writes are lost, and none may be")
+        format!("{all} acknowledged writes were lost, but none may be")
     } else if writes < known {
-        format!("{known} answered writes of processes that still run are lost, and {writes} were counted")
+        format!("{known} writes that running processes had acknowledged were lost, and {writes} were counted")
     } else if writes > all + missing.unknown {
         let open = missing.unknown;
         format!(

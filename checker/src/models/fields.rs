@@ -24,7 +24,7 @@ pub(super) fn no_result(op: &impl Operation, answered: &Answered) -> Result<(), 
 pub(super) fn answer_in_value(f: &str, answered: &Answered) -> Result<(), Unreadable> {
     match &answered.result {
         Some(result) if !only_confirms(result) && *result != answered.value => {
-            Err(bad("result", f, "true or absent (the answer belongs in `value`)", result))
+            Err(bad("result", f, "true or absent (the result belongs in `value`)", result))
         }
         _ => Ok(()),
     }

@@ -388,7 +388,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
             && position < after
         {
             let sentence = format!(
-                "a query for a state after position {after} was answered with position {position} (index {line})"
+                "a query for a state after position {after} returned position {position} (index {line})"
             );
             return Err(Clash { sentence, ops: vec![number] });
         }
@@ -397,14 +397,14 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
             before.checked_sub(1).map(|last| shown[last]).filter(|seen| seen.1 > position)
         {
             let sentence = format!(
-                "the balance at position {position} (index {line}) is older than position {known}, which an answer had shown before (index {})",
+                "the balance at position {position} (index {line}) is older than position {known}, which an earlier response had shown (index {})",
                 index(&spans[by])
             );
             return Err(Clash { sentence, ops: vec![by, number] });
         }
         if let Some((from, by, event)) = latest.filter(|(from, ..)| *from > line) {
             let sentence = format!(
-                "an answer includes position {position} (index {line}), and with it transfer {event}, which began later (index {from})"
+                "a response includes position {position} (index {line}), and with it transfer {event}, which began later (index {from})"
             );
             return Err(Clash { sentence, ops: vec![number, by] });
         }
@@ -553,7 +553,7 @@ mod tests {
             invented
         );
         let future =
-            "an answer includes position 7 (index 5), and with it transfer 3, which began later (index 6)";
+            "a response includes position 7 (index 5), and with it transfer 3, which began later (index 6)";
         assert_eq!(
             of(&|now| {
                 now.balance("b", 60, 7).transfer(3, Some(7));
@@ -564,7 +564,7 @@ mod tests {
 
     #[test]
     fn what_an_answer_has_shown_stays() {
-        let older = "the balance at position 4 (index 5) is older than position 5, which an answer had shown before (index 3)";
+        let older = "the balance at position 4 (index 5) is older than position 5, which an earlier response had shown (index 3)";
         let of = |position| {
             let mut recorder = Recorder::new();
             recorder.transfer(1, None).balance("a", -10, 5).balance("b", 10, position).sentence()
@@ -585,7 +585,7 @@ mod tests {
         let mut recorder = Recorder::new();
         let query = Op::Query { after: Some(9) };
         recorder.op("b", query, Some(Ret::Balance { balance: 0, position: 8 }));
-        let sentence = "a query for a state after position 9 was answered with position 8 (index 1)";
+        let sentence = "a query for a state after position 9 returned position 8 (index 1)";
         assert_eq!(recorder.sentence(), sentence);
     }
 

@@ -160,7 +160,7 @@ struct Seen {
     end: u64,
 }
 
-/// Whether some order of these ops explains all answers, starting with one of these contents.
+/// Whether some order of these ops explains all results, starting with one of these contents.
 fn explainable(ops: &[Seen], initial: &BTreeSet<Content>) -> bool {
     let answers = ops.iter().enumerate().filter(|(_, op)| op.answer.is_some());
     let wanted = answers.fold(0_u64, |wanted, (number, _)| wanted | 1 << number);

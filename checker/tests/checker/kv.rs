@@ -59,11 +59,11 @@ fn contradictions_are_explained_in_one_sentence() {
     );
     assert_eq!(
         sentence(&[A, B, get(r#""ba""#)]),
-        r#"process 3 got "ba" (index 5), but process 0's append of "a" (index 1) was acknowledged before process 1's append of "b" (index 3) began, so its text must come first"#
+        r#"process 3 got "ba" (index 5), but process 0's append of "a" (index 1) was acknowledged before process 1's append of "b" (index 3) began, so its string must come first"#
     );
     assert_eq!(
         sentence(&[A, get(r#""ax""#)]),
-        r#"process 3 got "ax" (index 3), but no op tried to write a text that it ends with; last known before: process 0's append of "a" (index 1) was acknowledged"#
+        r#"process 3 got "ax" (index 3), but no op tried to write a string that it ends with; last known before: process 0's append of "a" (index 1) was acknowledged"#
     );
     assert_eq!(
         sentence(&[A, get(r#""aa""#)]),

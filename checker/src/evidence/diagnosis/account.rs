@@ -92,10 +92,8 @@ impl<O: Operation> Evidence<'_, O> {
         let label = isolation.map_or("lost", |isolation| &isolation.label);
         let sentence = witness.sentence.strip_prefix(&format!("{label}: ")).unwrap_or(&witness.sentence);
         synopsis.add_sentence(&self.names.with_clients(sentence, witness));
-        if isolation.is_some_and(|isolation| isolation.premise.is_none() && !isolation.cycles.is_empty()) {
-            synopsis.add_sentence(
-                "These dependencies form a cycle, so no order of the transactions satisfies them all.",
-            );
+        if let Some(conclusion) = isolation.and_then(conclusion_of_isolation) {
+            synopsis.add_sentence(&conclusion);
         }
 
         Account { synopsis, ops: witness.clone(), clock: self.clock_for(witness) }
@@ -225,6 +223,14 @@ fn headline_of_isolation(anomaly: &IsolationAnomaly) -> String {
         _ => "cycle of transactions",
     };
     format!("{name} ({label})")
+}
+
+/// Says why the transactions contradict each other, and which level that violates.
+fn conclusion_of_isolation(anomaly: &IsolationAnomaly) -> Option<String> {
+    let level = anomaly.level.as_ref()?;
+    let is_single_cycle = anomaly.premise.is_none() && !anomaly.cycles.is_empty();
+    let subject = if is_single_cycle { "These dependencies form a cycle, which" } else { "That" };
+    Some(format!("{subject} violates the isolation level {level}."))
 }
 
 /// Says how an operation in a timeline ended. `end` is the moment of its last line.

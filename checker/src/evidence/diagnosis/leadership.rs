@@ -68,7 +68,7 @@ impl Leadership {
         let mut sentence = match (current, own, past.last()) {
             (Some(current), ..) if leader == node => {
                 format!(
-                    "{} answered as the leader, which it had been since {}",
+                    "{} responded as the leader, which it had been since {}",
                     current.leader,
                     clock.time(current.from)
                 )
@@ -82,7 +82,7 @@ impl Leadership {
                 )
             }
             (Some(current), ..) => {
-                let asked = node.map_or_else(String::new, |node| format!(", and {node} answered"));
+                let asked = node.map_or_else(String::new, |node| format!(", and {node} responded"));
                 format!("{} had been the leader since {}{asked}", current.leader, clock.time(current.from))
             }
             (None, _, Some(last)) => {

@@ -243,7 +243,7 @@ impl Diagnosis {
     }
 
     /// The operations that the [synopsis](Diagnosis::synopsis) describes. They may not be those of the checker's witness.
-    pub fn described_ops(&self) -> Option<&Witness> {
+    pub(crate) fn described_ops(&self) -> Option<&Witness> {
         self.accounts.first().map(|account| &account.ops)
     }
 

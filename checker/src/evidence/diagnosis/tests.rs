@@ -200,8 +200,8 @@ fn leader_is_described_as_it_was_observed() {
     let mut history = script("write 1, write 2, read 1").history::<register::Op>();
     history.attempts[2].node = Some(NodeId(1));
     for (seen, sentence) in [
-        (&[(0, 1)][..], "n1 answered as the leader, which it had been since 0.000 s"),
-        (&[(0, 2)], "n2 had been the leader since 0.000 s, and n1 answered"),
+        (&[(0, 1)][..], "n1 responded as the leader, which it had been since 0.000 s"),
+        (&[(0, 2)], "n2 had been the leader since 0.000 s, and n1 responded"),
         (&[(0, 1), (5, 0), (7, 2)], "n1 had been deposed: it led until 5.000 s, and n2 since 7.000 s"),
         (
             &[(0, 2), (5, 0), (22, 1)],

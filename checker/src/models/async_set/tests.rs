@@ -80,7 +80,7 @@ fn survivors_are_the_first_elements() {
 fn count_fits_the_missing_adds() {
     let ops =
         |writes| [add(0, 1), add(10, 2), (20, "", "add", json!(3)), read(900, &[]), losses(950, writes, 0)];
-    let said = "2 answered writes of processes that still run are lost, and 1 were counted (index 9); the first missing one is 1 (index 1)";
+    let said = "2 writes that running processes had acknowledged were lost, and 1 were counted (index 9); the first missing one is 1 (index 1)";
     assert_eq!(sentence(&ops(1)), said);
     assert_eq!(sentence(&ops(2)), "valid");
     assert_eq!(sentence(&ops(3)), "valid", "the client did not get every answer");
@@ -95,7 +95,7 @@ fn ended_process_need_not_count() {
     let ops = |last| [add(0, 1), kill.clone(), add(last, 2), read(900, &[]), losses(950, 1, 1)];
     assert_eq!(sentence(&ops(30)), "valid");
     let ops = |fault| [add(0, 1), fault, add(30, 2), read(900, &[]), losses(950, 0, 1)];
-    let said = "1 answered writes of processes that still run are lost, and 0 were counted (index 8); the first missing one is 2 (index 4)";
+    let said = "1 writes that running processes had acknowledged were lost, and 0 were counted (index 8); the first missing one is 2 (index 4)";
     assert_eq!(sentence(&ops(kill)), said);
     let restart = |time, f| (time, "n1", f, json!({ "nodes": ["n1"] }));
     let ops =

@@ -73,7 +73,7 @@ fn statement(span: &Span<'_, Op>) -> String {
             format!("process {process} read {}{from} {}", shown(balances), index(span))
         }
         Some(Ret::Moved(true)) => format!("{} was acknowledged", op_name(span)),
-        Some(Ret::Moved(false)) => format!("{} was refused for lack of money", op_name(span)),
+        Some(Ret::Moved(false)) => format!("{} was rejected for insufficient funds", op_name(span)),
         None => format!("{} began", op_name(span)),
     }
 }

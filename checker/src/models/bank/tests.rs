@@ -165,7 +165,7 @@ fn refusal_is_checked() {
     assert_eq!(asked(3, false), "valid");
     assert_eq!(
         asked(2, false),
-        "process 0's transfer of 2 from 0 to 1 (index 1) was refused for lack of money, which no order of \
+        "process 0's transfer of 2 from 0 to 1 (index 1) was rejected for insufficient funds, which no order of \
          the ops can explain"
     );
     assert!(asked(3, true).starts_with("process 0's transfer of 3 from 0 to 1 (index 1) was acknowledged"));

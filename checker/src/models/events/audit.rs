@@ -37,5 +37,5 @@ fn misplaced(attempt: &Attempt<Op, Ret>) -> Option<String> {
     }
     let (Ret::Events(events) | Ret::Followed { events, .. }) = attempt.ret()? else { return None };
     let other = events.iter().filter_map(|seen| seen.stream.as_ref()).find(|stream| *stream != key)?;
-    Some(format!("reads {key}, and its answer names the stream {other}"))
+    Some(format!("reads {key}, and its response names the stream {other}"))
 }

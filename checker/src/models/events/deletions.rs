@@ -106,7 +106,7 @@ impl<'a> Deletions<'a> {
         } else {
             let state = stream.states_from(from).next().unwrap_or_default();
             format!(
-                "an answer about {key} (index {at}) fits no state of it from position {from} on; there, {}",
+                "a response about {key} (index {at}) fits no state of it from position {from} on; there, {}",
                 described(&state)
             )
         };
@@ -290,17 +290,17 @@ mod tests {
             (
                 4,
                 read(&[seen(1, 0, 1, ""), seen(2, 1, 2, "")]),
-                "an answer about k (index 9) fits no state of it from position 3 on; there, it was deleted",
+                "a response about k (index 9) fits no state of it from position 3 on; there, it was deleted",
             ),
             (
                 10,
                 read(&[seen(1, 0, 1, ""), seen(2, 1, 2, ""), seen(5, 2, 4, ""), seen(6, 3, 5, "")]),
-                "an answer about k (index 21) fits no state of it from position 6 on; there, its visible revisions were 2 to 3",
+                "a response about k (index 21) fits no state of it from position 6 on; there, its visible revisions were 2 to 3",
             ),
             (
                 12,
                 read(&[seen(5, 2, 4, ""), seen(6, 3, 5, "")]),
-                "an answer about k (index 25) fits no state of it from position 7 on; there, its visible revisions were 3 to 3",
+                "a response about k (index 25) fits no state of it from position 7 on; there, its visible revisions were 3 to 3",
             ),
             (
                 6,
@@ -310,7 +310,7 @@ mod tests {
             (
                 9,
                 (append(8, Expected::Exactly(3)), Ret::Refused { last: Some(3) }),
-                "an answer about k (index 19) fits no state of it from position 6 on; there, its visible revisions were 2 to 3",
+                "a response about k (index 19) fits no state of it from position 6 on; there, its visible revisions were 2 to 3",
             ),
         ] {
             let mut ops = valid();
@@ -424,7 +424,7 @@ mod tests {
     #[test]
     fn unproven_without_read_of_all_events() {
         let reason = |ops| unproven(&history(after_deletion(ops))).unwrap_or_default();
-        let expected = "`delete` can hide events, and no read of `$all` was answered, which shows them";
+        let expected = "`delete` can hide events, and no read of `$all`, which shows them, returned";
         assert_eq!(reason(vec![("k", read(&[]))]), expected);
         assert_eq!(reason(vec![read_all(&[])]), "");
     }

@@ -4,7 +4,7 @@
 //! of states: a read whose last event has revision r, in those from the position of r to the one before the
 //! position of r + 1. Each op is assigned the first state that its answer allows, and that is not before the
 //! state of any op that ended before it began. If there is no such state, the answers contradict each other.
-//! If there is one for every op, the ops sorted by state are an order that explains all answers.
+//! If there is one for every op, the ops sorted by state are an order that explains all results.
 //!
 //! Answers about a stream that clients delete, or whose metadata they set, are explained by `deletions`.
 
@@ -112,7 +112,7 @@ fn appends(spans: &[Span<'_, Op>], facts: &Facts<'_>) -> Result<(), Clash> {
         };
         if attempts().all(is_refused) {
             let sentence = format!(
-                "event {} is in {} (index {}), though its append was refused (index {})",
+                "event {} is in {} (index {}), though its append was rejected (index {})",
                 asked.events[0],
                 asked.stream,
                 index(&spans[first.by]),
@@ -193,7 +193,7 @@ fn states(
                 let shown =
                     last.map_or_else(|| "no event".to_owned(), |last| format!("last revision {last}"));
                 let sentence = format!(
-                    "an append to {stream} expected {} and was refused, though the stream had {shown} (index {})",
+                    "an append to {stream} expected {} and was rejected, though the stream had {shown} (index {})",
                     expected.value(),
                     index(span)
                 );

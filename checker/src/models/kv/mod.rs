@@ -238,7 +238,7 @@ impl Model for Kv {
     fn show(&self, state: &Text) -> String {
         match state {
             Text::Known(text) => explain::shown(text),
-            Text::Unseen => "a text that no get returned".to_owned(),
+            Text::Unseen => "a string that no get returned".to_owned(),
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) fn evidence(
     let witness = witness_of(format!("{}: {sentence}", anomaly.kind.name()), &names);
 
     let mut data = IsolationAnomaly::new(anomaly.kind.name());
+    data.level = Some(level.to_string());
     data.cycles = names.cycles;
     data.premise = names.premise;
     data.can_follow_from_missed_write = anomaly.kind.can_follow_from_missed_write();
