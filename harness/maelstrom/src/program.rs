@@ -28,7 +28,7 @@ impl Program {
             .map_err(|error| wrong(&error.to_string()))?;
         if !path.is_file() {
             return Err(wrong(if path.is_dir() {
-                "this is a folder, not a program"
+                "this is a directory, not a program"
             } else {
                 "there is no such file"
             }));

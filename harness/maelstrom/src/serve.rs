@@ -38,7 +38,7 @@ pub(crate) struct ServeArgs {
 
 pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, Refusal> {
     let store = fs::canonicalize(out).map_err(|error| {
-        Refusal::wrong(format_args!("--out {}: {error}; a test creates this folder", out.display()))
+        Refusal::wrong(format_args!("--out {}: {error}; a test creates this directory", out.display()))
     })?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;

@@ -10,15 +10,15 @@ crate::bugs! {
         => "a read of a value that is gone later";
     AnswerWritesAtOnce "answer-writes-at-once":
         "writes are acknowledged before the replicas have them"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D3)
     AnswerAfterMajority "answer-after-majority":
         "writes wait only for a majority of the replicas, but any replica can become the primary"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D1)
     IgnoreMapVersion "ignore-map-version":
         "messages are accepted although their sender knows a newer map"
-        => "an answer of a primary that was replaced";
+        => "a response from a replaced primary";
     /// (D2)
     IgnoreSince "ignore-since":
         "a replica accepts records from an earlier period in which the same node was primary"
@@ -34,15 +34,15 @@ crate::bugs! {
     /// (D5)
     KeepTail "keep-tail":
         "a new primary does not send the records that it had not applied yet"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D4)
     RequireAfterProposal "require-after-proposal":
         "writes wait for a new node only once it is proposed as a member"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D4)
     ForgetProposed "forget-proposed":
         "writes do not wait for a new node while it is proposed as a member"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D4)
     ProposeEarly "propose-early":
         "a new node is proposed as a member before it has acknowledged its copy"
@@ -50,11 +50,11 @@ crate::bugs! {
     /// (D4)
     ReuseCopy "reuse-copy":
         "after a failed proposal, a node is proposed as a member again without a new copy"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (D4)
     ApplyDuringCopy "apply-during-copy":
         "a new node applies records while its copy is incomplete, and the rest of the copy replaces them"
-        => "an answered write that is lost";
+        => "a lost acknowledged write";
     /// (C3)
     AddRestarted "add-restarted":
         "a late proposal adds a node whose process has restarted since, without the copy"

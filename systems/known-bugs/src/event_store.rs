@@ -76,7 +76,7 @@ crate::bugs! {
         => "an event that is never emitted";
     AsOfIncludesNext "as-of-includes-next":
         "a historical query includes the next event"
-        => "an answer from another position";
+        => "a response from another position";
     ReplacedTooEarly "replaced-too-early":
         "a new version of a projection emits events from its creation on, while the old one still does"
         => "an event that is emitted twice";

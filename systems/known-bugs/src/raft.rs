@@ -58,11 +58,11 @@ crate::bugs! {
         => "a lost write";
     /// (§8). It also skips check-quorum: otherwise the leader would step down before it could answer many stale reads.
     SkipReadQuorum "skip-read-quorum" "R13":
-        "a leader answers reads without confirming with a quorum that it still leads"
+        "a leader serves reads without confirming with a quorum that it is still the leader"
         => "a stale read";
     /// (§8)
     ReadBeforeOwnCommit "read-before-own-commit" "R14":
-        "a new leader answers reads before it knows the commit index"
+        "a new leader serves reads before it knows the commit index"
         => "a stale read";
     /// (dissertation §6.4)
     ReuseReadRound "reuse-read-round" "R15":
@@ -93,7 +93,7 @@ crate::bugs! {
         => "a lost write";
     /// (§5.3)
     ExecuteBeforeCommit "execute-before-commit" "R33":
-        "a leader applies and answers writes before they are committed"
+        "a leader applies and acknowledges writes before they are committed"
         => "a lost write";
     FailInDoubt "fail-in-doubt" "R34":
         "a client is told that its write failed when the outcome is unknown"

@@ -230,7 +230,7 @@ pub enum JoinError {
     #[error(transparent)]
     Place(#[from] Misplaced),
     /// The running cluster does not add this node.
-    #[error("the cluster refused to add a node at {url}: {why}")]
+    #[error("the cluster rejected a new node at {url}: {why}")]
     Refused {
         /// The address of this node.
         url: String,

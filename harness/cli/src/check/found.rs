@@ -262,7 +262,7 @@ pub(super) fn the_model(name: &str) -> String {
 pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String> {
     let mut notes = remarks.notes;
     if args.semantics.chosen().is_some() && !remarks.has_ambiguous_lines {
-        let why = "it concerns only refused compare-and-sets and reads of nil in Jepsen's formats, and there are none";
+        let why = "it concerns only failed compare-and-sets and reads of nil in Jepsen's formats, and there are none";
         notes.push(format!("--semantics had no effect: {why}"));
     }
     if args.time_unit.is_some() && !remarks.has_times {

@@ -28,7 +28,7 @@ pub(super) fn check_paths(paths: &[PathBuf], flags: &str) -> String {
     words.extend(flags.split_whitespace().map(OsString::from));
     let Command::Check(args) = Harness::parse_from_words(&words).unwrap().command else { unreachable!() };
     match check_files(&args.files, &args, &Budget::default()) {
-        Ok(checked) => report::text("history", &checked),
+        Ok(checked) => report::details(&checked) + &report::terminal_summary("history", &checked).to_string(),
         Err(error) => error.why().to_owned(),
     }
 }

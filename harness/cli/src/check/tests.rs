@@ -44,7 +44,8 @@ fn jepsen_log_is_read_with_either_logger() {
                 writeln!(log, "{prefix}{line}\n\tat jepsen.util$real_pmap.invoke(util.clj:70)").unwrap();
             }
             let output = check(&[log], "");
-            assert_contains(&output, "3 ops in 7 lines");
+            assert_contains(&output, "checked 3 operations");
+            assert_contains(&output, "history, 7 lines");
             assert_contains(&output, "verdict: invalid");
         }
     }

@@ -291,7 +291,7 @@ impl Cluster {
         self.closing_notes = self.place.close();
         if let Err(error) = self.mounted.write_back() {
             self.closing_notes
-                .push(format!("the data of the nodes could not be written to the run's folder: {error}"));
+                .push(format!("the data of the nodes could not be written to the run directory: {error}"));
         }
     }
 

@@ -15,7 +15,7 @@ mod layout;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -132,6 +132,14 @@ impl TerminalSummary {
 
     fn add(&mut self, block: Block) {
         self.sections.last_mut().expect("a summary starts with a section").blocks.push(block);
+    }
+}
+
+/// Writes the complete summary without colors, as a script would read it.
+impl Display for TerminalSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = self.render(Screen { is_terminal: false, columns: None, is_complete: true });
+        write!(f, "{}", anstream::adapter::strip_str(&text))
     }
 }
 
