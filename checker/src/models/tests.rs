@@ -96,7 +96,7 @@ register   | write 1; read -> null = {"value":1}                 | refused | res
 register   | write 1 -> 1 = false                                | refused | result of `write`
 register   | write 1 -> 1 = "timeout"                            | refused | ends with `fail`
 register   | write 1; read -> null = 1                           | refused | belongs in `value`
-register   | write 1 -> fail; cas [1,2] -> null = false; read    | unknown | was refused
+register   | write 1 -> fail; cas [1,2] -> null = false; read    | unknown | was rejected
 counter    | add 1 -> 1 = true; read -> 1 = true                 | valid   |
 counter    | add 1 -> 1 = false                                  | refused | result of `add`
 counter    | add 1 -> 1 = 5                                      | refused | result of `add`
@@ -111,7 +111,7 @@ set        | add 1; read -> [1,"1"]                              | invalid | 1 m
 set        | add 1; read -> [1,null]                             | refused | a list of values
 bank       | transfer PAY -> {"from":0,"to":1,"amount":5,"memo":"rent"}; read -> [5,5] | valid |
 bank       | transfer PAY; read -> [5,5] = [0,10]                | refused | result of `read`
-bank       | transfer PAY -> null = false; read -> [1,9]         | unknown | was refused
+bank       | transfer PAY -> null = false; read -> [1,9]         | unknown | was rejected
 bank       | transfer PAY -> fail; transfer {"from":0,"to":0,"amount":1}; read -> [5,5] | unknown | no write
 log        | append 7 -> 7 = 0; read 0 -> 0 = [7]                | valid   |
 log        | append 7 -> 7 = false                               | refused | result of `append`
@@ -131,7 +131,7 @@ ids        | @a generate -> 1; @b generate -> 1; @b generate -> 1 | invalid | gi
 lock       | acquire -> {"lease":3} = 1; write 1 -> 1; write 1 -> true | valid |
 lock       | acquire -> false = true                             | refused | result of `acquire`
 lock       | acquire -> null = 2; write 2 -> 1                   | refused | value of `write`
-lock       | acquire -> null = false; release                    | unknown | was refused
+lock       | acquire -> null = false; release                    | unknown | was rejected
 lock       | acquire; write 2; write 1                           | unknown | `write` at index 2 is not checked
 cached     | write 1 -> fail; write 1; write 1 -> fail; read -> 1 | valid  |
 cached     | write 1; write 2; write 1; read -> 1                | refused | index 0 and 4
@@ -168,7 +168,7 @@ events     | @s read {"after":0,"prefix":"t"} -> info            | refused | has
 events     | @s read {"after":0} -> [] = {"upto":"9","caught-up":true} | refused | result of `read`
 events     | @t append SEVEN -> null = FIRST; @s read -> [[1,0,7,"t"]] | refused | names the stream t
 events     | @s set-metadata {"event":9,"maxCount":1}            | refused | value of `set-metadata`
-events     | @s append {"expected":3,"events":[7]} -> null = {"last":null}; @s read -> [] | unknown | was refused
+events     | @s append {"expected":3,"events":[7]} -> null = {"last":null}; @s read -> [] | unknown | was rejected
 projection | @s transfer MOVE -> MOVE = AT_ONE; @b query -> 5 = AT_ONE; @$all query -> [[1,7,"a","b",5]] | valid |
 projection | @s transfer MOVE -> {"event":8} = AT_ONE            | refused | value of `transfer`
 projection | @$all query -> [] = [1]                             | refused | result of `query`

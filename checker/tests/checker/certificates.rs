@@ -133,7 +133,7 @@ fn model_without_own_explanation_names_two_ops() {
     };
     assert_eq!(
         witness.sentence,
-        "process 1's look (index 5) was answered 2, but process 1's look (index 3) was answered 1, \
+        "process 1's look (index 5) returned 2, but process 1's look (index 3) returned 1, \
          and no order explains both"
     );
     assert_eq!(witness.states, ["1"]);

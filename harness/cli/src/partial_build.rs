@@ -20,7 +20,7 @@ use crate::quick_build::IS_QUICK_BUILD;
 
 /// The missing commands whose flags are missing too, with their descriptions for `--help`.
 pub(crate) const COMMANDS: [(&str, &str); 7] = [
-    ("maelstrom", "Test node programs that were written for Maelstrom, with its command line"),
+    ("maelstrom", "Test node programs that were written for Maelstrom, with the same flags"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
     ("crash", "Check every state in which a power failure can leave a program's files"),
     ("course", "Grade a step of the course in which you write a node"),

@@ -7,7 +7,7 @@ use super::*;
 use crate::args::Setting;
 
 /// The flags of `harness run` that don't affect a single run: they select runs, or say where the results go.
-const NOT_IN_A_CASE: [&str; 7] = ["check", "json", "keep", "out", "part", "replay", "seeds"];
+const NOT_IN_A_CASE: [&str; 8] = ["verbose", "check", "json", "keep", "out", "part", "replay", "seeds"];
 
 fn args(line: &str) -> RunArgs {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();

@@ -116,7 +116,7 @@ async fn benchmark_fails_if_a_node_ends() {
     let error = bench(&turns, measuring).await.unwrap_err();
     assert!(matches!(error, Error::Died { .. }), "{error}");
     assert!(
-        error.to_string().contains("n2 ended by itself (exit 3); last line of its output: out of luck"),
+        error.to_string().contains("n2 exited unexpectedly (exit 3); last line of its output: out of luck"),
         "{error}"
     );
     assert_eq!(error.exit_code(), 255);

@@ -239,7 +239,7 @@ async fn fail_fast_ends_the_run_at_the_first_violation() {
     let report = detect(Plan { settings, ..plan(&out) }).await;
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{:?}", report.reason);
     let why = report.notes.iter().find(|note| note.starts_with("ended early"));
-    assert!(why.is_some_and(|note| note.contains("was answered 4711")), "{:?}", report.notes);
+    assert!(why.is_some_and(|note| note.contains("returned 4711")), "{:?}", report.notes);
     assert_eq!(lines(&report.folder, "await-health").len(), 2, "the cluster recovers for the final reads");
 }
 

@@ -226,7 +226,7 @@ fn failure_of_the_model_during_the_reduction_keeps_the_verdict() {
 fn answer_of_null_is_not_shown_as_the_argument() {
     let found = assess_list(&["0 join 7 -> ok 7", r#"0 position 7 -> ok 7 "result":null"#]);
     let Verdict::Invalid { witness } = found.verdict else { panic!("{found:?}") };
-    assert!(witness.sentence.contains("position 7 (index 3) was answered null"), "{}", witness.sentence);
+    assert!(witness.sentence.contains("position 7 (index 3) returned null"), "{}", witness.sentence);
 }
 
 #[test]

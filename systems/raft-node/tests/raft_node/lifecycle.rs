@@ -187,7 +187,7 @@ async fn help_has_exit_codes_and_example() {
     .await;
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0));
-    for word in ["--initial-cluster", "a subset of etcd's", "ETCD_NAME", "Exit codes:", "Example:"] {
+    for word in ["--initial-cluster", "a subset of etcd's", "ETCD_NAME", "Exit codes:", "Examples:"] {
         assert!(text.contains(word), "{word} is missing in:\n{text}");
     }
 }

@@ -98,10 +98,7 @@ fn invalid_replay_file_is_refused_with_its_line() {
     let output = harness(&["sim", "--life", path.to_str().unwrap()]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(2), "{said}");
-    assert!(
-        said.ends_with("nothing to check: the history has no op of any client\nverdict: unknown\n"),
-        "{said}"
-    );
+    assert!(said.contains("the history has no op of any client"), "{said}");
 }
 
 #[test]

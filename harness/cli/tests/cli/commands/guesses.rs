@@ -35,7 +35,7 @@ fn final_reads_make_a_set_or_a_counter_eventual() {
         };
         for field in [":final? true", ":final true"] {
             assert_checks(&ending_with(whole, field), "", 0, &format!("checked as eventual-{strict}"));
-            assert_checks(&ending_with(stale, field), "", 1, "A final read");
+            assert_checks(&ending_with(stale, field), "", 1, "final read");
             assert_checks(&ending_with(whole, field), &format!("--model {strict}"), 1, "verdict: invalid");
             assert_checks(&ending_with(whole, field), "--online", 0, "it has final reads");
             assert_checks(&ending_with(whole, field), &format!("--initial {stale}"), 2, "It has final reads");

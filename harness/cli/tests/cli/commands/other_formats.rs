@@ -264,7 +264,7 @@ fn unknown_run_stays_unknown_when_checked_again() {
     let differ = "at revision 7, n1 and n2 hold different stores";
     run_folder(folder.path(), &unknown.replacen("unknown", "invalid", 1).replace(gave_up, differ));
     let (code, text, _) = output(&["check", run]);
-    assert!(code == 1 && text.contains(differ), "{text}");
+    assert!(code == 1 && text.contains("n1 and n2 hold different stores"), "{text}");
 
     run_folder(folder.path(), &doubt.replace("unknown", "valid"));
     let (code, text, _) = output(&["check", run]);

@@ -44,7 +44,7 @@ fn verdict_and_reason_are_the_same_line_by_line() {
         |seen: Value| txn(json!([["r", "x", null], ["r", "y", null]]), &json!({ "value": seen }));
     for (lines, exit, reason) in [
         (vec![txn(json!([["append", "x", 1]]), &fail), txn(json!([["r", "x", null]]), &ok)], 2, "no write"),
-        (vec![op("acquire", None, &null, &json!({ "result": false }))], 2, "was refused"),
+        (vec![op("acquire", None, &null, &json!({ "result": false }))], 2, "was rejected"),
         (vec![append(Some("s")), delete], 2, "no read of `$all`"),
         (
             vec![write(&ok), fault("kill"), write(&fail), fault("heal-kill"), read(json!(1))],

@@ -168,7 +168,7 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     let folder = folder(&[("server.py", SERVER_WITH_LOGIN), ("system.toml", SYSTEM_WITH_LOGIN)]);
     let mut harness = command(folder.path(), "--system system.toml --time-limit 3 --seed 1");
     harness.args(["--set", "password=hush &password"]);
-    assert!(Run::of(harness.env_remove("TENANT")).stderr.contains("variable TENANT is needed"));
+    assert!(Run::of(harness.env_remove("TENANT")).stderr.contains("variable TENANT is not set"));
 
     let run = Run::of(harness.env("TENANT", "hush-tenant"));
     let counts = &run.report["figures"]["by_f"];

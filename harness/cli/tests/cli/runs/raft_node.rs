@@ -26,7 +26,7 @@ pub(super) fn assert_no_false_alarm(workload: &str, step: &str, flags: &str) {
 fn assert_checked_as(folder: &TempDir, workload: &str) {
     assert_eq!(record(folder, "results.json")["checks"][0]["name"], workload);
     let printed = check_again(folder, 0);
-    assert!(printed.contains(&format!("checked as {workload} in ")), "{printed}");
+    assert!(printed.contains(&format!("checked as {workload}\n")), "{printed}");
 }
 
 /// Wrong clocks, and then each fault of a process.
