@@ -4,6 +4,7 @@ mod common;
 pub(crate) mod help;
 mod histories;
 mod layers;
+mod recheck;
 mod registered;
 mod run;
 mod run_flags;
@@ -16,6 +17,9 @@ pub(crate) use common::Common;
 pub(crate) use common::{left_out_of_all, parse_schedule};
 pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
 pub(crate) use layers::words_of_object;
+#[cfg(feature = "full")]
+pub(crate) use recheck::Changes;
+pub(crate) use recheck::RecheckArgs;
 pub(crate) use run::RunArgs;
 pub(crate) use run_flags::{RunFlags, role_and_program};
 pub(crate) use search::{ReduceArgs, SearchArgs};

@@ -19,7 +19,9 @@ use maelstrom::{ChallengeArgs, CourseArgs, MaelstromArgs};
 use suite::SuiteArgs;
 
 pub(crate) use self::shorthands::expand_shorthands;
-use crate::args::{CheckArgs, ConvertArgs, ModelArgs, ReduceArgs, RunArgs, SearchArgs, SimArgs, help};
+use crate::args::{
+    CheckArgs, ConvertArgs, ModelArgs, RecheckArgs, ReduceArgs, RunArgs, SearchArgs, SimArgs, help,
+};
 #[cfg(feature = "full")]
 use crate::completions::CompletionsArgs;
 use crate::heal::HealArgs;
@@ -71,6 +73,7 @@ pub(crate) enum Command {
     Run(Box<RunArgs>),
     Search(Box<SearchArgs>),
     Reduce(ReduceArgs),
+    Recheck(RecheckArgs),
     Heal(HealArgs),
     Runs(RunsArgs),
     Show(ShowArgs),
@@ -111,6 +114,7 @@ impl Command {
             Command::Check(args) => (args.files.as_mut_slice(), None),
             Command::Convert(args) => (slice::from_mut(&mut args.file), None),
             Command::Reduce(args) => (slice::from_mut(&mut args.folder), None),
+            Command::Recheck(args) => (args.findings.as_mut_slice(), Some(args.destination.out.as_path())),
             Command::Heal(args) => (slice::from_mut(&mut args.folder), None),
             _ => return,
         };

@@ -33,9 +33,11 @@ mod partial_build;
 mod passwords;
 mod plan;
 mod quick_build;
+mod recheck;
 mod run;
 mod run_summary;
 mod runs;
+mod saved_findings;
 mod script;
 mod search;
 #[cfg(feature = "full")]
@@ -113,6 +115,7 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         Command::Run(args) => run::run(&args, words, password),
         Command::Search(args) => search::search(&args, password),
         Command::Reduce(args) => search::reduce::reduce(&args, password),
+        Command::Recheck(args) => recheck::recheck(&args, password.as_ref()),
         Command::Heal(args) => heal::heal(&args),
         Command::Runs(args) => runs::list(&args),
         Command::Show(args) => runs::show(&args),

@@ -47,6 +47,9 @@ fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Ref
 /// Returns the plan and the settings of a case, unless no run would accept it.
 pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let mut args = case.flags();
+    if let Some(unpacked) = &case.unpacked {
+        args.common.system = Some(unpacked.system.clone());
+    }
     let (bin, mut overrides) = overrides(&args)?;
     overrides.script.clone_from(&case.ops);
     let place = Capabilities::of(&overrides);

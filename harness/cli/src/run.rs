@@ -8,8 +8,10 @@ mod trial;
 pub(crate) mod virtual_time;
 
 use std::io;
+use std::path::Path;
 
 use frontend::exit::{Exit, Refusal};
+use frontend::flags::{program, quote};
 use frontend::formats::TestCase;
 use frontend::render;
 use frontend::series::seeds;
@@ -23,6 +25,7 @@ pub(crate) use self::finished::{Failure, Finished};
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;
 use crate::run_summary::RunResults;
+use crate::saved_findings;
 
 /// Runs `harness run`. `argv` is its command line, which the run records.
 pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
@@ -35,6 +38,7 @@ pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>)
     let part = seeds.as_ref().map(|seeds| args.part.part(seeds)).transpose()?.flatten();
 
     let mut case = Case::from_args(args)?;
+    case.note_on_system.iter().for_each(|note| Board::new().line(&format!("note: {note}")));
     let password = case.take_password(password);
     if case.flags().seed.is_none() {
         case = case.with_seed(rand::random::<u32>().into());
@@ -61,13 +65,30 @@ fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, R
     }
     let title = describe::title(plan, &executor.settings);
     match executor.execute_with_progress(plan) {
-        Ok(finished) => output.report(&title, vec![finished.test_case()], print(&finished, output)),
+        Ok(mut finished) => {
+            if let Some(command) = recheck_after_divergence(&executor.job.case, &finished) {
+                finished.object["recheck"] = command.into();
+            }
+            output.report(&title, vec![finished.test_case()], print(&finished, output))
+        }
         Err(error) => {
             // The run's own error matters more than a file error.
             let _ = output.reports.write(&title, &[test_case_of_error(plan.seed, &error)]);
             Err(error)
         }
     }
+}
+
+/// Returns the command that tests a fix, if this is the replay of a failed run and differs from that run.
+fn recheck_after_divergence(case: &Case, finished: &Finished) -> Option<String> {
+    let directory = case.file.as_deref()?;
+    let directory = directory.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
+    let has_other_checksum = finished.object["virtual_time"]["is_recorded_run"] == false;
+    let has_failed_before = saved_findings::is_finding(directory);
+    if !has_failed_before || (finished.has_found_bug && !has_other_checksum) {
+        return None;
+    }
+    Some(format!("{} recheck {}", program(), quote(&directory.to_string_lossy())))
 }
 
 fn print(finished: &Finished, output: &Output) -> Result<Exit, Refusal> {

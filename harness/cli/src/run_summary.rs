@@ -41,6 +41,8 @@ struct OptionalKeys {
     logs: LogReport,
     commands: Commands,
     virtual_time: Option<VirtualTime>,
+    /// The command that tests a fix, if this replay differs from the failed run that it repeats.
+    recheck: Option<String>,
 }
 
 /// A finding or a doubt.
@@ -123,6 +125,12 @@ impl RunResults {
         } else {
             self.explain_problems(&mut summary);
         }
+        if keys.recheck.is_some() && keys.findings.is_empty() {
+            summary.field(
+                "warning",
+                "the recorded run failed, but this replay is a different run and proves no fix",
+            );
+        }
         if let Some(virtual_time) = &keys.virtual_time {
             virtual_time.explain(&mut summary);
         }
@@ -203,6 +211,9 @@ impl OptionalKeys {
                 summary.file_of_run("output of the nodes", folder, "nodes");
             }
             _ => {}
+        }
+        if let Some(command) = &self.recheck {
+            summary.command("to test a fix", command);
         }
         match &self.virtual_time {
             Some(virtual_time) => summary.command("replay", &virtual_time.replay),

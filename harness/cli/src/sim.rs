@@ -10,6 +10,7 @@ mod report;
 mod series;
 mod settings;
 mod synopsis;
+mod variations;
 
 use std::ops::ControlFlow;
 use std::time::Instant;
@@ -23,6 +24,7 @@ use serde_json::json;
 use sim::SweepResult;
 
 use self::arguments::Arguments;
+pub(crate) use self::variations::variations;
 use crate::args::SimArgs;
 
 /// The title of the test cases, if there is no series.

@@ -25,8 +25,8 @@ const MAX_NAME: usize = 40;
 
 /// Check every state in which a power failure can leave a program's files.
 ///
-/// Runs the program once and records what it does in {data}, a new directory. Then builds the states that a
-/// power failure could have left, and runs your check on each of them.
+/// Runs the program and records what it does in {data}, a new directory. Then builds the states that a power
+/// failure could have left, and runs your check on each of them.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -62,7 +62,7 @@ pub struct CrashArgs {
     #[arg(long, value_name = "SECONDS", default_value = "30", allow_negative_numbers = true, value_parser = in_seconds)]
     check_timeout: f64,
 
-    /// Report failures without reducing them or looking for missing fsyncs
+    /// Report failures without reducing them, looking for missing fsyncs, or running the program again
     #[arg(long)]
     no_shrink: bool,
 
@@ -87,6 +87,7 @@ pub struct CrashArgs {
 }
 
 /// The flags, checked.
+#[derive(Clone)]
 pub(crate) struct Settings {
     /// Not empty.
     pub(crate) program: Vec<OsString>,
@@ -101,8 +102,8 @@ pub(crate) struct Settings {
     pub(crate) reduce_for: Option<Duration>,
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
-    /// The command that repeats this run.
-    pub(crate) repeat: String,
+    /// The command line, without `--seed`.
+    pub(crate) argv: Vec<String>,
 }
 
 impl CrashArgs {
@@ -123,14 +124,7 @@ impl CrashArgs {
         writable_folder("--out", &self.out)?;
         self.output.reports.check()?;
 
-        // The seed comes first, since the last words belong to the program.
         let seed = self.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-        let mut repeat = vec![format!("{} crash", program())];
-        if self.seed.is_none() {
-            repeat.push(format!("--seed {seed}"));
-        }
-        repeat.extend(argv.iter().skip(2).map(|word| shell_word(word)));
-
         let reduce_for = seconds("--reduce-for", self.reduce_for, LONGEST)?;
         Ok(Settings {
             reduce_for: (!self.no_shrink).then_some(reduce_for),
@@ -144,12 +138,33 @@ impl CrashArgs {
             seed,
             out: self.out,
             output: self.output,
-            repeat: repeat.join(" "),
+            argv: without_seed(argv),
         })
     }
 }
 
+/// Removes `--seed` and its value from the words before the program.
+fn without_seed(argv: &[String]) -> Vec<String> {
+    let mut words = argv.to_vec();
+    let mut flags = argv.iter().take_while(|word| *word != "--");
+    if let Some(position) = flags.position(|word| word == "--seed" || word.starts_with("--seed=")) {
+        let length = if argv[position] == "--seed" { 2 } else { 1 };
+        words.drain(position..position + length);
+    }
+    words
+}
+
 impl Settings {
+    pub(crate) fn with_seed(&self, seed: u64) -> Settings {
+        Settings { seed, ..self.clone() }
+    }
+
+    /// The command that repeats this run. The seed comes first, because the last words belong to the program.
+    pub(crate) fn repeat(&self) -> String {
+        let words = self.argv.iter().skip(2).map(|word| shell_word(word)).join(" ");
+        format!("{} crash --seed {} {words}", program(), self.seed)
+    }
+
     /// The program and its arguments, as a user would type them.
     pub(crate) fn program_line(&self) -> String {
         let words: Vec<String> =

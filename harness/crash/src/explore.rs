@@ -32,6 +32,8 @@ pub(crate) enum Purpose<'a> {
     VerifyKind(&'a str),
     /// To see which failures remain with added syncs.
     VerifyAll,
+    /// To see whether the program still fails. One failure is enough to stop.
+    Recheck,
 }
 
 /// The result of checking the states of a recording.
@@ -130,7 +132,11 @@ impl Explorer<'_> {
 
         let tally = Mutex::new(Tally::default());
         let lock = || tally.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_found = || matches!(purpose, Purpose::VerifyKind(kind) if lock().groups.contains_key(kind));
+        let is_found = || match purpose {
+            Purpose::VerifyKind(kind) => lock().groups.contains_key(kind),
+            Purpose::Recheck => lock().failed > 0,
+            Purpose::Search | Purpose::VerifyAll => false,
+        };
         let is_done = || self.checker.is_stopped() || is_found();
 
         // One replay serves all threads, so only the states that are being checked are in memory.

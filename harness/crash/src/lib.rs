@@ -1,13 +1,14 @@
 //! The subcommand `harness crash`: checks the states in which a power failure can leave the files of one program.
 //! Which states are possible is decided by the crate `faulty-disk`; power failures in clusters belong to `runner`.
 //!
-//! The program runs only once, on a disk that records its ops. Everything else is a replay of that recording:
+//! The program runs on a disk that records its ops. The verdict comes from replays of that one recording:
 //!
 //! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample that
 //!    covers each group of similar `moments`.
 //! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
 //! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
 //! 4. `report` turns that into the verdict, the summary, the HTML report and the run directory.
+//! 5. After a failure, `variations` runs the program a few more times, to measure the failure rate for `harness recheck`.
 //!
 //! Left out: a second power failure during recovery, and other orders of the ops of concurrent threads.
 #![forbid(unsafe_code)]
@@ -27,10 +28,11 @@ mod shrink;
 mod states;
 mod steps;
 mod title;
+mod variations;
 
 use std::time::{Instant, SystemTime};
 
-use engine::{Folder, stamp};
+use engine::{Folder, Verdict, stamp};
 use frontend::Board;
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
@@ -59,7 +61,12 @@ pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
 
     let began = Instant::now();
     let board = Board::new();
-    let examined = examine(&settings, &board);
+    let examined = examine(&settings, &board, Purpose::Search).and_then(|report| {
+        if report.verdict == Verdict::Invalid {
+            variations::save_finding(&settings, &report, &board)?;
+        }
+        Ok(report)
+    });
     board.end();
 
     let mut cases = Vec::new();
@@ -80,7 +87,7 @@ pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
 }
 
 /// Records the program, checks its states, and writes the folder of the run.
-fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
+fn examine(settings: &Settings, board: &Board, purpose: Purpose<'_>) -> Result<Report, Refusal> {
     let started = SystemTime::now();
     let commands = Commands::start()?;
     board.phase("recording");
@@ -90,7 +97,7 @@ fn examine(settings: &Settings, board: &Board) -> Result<Report, Refusal> {
     let explorer = Explorer { checker: &checker, board, seed: settings.seed };
     let findings = if recorded.has_states() {
         require_sound_check(&recorded, &checker)?;
-        find_failures(&recorded, &explorer, settings)?
+        find_failures(&recorded, &explorer, settings, purpose)?
     } else {
         Findings::default()
     };
@@ -131,9 +138,10 @@ fn find_failures(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
     settings: &Settings,
+    purpose: Purpose<'_>,
 ) -> Result<Findings, Refusal> {
     let recording = &recorded.recording;
-    let explored = explorer.explore(recording, settings.max_states, Purpose::Search)?;
+    let explored = explorer.explore(recording, settings.max_states, purpose)?;
     let mut kinds = Vec::new();
     for group in explored.groups.iter().take(MAX_KINDS) {
         explorer.board.phase(&format!("reducing failure {}", kinds.len() + 1));

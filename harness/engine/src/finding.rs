@@ -123,6 +123,9 @@ pub struct Outcome {
     /// The remaining findings. [`Outcome::set_findings`] fills both fields.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
+    /// The known findings that the run was compared with, by their directory. They are not among its findings.
+    #[serde(default)]
+    pub known: BTreeMap<String, Known>,
     /// The number of ops of its clients.
     pub ops: u64,
     /// The number of faults that were injected.
@@ -143,7 +146,22 @@ pub struct Outcome {
     pub folder: Option<PathBuf>,
 }
 
+/// A finding that the user knows already, and the runs that had it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Known {
+    /// Its signature.
+    pub name: String,
+    /// The seeds of the runs that had it.
+    pub seeds: BTreeSet<u64>,
+}
+
 impl Outcome {
+    /// True if the run has failed, but only with known findings.
+    pub fn has_only_known_findings(&self) -> bool {
+        self.finding.is_none() && self.known.values().any(|known| !known.seeds.is_empty())
+    }
+
     /// Returns all findings of the run, the most serious first.
     pub fn findings(&self) -> impl Iterator<Item = &Finding> {
         self.finding.iter().chain(&self.other_findings)

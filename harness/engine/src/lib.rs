@@ -26,7 +26,7 @@ pub use checker::Synopsis;
 
 pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
-pub use crate::finding::{Finding, Kind, Outcome};
+pub use crate::finding::{Finding, Kind, Known, Outcome};
 pub use crate::folder::{Folder, FolderError, stamp};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::rule::{Doubt, ENOUGH_RUNS, Rule};

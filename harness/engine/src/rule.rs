@@ -7,6 +7,8 @@
 //! - no requested fault ever took effect, or after enough runs, one requested kind never did;
 //! - some of its seeds have not run.
 //!
+//! A run whose findings are all known counts like a valid one.
+//!
 //! The rule reads only [`Totals`], so a series has the same verdict however its seeds were divided.
 
 use std::{fmt, iter};
@@ -69,10 +71,12 @@ pub enum Doubt {
 impl Rule {
     /// What one run adds to the totals of its series.
     pub fn count(&self, outcome: Outcome) -> Totals {
+        let known_runs = outcome.has_only_known_findings().into();
         let Outcome {
             seed,
             finding,
             other_findings,
+            known,
             ops,
             faults,
             requested_faults,
@@ -95,6 +99,8 @@ impl Rule {
             situations: of_engine.chain(coverage.situations()).map(tally).collect(),
             coverage,
             notes: notes.into_iter().map(note).collect(),
+            known,
+            known_runs,
             ..Totals::default()
         };
         let Some(first) = finding else { return totals };
@@ -133,7 +139,8 @@ impl Rule {
         if !totals.failures.is_empty() {
             return doubts;
         }
-        if is_whole && totals.valid_runs() < self.min_valid_runs {
+        // A run that has hit a known bug has shown that the series can find bugs.
+        if is_whole && totals.known_runs == 0 && totals.valid_runs() < self.min_valid_runs {
             doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
         }
         if totals.runs == 0 {

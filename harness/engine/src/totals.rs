@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::Coverage;
-use crate::finding::Kind;
+use crate::finding::{Kind, Known};
 
 /// What some runs add up to. [`Rule::count`](crate::Rule::count) makes the totals of one run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -37,6 +37,12 @@ pub struct Totals {
     pub notes: BTreeMap<String, Note>,
     /// The invalid runs, by the signature of their finding.
     pub failures: BTreeMap<String, Group>,
+    /// The known findings that the runs were compared with, by their directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub known: BTreeMap<String, Known>,
+    /// The number of runs that failed with known findings only.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub known_runs: u64,
     /// The runs that make their series unknown, by the signature of their finding.
     pub unknown: BTreeMap<String, Group>,
     /// The first of the runs that prove nothing but are tolerated.
@@ -149,6 +155,10 @@ impl Totals {
         add_notes(&mut self.notes, other.notes);
         add_groups(&mut self.failures, other.failures);
         add_groups(&mut self.unknown, other.unknown);
+        for (directory, Known { name, seeds }) in other.known {
+            self.known.entry(directory).or_insert(Known { name, ..Known::default() }).seeds.extend(seeds);
+        }
+        self.known_runs += other.known_runs;
         let candidates = [self.first_inconclusive.take(), other.first_inconclusive];
         self.first_inconclusive = candidates.into_iter().flatten().min();
     }
@@ -170,8 +180,14 @@ impl Totals {
 
     /// The number of valid runs.
     pub fn valid_runs(&self) -> u64 {
-        self.runs.saturating_sub(self.invalid_runs() + self.unknown_runs() + self.inconclusive_runs())
+        let others = self.invalid_runs() + self.known_runs + self.unknown_runs() + self.inconclusive_runs();
+        self.runs.saturating_sub(others)
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// Real runs differ, so two copies of a part can have one seed in two groups.

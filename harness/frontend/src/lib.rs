@@ -3,6 +3,7 @@
 //!
 //! - [`series`] runs the seeds of an engine, alone or in parts, and sums them up.
 //! - [`Output`] has the flags for results. [`formats`] writes those for build servers, and [`page`] frames pages.
+//! - [`recheck`] decides whether a saved finding is fixed.
 //! - [`past_runs`] finds the runs in an output directory.
 //! - A [`TerminalSummary`] ends the output of every command.
 //! - [`render`] prints other results, the [`Board`] shows progress, and [`exit`] ends the program.
@@ -15,6 +16,7 @@ pub mod exit;
 pub mod flags;
 mod output;
 pub mod past_runs;
+pub mod recheck;
 mod released;
 mod scratch;
 pub mod series;

@@ -1,12 +1,16 @@
 //! `harness challenge`: the challenges of Gossip Glomers by name, with their flags and their targets.
 
+use std::path::Path;
+
 use clap::{Args, Parser};
 use frontend::exit::{Exit, Refusal};
+use frontend::recheck::{SavedFinding, Variations};
 use frontend::{flags, render};
 use maelstrom_core::{Record, Results};
 use serde::Serialize;
 
 use crate::args::{CommonArgs, TestArgs};
+use crate::seeds::variations;
 use crate::test;
 
 /// Grade a solution of a Gossip Glomers challenge.
@@ -153,6 +157,22 @@ pub(crate) fn parse(flags: &str) -> TestArgs {
 /// Runs `harness challenge`. `argv` is the command line, for the command that repeats it.
 pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let Some(name) = &args.name else { return list(args.common.output.json) };
+    test::command(tests(name, args, argv)?)
+}
+
+impl ChallengeArgs {
+    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
+    pub fn variations(
+        &self,
+        argv: &[String],
+        directory: &Path,
+        saved: &SavedFinding,
+    ) -> Result<Box<dyn Variations>, Refusal> {
+        variations(tests(self.name.as_deref().unwrap_or_default(), self, argv)?, directory, saved)
+    }
+}
+
+fn tests(name: &str, args: &ChallengeArgs, argv: &[String]) -> Result<Vec<test::Test>, Refusal> {
     let Some(challenge) = CHALLENGES.iter().find(|challenge| challenge.name.eq_ignore_ascii_case(name))
     else {
         return Err(flags::unknown("challenge", "name", name, &CHALLENGES.map(|challenge| challenge.name)));
@@ -169,7 +189,7 @@ pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal>
         test.seeds.iter_mut().for_each(|seeds| seeds.rule.requires_faults = false);
         tests.push(test);
     }
-    test::command(tests)
+    Ok(tests)
 }
 
 fn list(json: bool) -> Result<Exit, Refusal> {

@@ -25,6 +25,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use frontend::exit::{Exit, Refusal};
+use frontend::recheck::{SavedFinding, Variations};
 
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;
@@ -49,5 +50,20 @@ pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, Refusal> 
         Command::Test(args) => test::command(vec![args.into_test(argv)?]),
         Command::Serve(args) => serve::serve(&args),
         Command::ExampleNode(args) => course::example_node(&args),
+    }
+}
+
+impl MaelstromArgs {
+    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
+    pub fn variations(
+        self,
+        argv: &[String],
+        directory: &Path,
+        saved: &SavedFinding,
+    ) -> Result<Box<dyn Variations>, Refusal> {
+        let Command::Test(args) = self.command else {
+            return Err(Refusal::wrong("the command in finding.json is not a test"));
+        };
+        seeds::variations(vec![args.into_test(argv)?], directory, saved)
     }
 }

@@ -197,6 +197,9 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
             ));
         }
         let report = last.insert(report::conclude(&test, &folder, &planned, &record, results)?);
+        if let Some(signature) = &report.signature {
+            seeds::save_finding(&of_seed, signature, &report.coverage, &folder, true)?;
+        }
         cases.push_mut(report.case()).took = began.elapsed();
         if !json {
             report.print_edn(&test)?;

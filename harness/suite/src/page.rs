@@ -115,7 +115,8 @@ impl Page {
     fn scripts_folder(&self) -> Result<String, Refusal> {
         let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
         let depth = page.ancestors().skip(1).position(|folder| folder.join(SCRIPTS).is_dir());
-        let depth = depth.ok_or_else(|| self.wrong(format_args!("no parent directory contains {SCRIPTS}")))?;
+        let depth =
+            depth.ok_or_else(|| self.wrong(format_args!("no parent directory contains {SCRIPTS}")))?;
         Ok("../".repeat(depth) + SCRIPTS)
     }
 

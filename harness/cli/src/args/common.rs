@@ -69,7 +69,7 @@ pub(crate) struct Common {
 
     /// Enable a known bug of the system, by name or number; repeatable [see: harness list bugs]
     #[arg(long, value_name = "NAME")]
-    bug: Vec<String>,
+    pub(crate) bug: Vec<String>,
 
     /// Make the verdict unknown if a requested kind of fault had no effect
     #[arg(long)]

@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 
 /// The commands, by what a user wants.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Test a system", &["run", "search", "reduce", "init", "crash", "heal"]),
+    ("Test a system", &["run", "search", "reduce", "recheck", "init", "crash", "heal"]),
     ("Look at past runs", &["runs", "show", "open", "clean"]),
     ("Check recorded histories and results", &["check", "convert", "merge"]),
     ("Learn by writing a node", &["course", "challenge", "maelstrom"]),
@@ -37,7 +37,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),
     (
         "Seeds and series",
-        "for seed seeds test-count part threads real-time virtual-time replay ignore no-shrink reduce-for",
+        "for seed seeds test-count part threads real-time virtual-time replay ignore known no-shrink reduce-for",
     ),
     (OUTPUT, "out keep html json verbose trace log-stderr log-net-send log-net-recv"),
 ];
@@ -45,7 +45,7 @@ const HEADINGS: &[(&str, &str)] = &[
 /// The flags of a first run: `-h` of these commands shows no others.
 const FIRST_FLAGS: &[(&str, &str)] = &[
     ("run", "system nodes workload time-limit nemesis seed json"),
-    ("search", "system set workload nemesis for fail-fast ignore no-shrink json"),
+    ("search", "system set workload nemesis for fail-fast ignore known no-shrink json"),
     ("sim", "system nodes workload time-limit nemesis bug seeds replay json"),
     ("check", "model model-program isolation time-unit html json"),
     ("crash", "check setup max-states json"),

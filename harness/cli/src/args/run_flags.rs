@@ -209,6 +209,23 @@ impl RunFlags {
             };
         }
     }
+
+    /// Replaces each path of a program, and each value of a setting, for which `replace` returns another.
+    pub(crate) fn replace_paths(&mut self, replace: &mut dyn FnMut(&Path) -> Option<PathBuf>) {
+        if let Some(new) = self.upgrade_to.as_deref().and_then(&mut *replace) {
+            self.upgrade_to = Some(new);
+        }
+        for bin in &mut self.bin {
+            let (role, program) = role_and_program(bin);
+            let Some(new) = replace(program) else { continue };
+            *bin = role.map_or_else(|| new.clone(), |role| format!("{role}={}", new.display()).into());
+        }
+        for setting in &mut self.settings {
+            if let Some(new) = replace(Path::new(&setting.value)) {
+                setting.value = new.to_string_lossy().into_owned();
+            }
+        }
+    }
 }
 
 /// Splits a value of `--bin`.

@@ -19,6 +19,7 @@ Example:   harness search --system etcd --for 10m",
     mut_arg("fail_fast", |arg| arg.help("Stop at the first finding")),
     mut_arg("fail_on_crash", |arg| arg.help("Has no effect: a search always reports crashes")),
     mut_arg("check", |arg| arg.hide(true)),
+    mut_arg("replay", |arg| arg.hide(true)),
     mut_arg("nemesis", |arg| arg.help(
         "Comma-separated faults to sample from [see: harness list faults] [default: all that the system \
          supports]"
@@ -48,6 +49,11 @@ pub(crate) struct SearchArgs {
     /// Ignore findings whose name contains this string, so that the search can find others; repeatable
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) ignore: Vec<String>,
+
+    /// Label the findings that are saved in this directory as known; only new ones are reduced, and make
+    /// the verdict invalid; repeatable
+    #[arg(long, value_name = "DIR")]
+    pub(crate) known: Vec<PathBuf>,
 
     /// Report findings without reducing them
     #[arg(long)]

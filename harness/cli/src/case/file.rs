@@ -52,7 +52,12 @@ fn join(name: &str, value: Option<String>) -> String {
 impl Case {
     /// Returns the content of this case's file. It holds no secret, and its paths are valid in any working directory.
     pub(crate) fn to_json(&self) -> String {
-        let mut case = self.with_absolute_paths().without_secrets();
+        self.with_absolute_paths().to_json_with_own_paths()
+    }
+
+    /// Returns the content of this case's file, with its paths unchanged.
+    pub(crate) fn to_json_with_own_paths(&self) -> String {
+        let mut case = self.clone().without_secrets();
         // The file has the schedule itself.
         case.chosen.common.schedule = None;
         case.generated.common.schedule = None;
@@ -86,6 +91,7 @@ impl Case {
         let text = history::read_text(&path).map_err(|error| wrong(&error))?;
         let mut case = Case::from_json(&text).map_err(|error| wrong(&error.why()))?;
         find_moved_system_file(&mut case.chosen, &path);
+        case.locate_files(path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new(".")))?;
         case.file = Some(path);
         Ok(case)
     }
@@ -128,7 +134,7 @@ fn is_permutation(one: &[String], other: &[String]) -> bool {
     itertools::sorted(one).eq(itertools::sorted(other))
 }
 
-/// The reader of a bug report has the system file next to the case, not where the case says.
+/// The reader of an earlier release's bug report has the system file next to the case, not where the case says.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
     if !runner::system::is_file(flags.common.system()) || system.exists() {

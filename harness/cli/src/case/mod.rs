@@ -9,6 +9,7 @@
 
 mod file;
 mod released;
+pub(crate) mod report;
 mod secrets;
 
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ use runner::ScriptedOp;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::file::FILE;
-pub(crate) use self::secrets::variable_for;
+use self::report::Unpacked;
+pub(crate) use self::secrets::{PASSWORD_VARIABLE, variable_for};
 use crate::args::{RunArgs, RunFlags};
 
 /// Everything that decides a run.
@@ -40,6 +42,10 @@ pub(crate) struct Case {
     pub(crate) password_variable: Option<String>,
     /// The file that the case was read from or saved to.
     pub(crate) file: Option<PathBuf>,
+    /// Says which system file the case of a bug report has chosen.
+    pub(crate) note_on_system: Option<String>,
+    /// The files to use in place of the system file, if that is in a bug report and has placeholders.
+    pub(crate) unpacked: Option<Unpacked>,
 }
 
 impl Case {
@@ -50,9 +56,15 @@ impl Case {
             Some(path) => Case::read(path)?,
             None => Case::default(),
         };
-        case.choose(&args.flags)?;
-        case.resolve_secrets()?;
+        case.apply(&args.flags)?;
         Ok(case)
+    }
+
+    /// Applies the user's flags to a case that was read, and restores its secrets.
+    pub(crate) fn apply(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
+        self.choose(flags)?;
+        self.resolve_secrets()?;
+        self.unpack_system()
     }
 
     /// Overrides the case's flags with the user's flags.
@@ -61,6 +73,9 @@ impl Case {
         self.chosen.virtual_time = false;
         self.generated.virtual_time = false;
         self.chosen = flags.over(&self.chosen);
+        if flags.common.system.is_some() {
+            self.note_on_system = None;
+        }
         if flags.common.nemesis.is_some() {
             self.schedule = None;
         }

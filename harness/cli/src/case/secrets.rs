@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::Case;
 use crate::args::Setting;
 
-const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
+pub(crate) const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
 /// A setting is a secret if its name ends in one of these, without its punctuation. `token-ttl` and `max-keys` are not.
 const SECRET_ENDINGS: [&str; 9] =
     ["auth", "credential", "credentials", "key", "pass", "passphrase", "passwd", "pwd", "token"];
@@ -54,11 +54,11 @@ fn has_url_with_password(value: &str) -> bool {
 
 impl Case {
     /// Returns the settings whose values the saved case leaves out.
-    pub(super) fn unsaved_settings(&self) -> Vec<Setting> {
+    pub(crate) fn unsaved_settings(&self) -> Vec<Setting> {
         self.chosen.settings.iter().filter(|setting| looks_secret(setting)).cloned().collect()
     }
 
-    pub(super) fn without_secrets(mut self) -> Case {
+    pub(crate) fn without_secrets(mut self) -> Case {
         for setting in self.chosen.settings.iter_mut().filter(|setting| looks_secret(setting)) {
             setting.value = format!("{FROM_ENVIRONMENT}{}", variable_for(&setting.name));
         }
@@ -66,7 +66,7 @@ impl Case {
     }
 
     /// Restores the settings that a saved case leaves out.
-    pub(crate) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
+    pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         // The runner resolves the options that the system file declares secret, and keeps them out of all output.
         let system = runner::system::find(self.chosen.common.system()).ok();

@@ -38,7 +38,7 @@ pub(crate) struct Failure {
     pub(crate) why: String,
     pub(crate) is_users: bool,
     /// Whether the system did not work, rather than the command.
-    pub(super) is_of_system: bool,
+    pub(crate) is_of_system: bool,
     /// True if a node exited with an error at its first startup, as it does when it rejects a setting.
     pub(crate) is_rejected_setting: bool,
 }

@@ -213,11 +213,6 @@ fn describe(
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
-        if executor.job.case.ops.is_some() && !finished.has_found_bug {
-            notes.push(
-                "this case has only a few operations, so it proves no fix; search again for that".to_owned(),
-            );
-        }
         if let Some(recorded) = recorded.filter(|recorded| **recorded != checksum) {
             notes.push(format!(
                 "this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use engine::Folder;
-use frontend::exit::Refusal;
 use nemesis::{AnySchedule, AnyStep, End, Start, Time, Trigger};
 use runner::ScriptedOp;
 
@@ -31,21 +29,6 @@ impl Candidate {
             case.schedule = Some(AnySchedule::from(self.steps.clone()).to_toml());
         }
         case
-    }
-
-    /// Saves the case in a directory, and returns the arguments of `harness run` that repeat it. A case that
-    /// `repeats_exactly` is repeated from its file, and any other with flags that the user can read and edit.
-    pub(super) fn save(&self, folder: &Folder, repeats_exactly: bool) -> Result<Vec<String>, Refusal> {
-        let mut case = self.to_case().with_absolute_paths();
-        case.save(folder)?;
-        if repeats_exactly || case.ops.is_some() {
-            return Ok(case.replay_words(&folder.file(crate::case::FILE)));
-        }
-        if let Some(schedule) = &case.schedule {
-            folder.write(SCHEDULE, schedule)?;
-            case.generated.common.schedule = Some(folder.file(SCHEDULE));
-        }
-        Ok(case.words())
     }
 
     pub(super) fn set_ops(&mut self, ops: &[ScriptedOp]) {

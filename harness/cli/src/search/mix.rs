@@ -25,6 +25,7 @@ use runner::system::System;
 use runner::{Plan, Variation};
 use workload::registry;
 
+use super::known::KnownFindings;
 use crate::args::{NodeCount, RunArgs, RunFlags};
 use crate::case::Case;
 use crate::plan::{Settings, resolve};
@@ -48,6 +49,8 @@ pub(super) struct Mix {
     /// The value of `--chain`, if it was given.
     chain: Option<u32>,
     workloads: Vec<&'static str>,
+    /// True if a run ends at its first violation, which saves time.
+    pub(super) stops_at_violation: bool,
 }
 
 impl Mix {
@@ -70,6 +73,7 @@ impl Mix {
             named_faults: named,
             chain,
             workloads: Vec::new(),
+            stops_at_violation: true,
         };
         mix.faults = match mix.named_faults.as_deref().map(str::trim) {
             Some("none") => Vec::new(),
@@ -163,8 +167,12 @@ impl Mix {
         let mut draws = 0;
         loop {
             let mut case = self.fixed.clone();
-            case.generated =
-                RunFlags { seed: Some(seed), fail_fast: true, fail_on_crash: true, ..self.draw(&mut rng)? };
+            case.generated = RunFlags {
+                seed: Some(seed),
+                fail_fast: self.stops_at_violation,
+                fail_on_crash: true,
+                ..self.draw(&mut rng)?
+            };
             draws += 1;
             match resolve(&case) {
                 Ok(_) => return Ok(case),
@@ -301,6 +309,7 @@ impl Mix {
         seeds: Range<u64>,
         budget: Duration,
         ignored: &[String],
+        known: &KnownFindings,
         rule: Rule,
     ) -> Definition {
         let mut flags = self.fixed.flags();
@@ -309,7 +318,7 @@ impl Mix {
         flags.chain = self.chain;
         let ignored = ignored.iter().map(|pattern| format!(" --ignore {}", quote(pattern))).join("");
         let command = portable_command("search", &self.plan, flags);
-        let command = format!("{command}{ignored} --for {}", budget.as_secs_f64());
+        let command = format!("{command}{ignored}{} --for {}", known.fingerprint(), budget.as_secs_f64());
         Definition::new(command, checksum_of_files(&self.plan, &self.settings.overrides), seeds, rule)
     }
 }

@@ -1,11 +1,13 @@
 //! `harness search` and `harness reduce`: many short runs of real processes, and the smallest run that shows a finding.
 //!
 //! A [`Mix`] generates a case from each seed. Each case runs in a [process] of its own, as soon as the machine
-//! [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report).
+//! [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report), unless it is
+//! [known] already. Its [variations] measure how often it fails.
 
 mod admission;
 mod bug_report;
 mod candidate;
+mod known;
 mod mix;
 mod novelty;
 mod ops;
@@ -17,6 +19,7 @@ mod recorded;
 pub(crate) mod reduce;
 mod reduction;
 mod tries;
+mod variations;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -35,6 +38,7 @@ use itertools::Itertools as _;
 use runner::Password;
 
 use self::admission::Admission;
+use self::known::KnownFindings;
 use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
 use self::output::Reductions;
@@ -42,6 +46,7 @@ use self::process::{Ended, Launcher, discount};
 use self::progress::Announcer;
 use self::reduce::Original;
 use self::tries::Target;
+pub(crate) use self::variations::RunVariations;
 use crate::args::{KeepArg, RunArgs, SearchArgs};
 use crate::case::{Case, run_command};
 use crate::plan::Settings;
@@ -70,6 +75,7 @@ struct Search<'a> {
     fails_fast: bool,
     /// The values of `--ignore`.
     ignored: &'a [String],
+    known: &'a KnownFindings,
     /// The value of `--keep`.
     keep: KeepArg,
     inconclusive_runs: AtomicU64,
@@ -90,7 +96,10 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
-    let mix = Mix::new(case.clone())?;
+    let known = KnownFindings::read(&args.known)?;
+    let mut mix = Mix::new(case.clone())?;
+    // A run that stops at a known violation would never reach a new one.
+    mix.stops_at_violation = known.is_empty();
     use_threads(args.threads, mix.settings())?;
 
     // Parts must agree on their seeds. Any other search should try new ones each time.
@@ -98,7 +107,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let part = part.part(given.as_ref().unwrap_or(&(0..SEEDS)))?;
     let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
     let seeds = given.clone().unwrap_or(first..first.saturating_add(SEEDS));
-    let definition = mix.definition(seeds.clone(), budget, &args.ignore, rule_for(&mix)).within(budget);
+    let definition =
+        mix.definition(seeds.clone(), budget, &args.ignore, &known, rule_for(&mix)).within(budget);
     // The series creates the directory of a part itself.
     let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
     let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
@@ -117,6 +127,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
         deadline: Instant::now() + series.time_left().unwrap_or(budget),
         fails_fast,
         ignored: &args.ignore,
+        known: &known,
         keep: args.run.keep.unwrap_or(KeepArg::Never),
         inconclusive_runs: 0.into(),
         is_over: AtomicBool::new(false),
@@ -149,13 +160,17 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
 fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal> {
+    // Runs on an external cluster would disturb each other.
+    let count =
+        if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(settings)) };
+    threads::use_threads(Some(count))
+}
+
+fn default_threads(settings: &Settings) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // A run with its own clock never waits.
     let usual = if settings.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
-    // Runs on an external cluster would disturb each other.
-    let count =
-        if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(usual.min(threads::MOST)) };
-    threads::use_threads(Some(count))
+    usual.min(threads::MOST)
 }
 
 fn rule_for(mix: &Mix) -> Rule {
@@ -175,6 +190,9 @@ fn command(case: &Case, args: &SearchArgs, seeds_flag: &str) -> String {
     let mut words = case.words();
     for pattern in &args.ignore {
         words.push(format!("--ignore={pattern}"));
+    }
+    for directory in &args.known {
+        words.push(format!("--known={}", std::path::absolute(directory).unwrap_or_default().display()));
     }
     if args.no_shrink {
         words.push("--no-shrink".to_owned());
@@ -308,6 +326,7 @@ impl Engine for Search<'_> {
         match &mut ended {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
+                self.known.separate(seed, outcome);
                 discount(outcome, "ignored", |finding| self.is_ignored(finding));
                 is_kept = self.is_worth_keeping(outcome);
                 if !is_kept {

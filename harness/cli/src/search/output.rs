@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use engine::{Example, Group, Verdict};
+use engine::{Example, Group, Known, Verdict};
 use frontend::exit::Refusal;
 use frontend::series::Summary;
 use frontend::{Output, render};
@@ -36,9 +36,11 @@ pub(super) fn print_json(
             "reduction": reductions.get(signature).map(Reduction::object),
         })
     };
+    let known = |(path, known): (&String, &Known)| json!({ "name": known.name, "path": path, "runs": known.seeds.len() });
     render::json(&json!({
         "verdict": summary.verdict(),
         "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
+        "known": totals.known.iter().map(known).collect::<Vec<Value>>(),
         "coverage": totals.coverage,
         "error": error.map(Refusal::why),
         "series": summary.object(),

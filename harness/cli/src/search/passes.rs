@@ -4,7 +4,7 @@
 //! another flag that the user chose: without `--set appendfsync=always`, a lost write is no longer a bug.
 
 use engine::Reducer;
-use nemesis::{Aim, Who};
+use nemesis::{Aim, AnyStep, Who};
 
 use super::candidate::{Candidate, MAX_GAP};
 use super::ops;
@@ -70,20 +70,23 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>) {
     let Ok((plan, _)) = resolve(&reducer.case().to_case()) else { return };
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
-        let Some(Aim::Exactly(fault)) = reducer.case().steps[index].aim.built_in().cloned() else { continue };
-        let general = match fault.harm() {
-            Some((harm, nodes)) if nodes.len() == usize::from(plan.nodes) => {
-                Aim::Harm { who: Who::All, harm }
-            }
-            Some((harm, _)) => Aim::Harm { who: Who::Leader, harm },
-            None => Aim::telling(fault.kind()),
-        };
+        let Some(general) = aimed_at_leader(&reducer.case().steps[index], plan.nodes) else { continue };
         has_new_aims |= reducer.attempt(1, |case| case.steps[index].aim = general.into());
     }
     if has_new_aims && reducer.case().steps.len() > 1 {
         let steps = reducer.case().steps.clone();
         reducer.drop_items(&steps, |_| 1, Candidate::set_steps);
     }
+}
+
+/// Returns the aim of a step by role instead of by name, if it names nodes of a cluster of this size.
+pub(super) fn aimed_at_leader(step: &AnyStep, cluster_size: u16) -> Option<Aim> {
+    let Aim::Exactly(fault) = step.aim.built_in()? else { return None };
+    Some(match fault.harm() {
+        Some((harm, nodes)) if nodes.len() == usize::from(cluster_size) => Aim::Harm { who: Who::All, harm },
+        Some((harm, _)) => Aim::Harm { who: Who::Leader, harm },
+        None => Aim::telling(fault.kind()),
+    })
 }
 
 /// Tries to do without the settings, the latency and the kind of disk that a search has sampled.

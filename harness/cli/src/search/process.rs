@@ -43,8 +43,9 @@ struct Orders {
 }
 
 /// Starts the processes of cases.
+#[derive(Clone)]
 pub(super) struct Launcher {
-    password: Option<Password>,
+    pub(super) password: Option<Password>,
 }
 
 impl Launcher {

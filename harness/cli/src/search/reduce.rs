@@ -1,7 +1,7 @@
 //! `harness reduce`: makes a failed run of real processes smaller, as long as it keeps one of its findings.
 //!
 //! The reduction first confirms the original case, then applies its [passes] until the time budget is over, and finally
-//! measures how often the result fails. Only the passes count toward the budget.
+//! measures how often variations of the result fail. Only the passes count toward the budget.
 
 use std::fs;
 use std::path::Path;
@@ -12,6 +12,7 @@ use engine::{Finding, Folder, Kind, Outcome, Reducer, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, seconds};
 use frontend::formats::TestCase;
+use frontend::recheck::{SavedEngine, SavedFinding};
 use frontend::signals::is_interrupted;
 use frontend::{render, threads};
 use itertools::Itertools as _;
@@ -25,15 +26,16 @@ use super::process::Launcher;
 use super::recorded::RecordedRun;
 use super::reduction::{Ending, Reduced, Reduction, Size};
 use super::tries::{Target, Tries};
+use super::variations::RunVariations;
 use super::{ops, passes, progress, use_threads};
-use crate::args::{ReduceArgs, parse_schedule};
+use crate::args::{ReduceArgs, RunFlags, parse_schedule};
 use crate::case::{Case, run_command};
 use crate::fault_sentences::instruction;
 use crate::plan::{Settings, resolve};
 
-/// How often the result is run to measure it: in real time, and if it repeats exactly.
-const FINAL_TRIES: u64 = 5;
-const FINAL_EXACT_TRIES: u64 = 2;
+/// The limits of measuring the failure rate of the result. The budget of the reduction applies if it is longer.
+const MAX_MEASURED_RUNS: u64 = 40;
+const MIN_MEASURING_TIME: Duration = Duration::from_mins(2);
 /// How often the original case is tried. If it repeats exactly, each try has another seed, because turning its faults into
 /// a schedule changes the timing.
 const FIRST_TRIES: u64 = 2;
@@ -61,7 +63,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
         )));
     }
     let mut case = Case::read(&args.folder)?;
-    case.resolve_secrets()?;
+    case.apply(&RunFlags { virtual_time: case.flags().virtual_time, ..RunFlags::default() })?;
     let launcher = Launcher::new(case.take_password(password));
     let (target, kind) = choose_target(&recorded, args.finding.as_deref())?;
     // Stopping at the first contradiction saves time, but would keep any later finding from showing.
@@ -113,11 +115,9 @@ pub(super) fn reduce_run(
     case.generated.fail_on_crash = true;
     let recorded = RecordedRun::read(run)?;
     let (candidate, plan, settings) = first_candidate(&case, run, &recorded)?;
-    let repeats_exactly = settings.place.repeats_exactly();
     let mut reduction = Reduction {
         before: Size::new(&candidate, &plan, &recorded),
         after: None,
-        tries: if repeats_exactly { FINAL_EXACT_TRIES } else { FINAL_TRIES },
         repeat: run_command(&case.with_absolute_paths().words()),
         ending: Ending::Finished,
     };
@@ -130,9 +130,14 @@ pub(super) fn reduce_run(
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target);
     let faults_left = AtomicUsize::new(candidate.steps.len());
     let smallest = progress::while_reducing(&faults_left, || {
-        find_smallest(&tries, candidate, &settings, budget, &faults_left, &mut reduction)
+        let smallest = find_smallest(&tries, candidate, &settings, budget, &faults_left, &mut reduction)?;
+        let measure = |(candidate, outcome): (Candidate, Outcome)| {
+            let saved = measure(&candidate, &outcome, launcher, &scratch, budget)?;
+            Ok::<_, Refusal>((candidate, outcome, saved))
+        };
+        smallest.map(measure).transpose()
     })?;
-    let Some(Smallest { candidate, outcome, failures }) = smallest else {
+    let Some((candidate, outcome, saved)) = smallest else {
         drop(fs::remove_dir_all(folder.path()));
         drop(fs::remove_dir_all(&scratch));
         return Ok(reduction);
@@ -140,16 +145,18 @@ pub(super) fn reduce_run(
 
     let reduced_run = outcome.folder.clone().unwrap_or_default();
     let results = RecordedRun::read(&reduced_run).unwrap_or_default();
-    let (plan, settings) = resolve(&candidate.to_case())?;
-    let words = candidate.save(&folder, repeats_exactly)?;
+    let mut case = candidate.to_case();
+    case.checksum = (outcome.checksum != 0).then(|| format!("{:08x}", outcome.checksum));
+    let (plan, settings) = resolve(&case)?;
     let steps = steps_in_words(&candidate, &plan, &results);
     let report = BugReport {
+        case: &case,
         plan: &plan,
         settings: &settings,
-        flags: &words,
+        password: launcher.password.as_ref(),
         steps: &steps,
         finding: outcome.finding.as_ref().expect("it has failed"),
-        frequency: &reduction.frequency(failures),
+        saved: &saved,
         run: &reduced_run,
         results: &results,
     };
@@ -157,22 +164,28 @@ pub(super) fn reduce_run(
     remove_other_tries(&scratch, &reduced_run);
 
     let size = Size::new(&candidate, &plan, &results);
-    // The bug report has all flags, which take several lines.
-    reduction.repeat = run_command(&candidate.to_case().with_absolute_paths().replay_words(folder.path()));
-    reduction.after = Some(Reduced { size, outcome, folder: folder.path().to_owned(), steps, failures });
+    reduction.repeat = run_command(&case.with_absolute_paths().replay_words(folder.path()));
+    reduction.after =
+        Some(Reduced { size, outcome, folder: folder.path().to_owned(), steps, rate: saved.rate });
     Ok(reduction)
 }
 
-/// The smallest case that has the finding.
-struct Smallest {
-    candidate: Candidate,
-    /// One of its failed runs.
-    outcome: Outcome,
-    /// How many of the final tries have failed, unless they were interrupted.
-    failures: Option<u64>,
+/// Returns the finding of a reduced case, with its failure rate. `run` is a failed run of the case.
+fn measure(
+    case: &Candidate,
+    run: &Outcome,
+    launcher: &Launcher,
+    scratch: &Path,
+    budget: Duration,
+) -> Result<SavedFinding, Refusal> {
+    let signature = &run.finding.as_ref().expect("it has failed").signature;
+    let mut saved = SavedFinding::new(SavedEngine::Run, signature, &run.coverage);
+    let variations = RunVariations::new(case.to_case(), launcher.clone(), threads::count(), 1)?;
+    saved.measure(&variations, &scratch.join("tries"), MAX_MEASURED_RUNS, budget.max(MIN_MEASURING_TIME))?;
+    Ok(saved)
 }
 
-/// Returns None if the original case doesn't fail again. Notes in `reduction` why the search ended.
+/// Returns the smallest case and one of its failed runs, or None if the original case doesn't fail again. Notes in `reduction` why the search ended.
 fn find_smallest(
     tries: &Tries<'_>,
     original: Candidate,
@@ -180,7 +193,7 @@ fn find_smallest(
     budget: Duration,
     faults_left: &AtomicUsize,
     reduction: &mut Reduction,
-) -> Result<Option<Smallest>, Refusal> {
+) -> Result<Option<(Candidate, Outcome)>, Refusal> {
     let mut progress = |candidate: &Candidate, _| faults_left.store(candidate.steps.len(), Ordering::Relaxed);
     let first_tries = if settings.place.repeats_exactly() { FIRST_EXACT_TRIES } else { FIRST_TRIES };
     let mut reducer = Reducer::start(tries, original, first_tries, u64::MAX, &mut progress)?;
@@ -193,13 +206,8 @@ fn find_smallest(
     } else if tries.is_out_of_time() {
         reduction.ending = Ending::OutOfTime;
     }
-    let Some((candidate, batch)) = reducer.map(Reducer::finish).transpose()? else { return Ok(None) };
-
-    // The tries that have chosen the case would flatter it, so new ones measure it.
-    let measured = tries.measure(&candidate, reduction.tries)?;
-    let failures = (!is_interrupted()).then_some(measured.failed.len() as u64);
-    let outcome = measured.failed.into_iter().chain(batch.failed).next().expect("the case has failed");
-    Ok(Some(Smallest { candidate, outcome, failures }))
+    let smallest = reducer.map(Reducer::finish).transpose()?;
+    Ok(smallest.map(|(candidate, mut batch)| (candidate, batch.failed.swap_remove(0))))
 }
 
 /// Returns the faults of a case, and its operations if they are few, in the order of time.

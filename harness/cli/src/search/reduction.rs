@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use engine::{Example, Finding, Folder, Outcome, Verdict};
 use frontend::TerminalSummary;
 use frontend::flags::count;
+use frontend::recheck::FailureRate;
 use runner::Plan;
 use serde_json::{Value, json};
 
@@ -21,8 +22,6 @@ pub(super) struct Reduction {
     pub(super) before: Size,
     /// None if the run did not fail again.
     pub(super) after: Option<Reduced>,
-    /// How often the result was run to measure it.
-    pub(super) tries: u64,
     pub(super) repeat: String,
     pub(super) ending: Ending,
 }
@@ -36,8 +35,8 @@ pub(super) struct Reduced {
     pub(super) folder: PathBuf,
     /// The faults, and the operations if they are few.
     pub(super) steps: Vec<String>,
-    /// How many of the final tries have failed, unless they were interrupted.
-    pub(super) failures: Option<u64>,
+    /// How often its variations fail, unless their runs were interrupted.
+    pub(super) rate: Option<FailureRate>,
 }
 
 /// Why no further case was tried.
@@ -127,8 +126,9 @@ impl Reduction {
             Ending::OutOfTime => " before time ran out",
             Ending::Interrupted => " before the interrupt",
         };
-        match after.failures {
-            Some(_) => format!("{size}{limit}. It fails in {}.", self.frequency(after.failures)),
+        match after.rate {
+            Some(rate) if rate.failed > 0 => format!("{size}{limit}. It fails in {rate}."),
+            Some(rate) => format!("{size}{limit}. With other seeds, it passed {}.", count(rate.runs, "run")),
             None => format!("{size}{limit}."),
         }
     }
@@ -140,12 +140,6 @@ impl Reduction {
     /// The finding in the run of the reduced case.
     pub(super) fn finding(&self) -> Option<&Finding> {
         self.after.as_ref()?.outcome.finding.as_ref()
-    }
-
-    /// Such as `4 of 5 runs`.
-    pub(super) fn frequency(&self, failures: Option<u64>) -> String {
-        failures
-            .map_or_else(|| "some runs".to_owned(), |failures| format!("{failures} of {} runs", self.tries))
     }
 
     /// Returns the summary of `harness reduce`. `original` is the directory of the run that it was given.
@@ -188,12 +182,13 @@ impl Reduction {
         let size = |Size { faults, seconds, nodes, clients, ops, .. }: Size| json!({ "faults": faults, "seconds": seconds, "nodes": nodes, "clients": clients, "ops": ops });
         let text = |path: PathBuf| path.to_string_lossy().into_owned();
         let after = self.after.as_ref();
+        let rate = after.and_then(|after| after.rate);
         json!({
             "before": size(self.before),
             "after": after.map(|after| size(after.size)),
             "steps": after.map(|after| &after.steps),
-            "runs": self.tries,
-            "failed_runs": after.and_then(|after| after.failures),
+            "runs": rate.map_or(0, |rate| rate.runs),
+            "failed_runs": rate.map(|rate| rate.failed),
             "report": after.map(|after| text(after.folder.join(bug_report::FILE))),
             "run_report": after.and_then(Reduced::run_report).map(text),
             "repeat": self.repeat,

@@ -85,11 +85,6 @@ impl<'a> Tries<'a> {
         self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
     }
 
-    /// Runs a candidate exactly so many times, whatever the budget says.
-    pub(super) fn measure(&self, candidate: &Candidate, tries: u64) -> Result<Batch, Refusal> {
-        self.batch(candidate, tries, usize::MAX, &is_interrupted)
-    }
-
     /// Runs a candidate up to `tries` times, until `enough` runs have failed or it `must_stop`.
     fn batch(
         &self,

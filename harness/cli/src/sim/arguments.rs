@@ -19,11 +19,12 @@ const MOST_NODES: u16 = 9;
 /// The most clients.
 const MOST_CLIENTS: usize = 1000;
 /// Ops per second, unless given.
-const RATE: f64 = 30.0;
+pub(super) const RATE: f64 = 30.0;
 /// The longest run: the clients' history stays in memory until it is checked.
 const LONGEST: Duration = Duration::from_hours(24);
 
 /// The checked arguments.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub(super) struct Arguments {
     pub(super) plan: AnyPlan,
     pub(super) seeds: Range<u64>,
@@ -35,6 +36,8 @@ pub(super) struct Arguments {
     pub(super) out: PathBuf,
     pub(super) trace: bool,
     pub(super) shrinks: bool,
+    /// True if the failure rate of a finding is measured.
+    pub(super) measures: bool,
     /// Whether a fault without effect makes the verdict unknown, however few runs there are.
     pub(super) strict: bool,
 }
@@ -101,7 +104,33 @@ impl Arguments {
             out: args.destination.out.clone(),
             trace: args.trace,
             shrinks: !args.no_shrink,
+            measures: !args.no_shrink,
             strict: common.strict,
+        })
+    }
+
+    /// Returns the arguments for the variations of a finding. The plan comes from a file, so its limits are checked.
+    pub(super) fn for_variations(plan: AnyPlan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
+        let base = plan.base();
+        let is_in_range = (1..=MOST_NODES).contains(&base.nodes)
+            && (1..=MOST_CLIENTS).contains(&base.concurrency)
+            && base.time_limit <= LONGEST
+            && base.rate >= 0.0;
+        if !is_in_range {
+            return Err(Refusal::wrong("its nodes, clients, rate or time limit are out of range"));
+        }
+        check_op_count(base)?;
+        Ok(Arguments {
+            kinds: base.kinds.clone(),
+            plan,
+            seeds: 0..0,
+            left_out: Kinds::default(),
+            schedule,
+            out: "histories/runs".into(),
+            trace: false,
+            shrinks: true,
+            measures: false,
+            strict: false,
         })
     }
 

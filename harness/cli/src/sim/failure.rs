@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use engine::{Example, Folder, FolderError, Synopsis};
+use engine::{Example, Folder, FolderError, Synopsis, Verdict};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::flags::{count, program, quote};
@@ -15,13 +15,15 @@ use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
 use suite::simulated::{faults_flag, only};
 
 use super::arguments::Arguments;
-use super::describe;
 use super::page::{Context, page};
 use super::synopsis::synopsis;
+use super::variations::save_finding;
+use super::{describe, series};
 
 /// The reduced run in the directory of a failure, and the name that earlier releases gave it.
-const REPLAY_FILE: &str = "replay.json";
+pub(super) const REPLAY_FILE: &str = "replay.json";
 const OLD_REPLAY_FILE: &str = "life.json";
+pub(super) const SMALL_SCHEDULE_FILE: &str = "small-schedule.toml";
 const TRACE_FILE: &str = "trace.txt";
 const SMALL_TRACE_FILE: &str = "small-trace.txt";
 
@@ -67,10 +69,14 @@ pub(super) fn investigate(
     let reduction = attempt.as_ref().map(|attempt| describe_reduction(attempt, result));
     let shrunk = attempt.and_then(Result::ok);
     let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder)).transpose()?;
-    board.end();
 
     // The summary and the report show the smallest run that is known.
     let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
+    board.state(|| "measuring how often it fails".to_owned());
+    let base = arguments.plan.base();
+    let coverage = series::coverage(base.simulated(), base.nodes, &shown.result);
+    save_finding(arguments, seed, &selected.signature(), &coverage, &folder)?;
+    board.end();
     let synopsis =
         synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(Refusal::broken)?;
     let steps =
@@ -214,6 +220,16 @@ impl Failure {
         }
     }
 
+    /// Saves results that describe only this failure.
+    pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), Refusal> {
+        self.save(&json!({
+            "workload": arguments.plan.workload(),
+            "bad": self.object,
+            "reason": self.reason,
+            "verdict": Verdict::Invalid,
+        }))
+    }
+
     /// Saves the results of the whole sweep in the folder of the failure.
     pub(super) fn save(&self, results: &Value) -> Result<(), Refusal> {
         Ok(self.folder.write_json(Folder::RESULTS, results)?)
@@ -244,7 +260,7 @@ fn save(arguments: &Arguments, out: &Path, seed: u64, recorded: &RecordedRun) ->
 /// Saves the reduced run beside the original one.
 fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
     folder.write(SMALL_TRACE_FILE, shrunk.recorded.result.trace.as_deref().unwrap_or_default())?;
-    folder.write("small-schedule.toml", for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
+    folder.write(SMALL_SCHEDULE_FILE, for_simulator(&shrunk.file.schedule.join("\n")) + "\n")?;
     folder.write(REPLAY_FILE, shrunk.file.to_json())?;
     folder.write("small-history.jsonl", &shrunk.recorded.history)?;
     symlink(REPLAY_FILE, folder.file(OLD_REPLAY_FILE)).map_err(Refusal::broken)

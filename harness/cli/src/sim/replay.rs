@@ -92,6 +92,15 @@ pub(super) fn replay(
                     .finding(verdict, &synopsis(&recorded, Some(&file.settings)).map_err(Refusal::broken)?);
             }
         }
+        // The simulator writes a replay file only for a failed run, but a user may write one too.
+        let was_recorded = path.with_file_name(super::failure::SMALL_SCHEDULE_FILE).exists();
+        if was_recorded && verdict != Verdict::Invalid {
+            summary.field(
+                "warning",
+                "the recorded run failed, but this replay is a different run and proves no fix",
+            );
+            summary.command("to test a fix", &format!("{} recheck {}", program(), quote(&name)));
+        }
         for other in checked.failures.iter().skip(1) {
             summary.field("also failed", &other.outcome);
         }

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use engine::{Coverage, Example, Fact, Outcome, Rule, Verdict};
+use engine::{Coverage, Example, Fact, Outcome, Rule};
 use frontend::exit::Refusal;
 use frontend::series::{Definition, Engine};
 use frontend::signals::stop_on_signal;
-use serde_json::json;
 use sim::{CheckedRun, RunOutcome, RunResult, System};
 use suite::simulated::{command_of, flags_of, only};
 
@@ -63,12 +62,7 @@ impl Engine for Arguments {
         };
         let failure = investigate(self, out, example.seed, &run.result, selected)?;
         failure.describe_in(example);
-        failure.save(&json!({
-            "workload": self.plan.workload(),
-            "bad": failure.object,
-            "reason": failure.reason,
-            "verdict": Verdict::Invalid,
-        }))
+        failure.save_alone(self)
     }
 }
 

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, Synopsis, Verdict};
+use engine::{Coverage, Folder, Kind, Outcome, Synopsis, Verdict};
 use frontend::exit::Refusal;
 use frontend::render::without_controls;
 use serde::Serialize;
@@ -27,6 +27,7 @@ use crate::explore::{Example, Explored};
 use crate::record::Recorded;
 use crate::remedy::{CombinedSyncs, Remedy};
 use crate::states::Moments;
+use crate::variations::SIGNATURE;
 
 /// What the checks have found.
 #[derive(Default)]
@@ -83,6 +84,9 @@ pub(crate) struct Report {
     synopsis: Synopsis,
     #[serde(skip)]
     fix: Option<Fix>,
+    /// True if the check reads the program's output, but that output obliges the program to keep nothing.
+    #[serde(skip)]
+    acknowledges_nothing: bool,
     /// The ops, for a report without a failure.
     #[serde(skip)]
     trace: Vec<Row>,
@@ -135,11 +139,45 @@ impl Report {
             notes: notes(recorded, findings, checker),
             coverage: coverage(settings, &findings.explored),
             folder: folder.to_owned(),
-            commands: Commands { repeat: settings.repeat.clone() },
+            commands: Commands { repeat: settings.repeat() },
             synopsis,
             fix: findings.combined.as_ref().map(Fix::new),
+            acknowledges_nothing: checker.reads_output()
+                && (recorded.output.is_empty() || findings.blindness.is_some()),
             trace: trace::of_program(recorded, page::MAX_FULL_ROWS),
         }
+    }
+
+    /// Returns the result in the terms of a recheck.
+    pub(crate) fn outcome(&self) -> Outcome {
+        let reason = self.reason.clone().unwrap_or_default();
+        let finding = match self.verdict {
+            Verdict::Invalid => {
+                let mut finding = engine::Finding::new(Kind::Invariant, SIGNATURE, reason);
+                finding.synopsis = Some(self.synopsis.clone());
+                Some(finding)
+            }
+            // A check that hangs or is flaky may hide a failure.
+            Verdict::Unknown if self.states.failed > 0 => {
+                Some(engine::Finding::new(Kind::Undecided, "", reason))
+            }
+            Verdict::Unknown => Some(engine::Finding::new(Kind::Inconclusive, "", reason)),
+            // A program that rejects every request passes such a check.
+            Verdict::Valid if self.acknowledges_nothing => {
+                let why = "the program acknowledged no write that the check requires to survive";
+                Some(engine::Finding::new(Kind::Inconclusive, "", why))
+            }
+            Verdict::Valid => None,
+        };
+        let mut outcome = Outcome::default();
+        outcome.set_findings(finding);
+        outcome.repeat.clone_from(&self.commands.repeat);
+        outcome.folder = Some(self.folder.clone());
+        outcome
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.folder
     }
 
     pub(crate) fn page_path(&self) -> PathBuf {

@@ -39,6 +39,12 @@ impl Board {
         Board { bar, terminal, started: Instant::now(), logged: Mutex::new(Duration::ZERO) }
     }
 
+    /// A board that prints nothing, for a step of a larger job that shows its own progress.
+    pub fn hidden() -> Board {
+        // A hidden bar discards what a terminal would get.
+        Board { bar: ProgressBar::hidden(), terminal: true, ..Board::new() }
+    }
+
     /// Removes the status line.
     pub fn end(&self) {
         self.bar.finish_and_clear();

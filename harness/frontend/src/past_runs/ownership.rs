@@ -13,9 +13,10 @@ use std::time::Duration;
 use engine::Folder;
 
 use super::{PastRun, RunKind, file_name, time_in_name};
+use crate::recheck::SavedFinding;
 
 /// The files that the engines write. A temporary copy has the suffix `.new`.
-const FILES: &str = "case.json certificate.json history.edn history.jsonl hosts life.json messages.jsonl nodes.log \
+const FILES: &str = "case.json certificate.json finding.json history.edn history.jsonl hosts life.json messages.jsonl nodes.log \
     ops.txt replay.json report.html results.edn results.json run.json schedule.toml script.txt small-history.jsonl \
     small-schedule.toml small-trace.txt stderr stdout system.toml trace.txt traffic.pcapng latest .gitignore";
 /// The directories whose contents are written by nodes or user programs.
@@ -86,10 +87,16 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
     Some(Protection::ForeignFile(foreign.path.strip_prefix(directory).unwrap_or(&foreign.path).to_owned()))
 }
 
-/// The time at which a run wrote its results, if this is the directory of a finished run.
+/// The time at which a run or a bug report was completed, if this is the directory of one.
 fn end_of_run(directory: &Path) -> Option<Duration> {
-    let results = has_generated_name(directory).then(|| directory.join(Folder::RESULTS))?;
-    fs::symlink_metadata(results).ok().as_ref().map(changed)
+    let last_file = if is_bug_report(file_name(directory)) {
+        SavedFinding::FILE
+    } else if has_generated_name(directory) {
+        Folder::RESULTS
+    } else {
+        return None;
+    };
+    fs::symlink_metadata(directory.join(last_file)).ok().as_ref().map(changed)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,7 +132,10 @@ fn walk(root: &Path) -> Result<Vec<Entry>, Protection> {
             let origin =
                 if metadata.dev() == device { origin(&path, &metadata, inside) } else { Origin::Unknown };
             if metadata.is_dir() && origin != Origin::Unknown {
-                let contents = if contains(FOREIGN_CONTENT, name) { Origin::Node } else { origin };
+                // A bug report has copies of the user's files.
+                let has_copies = is_bug_report(name) && path.join(SavedFinding::FILE).exists();
+                let contents =
+                    if has_copies || contains(FOREIGN_CONTENT, name) { Origin::Node } else { origin };
                 pending.push((path.clone(), contents, is_node_data || name == "data"));
             }
             entries.push(Entry { path, metadata, origin, is_node_data });

@@ -1,5 +1,6 @@
 //! A finding of a series: the runs that have its signature, and the files of the run that represents them.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use engine::{Example, Finding, Folder, Group, Kind, Synopsis, Verdict};
@@ -53,9 +54,9 @@ impl GroupedFinding<'_> {
 }
 
 /// Such as `2 runs (seeds 4, 17)`.
-pub(super) fn runs_of(group: &Group) -> String {
-    let first = group.seeds.iter().take(MAX_SEEDS_SHOWN).join(", ");
-    match group.seeds.len() {
+pub(super) fn runs_of(seeds: &BTreeSet<u64>) -> String {
+    let first = seeds.iter().take(MAX_SEEDS_SHOWN).join(", ");
+    match seeds.len() {
         1 => format!("1 run (seed {first})"),
         runs => format!("{runs} runs (seeds {first}{})", if runs > MAX_SEEDS_SHOWN { ", …" } else { "" }),
     }

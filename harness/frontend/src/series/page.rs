@@ -37,6 +37,10 @@ pub(super) fn page(summary: &Summary, path: &Path) -> String {
     if let Some(doubts) = summary.synopsis_of_doubts() {
         body += &card(Verdict::Unknown, &doubts, &headline, &account(&doubts));
     }
+    for (directory, known) in summary.seen_known_findings() {
+        let seen = format!("{} ({directory}), seen in {}.", known.name, runs_of(&known.seeds));
+        let _ = writeln!(body, "<p><b>Known:</b> {}</p>", text(&seen));
+    }
     for note in summary.notes() {
         let _ = writeln!(body, "<p>Note: {}</p>", text(&note));
     }
@@ -107,7 +111,7 @@ fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> Str
     let _ = writeln!(out, "<p class=\"links\">{}</p>", links.format(" "));
     out += &command("To repeat it", &example.repeat);
 
-    let mut seen = format!("Seen in {}.", runs_of(finding.group));
+    let mut seen = format!("Seen in {}.", runs_of(&finding.group.seeds));
     if summary.subcommand() == "search" && finding.verdict == Verdict::Invalid {
         let _ = write!(seen, " To skip this finding: --ignore {}", quote(finding.signature));
     }
@@ -140,7 +144,7 @@ fn all_runs(summary: &Summary, page: &Path) -> String {
     for run in runs {
         let class = match run.status {
             Status::Invalid | Status::Valid => run.status.word(),
-            Status::Unknown | Status::Inconclusive | Status::Passed => "unknown",
+            Status::Unknown | Status::Known | Status::Inconclusive | Status::Passed => "unknown",
         };
         let faults = run.faults.iter().flatten().map(|(kind, times)| format!("{times} × {kind}")).join(", ");
         let _ = writeln!(

@@ -36,6 +36,8 @@ pub(super) struct ListedRun {
 pub(super) enum Status {
     Invalid,
     Unknown,
+    /// Invalid, but all its findings are known.
+    Known,
     Inconclusive,
     Valid,
     /// Valid or inconclusive. Earlier releases only counted these runs.
@@ -47,6 +49,7 @@ impl Status {
         match self {
             Status::Invalid => "invalid",
             Status::Unknown => "unknown",
+            Status::Known => "known",
             Status::Inconclusive => "inconclusive",
             Status::Valid => "valid",
             Status::Passed => "valid or inconclusive",
@@ -57,6 +60,10 @@ impl Status {
 impl ListedRun {
     pub(super) fn new(outcome: &Outcome, rule: Rule) -> ListedRun {
         let (status, findings) = match &outcome.finding {
+            None if outcome.has_only_known_findings() => {
+                let seen = outcome.known.values().filter(|known| !known.seeds.is_empty());
+                (Status::Known, itertools::join(seen.map(|known| &known.name), "; "))
+            }
             None => (Status::Valid, String::new()),
             Some(first) if first.kind == Kind::Inconclusive && !rule.requires_every_run => {
                 (Status::Inconclusive, first.sentence.clone())

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use engine::{Doubt, Example, Folder, FolderError, Group, Note, Rule, Synopsis, Tally, Totals, Verdict};
+use engine::{
+    Doubt, Example, Folder, FolderError, Group, Known, Note, Rule, Synopsis, Tally, Totals, Verdict,
+};
 use itertools::Itertools as _;
 use serde_json::{Value, json};
 
@@ -175,8 +177,8 @@ impl Summary {
     /// A line for each group of unknown runs, and for each doubt.
     pub fn reasons_for_unknown(&self) -> Vec<String> {
         let groups = self.totals.unknown.values();
-        let lines =
-            groups.map(|group| format!("no verdict on {}: {}", runs_of(group), group.smallest.sentence));
+        let lines = groups
+            .map(|group| format!("no verdict on {}: {}", runs_of(&group.seeds), group.smallest.sentence));
         lines.chain(self.doubts()).collect()
     }
 
@@ -186,6 +188,11 @@ impl Summary {
         both.into_iter().flat_map(|(verdict, groups)| {
             groups.iter().map(move |(signature, group)| GroupedFinding { verdict, signature, group })
         })
+    }
+
+    /// The known findings that some run has had, each with its directory.
+    pub(super) fn seen_known_findings(&self) -> impl Iterator<Item = (&String, &Known)> {
+        self.totals.known.iter().filter(|(_, known)| !known.seeds.is_empty())
     }
 
     /// The findings that decide the verdict. Beside a failure, suspicious runs hardly matter.
@@ -202,6 +209,7 @@ impl Summary {
     pub(super) fn headline(&self) -> String {
         let runs = count(self.totals.runs, "run");
         match (&self.deciding_findings()[..], self.synopsis_of_doubts()) {
+            ([], None) if self.totals.known_runs > 0 => format!("no new finding in {runs}"),
             ([], None) => format!("no violation in {runs} with {}", count(self.totals.ops, "operation")),
             ([], Some(doubts)) => doubts.headline,
             ([finding], _) => finding.synopsis().headline,
@@ -232,8 +240,12 @@ impl Summary {
             0 => String::new(),
             runs => format!(", {runs} inconclusive"),
         };
+        let known = match totals.known_runs {
+            0 => String::new(),
+            runs => format!(", {runs} with only known findings"),
+        };
         format!(
-            "{}: {} valid, {} invalid, {} unknown{inconclusive}",
+            "{}: {} valid, {} invalid, {} unknown{inconclusive}{known}",
             count(totals.runs, "run"),
             totals.valid_runs(),
             totals.invalid_runs(),
@@ -295,10 +307,15 @@ impl Summary {
         }
         for finding in self.findings() {
             let Example { seed, sentence, repeat, .. } = finding.example();
-            let reason = format!("{}; seed {seed}: {sentence}; repeat: {repeat}", runs_of(finding.group));
+            let reason =
+                format!("{}; seed {seed}: {sentence}; repeat: {repeat}", runs_of(&finding.group.seeds));
             let mut case = TestCase::new(finding.signature, finding.verdict, &reason);
             case.page = finding.run_report();
             cases.push(case);
+        }
+        for (directory, known) in self.seen_known_findings() {
+            let reason = format!("{}, in {}", known.name, runs_of(&known.seeds));
+            cases.push(TestCase::new(&format!("known: {directory}"), Verdict::Valid, &reason));
         }
         cases
     }

@@ -18,6 +18,12 @@ impl Summary {
     pub fn terminal(&self) -> TerminalSummary {
         let verdict = self.verdict();
         let mut out = TerminalSummary::new(verdict);
+        for (directory, known) in self.seen_known_findings() {
+            out.section(Verdict::Unknown, format_args!("{directory}: {}", known.name));
+            out.set_badge("known");
+            out.sentence(format_args!("Seen in {}.", runs_of(&known.seeds)));
+        }
+
         let findings = self.deciding_findings();
         let is_single = findings.len() == 1;
         let mut has_run_report = false;
@@ -30,6 +36,9 @@ impl Summary {
         }
         if !is_single {
             out.section(verdict, self.headline());
+            if verdict == Verdict::Valid && self.totals().known_runs > 0 {
+                out.set_badge("all known");
+            }
         }
 
         if let Some(doubts) = self.synopsis_of_doubts() {
@@ -76,6 +85,9 @@ impl Summary {
 
     fn explain(&self, out: &mut TerminalSummary, finding: &GroupedFinding<'_>, is_single: bool) {
         out.finding(finding.verdict, &finding.synopsis());
+        if finding.verdict == Verdict::Invalid && !self.totals().known.is_empty() {
+            out.set_badge("new");
+        }
         let is_search = self.subcommand() == "search";
         // The other engines reduce to a list of operations, which the synopsis already shows.
         if is_search && !finding.example().steps.is_empty() {
@@ -87,7 +99,8 @@ impl Summary {
 
         let mut runs = String::new();
         if self.totals().runs > 1 {
-            runs = if is_single { self.counts() } else { format!("Seen in {}", runs_of(finding.group)) };
+            runs =
+                if is_single { self.counts() } else { format!("Seen in {}", runs_of(&finding.group.seeds)) };
             runs.push('.');
         }
         if is_search && finding.verdict == Verdict::Invalid {
@@ -119,7 +132,7 @@ impl Summary {
 
         for finding in self.findings() {
             let GroupedFinding { verdict, signature, group } = finding;
-            out.add(format_args!("{verdict} in {}: {signature}", runs_of(group)));
+            out.add(format_args!("{verdict} in {}: {signature}", runs_of(&group.seeds)));
             if verdict != self.verdict() {
                 out.add(format_args!("  {}", group.smallest.sentence));
                 out.add_whole(format_args!("  repeat: {}", group.smallest.repeat));

@@ -7,16 +7,18 @@ mod majority;
 mod raft_node;
 mod rules;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use frontend::exit::{Exit, Refusal};
+use frontend::recheck::{SavedFinding, Variations};
 use frontend::{bugs, flags, render};
 use serde_json::json;
 
 pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
+use crate::seeds::variations;
 use crate::test::{self, Test};
 
 /// Grade a step of the course in which you write a node.
@@ -139,9 +141,29 @@ const STEPS: [Step; 9] = [
 /// Runs `harness course`. `argv` is the command line, for the command that repeats it.
 pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let Some(name) = &args.step else { return list(args.common.output.json) };
+    test::command([test_of_step(name, args, argv)?])
+}
+
+impl CourseArgs {
+    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
+    pub fn variations(
+        &self,
+        argv: &[String],
+        directory: &Path,
+        saved: &SavedFinding,
+    ) -> Result<Box<dyn Variations>, Refusal> {
+        variations(
+            vec![test_of_step(self.step.as_deref().unwrap_or_default(), self, argv)?],
+            directory,
+            saved,
+        )
+    }
+}
+
+fn test_of_step(name: &str, args: &CourseArgs, argv: &[String]) -> Result<Test, Refusal> {
     let mut numbered = (1_u32..).zip(&STEPS);
     let Some((number, step)) =
-        numbered.find(|(number, step)| step.name == name || number.to_string() == *name)
+        numbered.find(|(number, step)| step.name == name || number.to_string() == name)
     else {
         return Err(flags::unknown("course", "step", name, &STEPS.map(|step| step.name)));
     };
@@ -160,12 +182,7 @@ pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let mut test_args = crate::challenges::parse(step.flags);
     test_args.common = common;
     let title = Some(format!("step {number}, {}: {}", step.name, step.title));
-    test::command(vec![Test {
-        title,
-        rules: step.rules,
-        majority: step.majority,
-        ..test_args.into_test(argv)?
-    }])
+    Ok(Test { title, rules: step.rules, majority: step.majority, ..test_args.into_test(argv)? })
 }
 
 fn own_file(step: &Step) -> Result<PathBuf, Refusal> {

@@ -43,7 +43,7 @@ pub(crate) struct Report {
     /// The name of the rule that was broken.
     rule: Option<&'static str>,
     /// The rule, followed by the cause of a crash.
-    signature: Option<String>,
+    pub(crate) signature: Option<String>,
     witness: Option<Box<Witness>>,
     /// The other rules that make the run invalid, unless they are in `stricter`.
     other_findings: Vec<BrokenRule>,
@@ -54,7 +54,7 @@ pub(crate) struct Report {
     stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
-    coverage: Coverage,
+    pub(crate) coverage: Coverage,
 
     seed: u64,
     /// The workload by Maelstrom's name, and by the one under which `harness check` reads its history.

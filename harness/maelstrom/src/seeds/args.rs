@@ -10,7 +10,7 @@ use frontend::flags::quote;
 use frontend::formats;
 use frontend::series::{self, Part, PartArgs};
 use frontend::threads;
-use maelstrom_core::{Script, Settings, Variation};
+use maelstrom_core::{MILLISECOND, SECOND, Script, Settings, Variation};
 use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
 
@@ -132,6 +132,14 @@ fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, Refusal> {
 }
 
 impl Seeds {
+    /// A single run that is not reduced.
+    pub(super) fn of_variation(seed: u64, replay: Option<CaseFile>, is_real_time: bool) -> Seeds {
+        let range = seed..seed.saturating_add(1);
+        let mut rule = Rule::default();
+        rule.requires_faults = false;
+        Seeds { range, part: None, rule, replay, shrinks: false, is_real_time, threads: None }
+    }
+
     pub(crate) fn is_part(&self) -> bool {
         self.part.is_some()
     }
@@ -168,7 +176,7 @@ impl Seeds {
 
 impl CaseFile {
     /// Its name in the folder of a run.
-    const NAME: &str = "case.json";
+    pub(super) const NAME: &str = "case.json";
 
     /// The file of a case of this test. Reducing may have given the case another seed than that of the test.
     pub(crate) fn of(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
@@ -181,6 +189,23 @@ impl CaseFile {
         CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, drawn, script }
     }
 
+    /// Returns a case with the same faults up to a second later, and with generated operations. It lasts at most
+    /// `max_time`, unless this case is longer.
+    pub(super) fn varied(&self, seed: u64, max_time: u64) -> CaseFile {
+        let room = max_time.saturating_sub(self.time_limit);
+        // Consecutive seeds get delays that are far apart.
+        let delay = (seed.wrapping_mul(617) % 1000 * MILLISECOND).min(room);
+        let mut varied = CaseFile { seed, ..self.clone() };
+        varied.script.ops = None;
+        for fault in &mut varied.script.faults {
+            fault.from += delay;
+            fault.until += delay;
+        }
+        // Generated operations are fewer than those that a case needs at the right moments, so they get more time.
+        varied.time_limit += (delay + 2 * SECOND).min(room);
+        varied
+    }
+
     /// Writes it into the folder of a run, and returns its path as a word of a command.
     pub(crate) fn write(&self, folder: &Folder) -> Result<String, Refusal> {
         folder.write_json(CaseFile::NAME, self).map_err(Refusal::broken)?;
@@ -189,7 +214,7 @@ impl CaseFile {
         Ok(quote(&path.strip_prefix(here).unwrap_or(&path).to_string_lossy()))
     }
 
-    fn read(path: &Path, settings: &Settings) -> Result<CaseFile, Refusal> {
+    pub(super) fn read(path: &Path, settings: &Settings) -> Result<CaseFile, Refusal> {
         let wrong =
             |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("--replay {}: {why}", path.display()));
         let text = history::read_text(path).map_err(|error| wrong(&error))?;

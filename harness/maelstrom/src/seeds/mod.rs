@@ -3,11 +3,13 @@
 //! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
 //! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.
 //! - `save` reduces an invalid run, and writes its folder.
+//! - `variations` runs similar cases, to measure a failure rate and to test a fix.
 
 mod args;
 mod progress;
 mod save;
 mod trials;
+mod variations;
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -27,8 +29,11 @@ use serde_json::{Value, json};
 pub(crate) use self::args::{CaseFile, SeedArgs, Seeds, without_flags};
 use self::save::Saved;
 use self::trials::{Trial, Trials};
+pub(crate) use self::variations::{save_finding, variations};
 use crate::report;
 use crate::test::Test;
+
+const DIVERGED: &str = "this is not the recorded run, which failed, so it proves no fix; use `harness recheck` on the case's directory";
 
 /// Runs all seeds of one `--part`, and then reduces the smallest run of each finding.
 pub(crate) fn part(tests: &[Test]) -> Result<Exit, Refusal> {
@@ -175,6 +180,9 @@ fn print(
                 terminal.sentence(format_args!("{}.", summary.counts()));
                 summary.notes().iter().for_each(|note| terminal.field("note", note));
                 summary.point_to_report(&mut terminal, "all runs");
+            }
+            if trials.seeds.replay.is_some() && summary.verdict() != engine::Verdict::Invalid {
+                terminal.field("note", DIVERGED);
             }
             (terminal, saved.details())
         }

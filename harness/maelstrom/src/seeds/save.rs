@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::args::CaseFile;
 use super::trials::{Repetition, Trial, Trials};
+use super::variations::save_finding;
 use crate::live::Live;
 use crate::report::{self, Report, seconds};
 use crate::test::Test;
@@ -25,7 +26,7 @@ const MAX_STEPS_IN_SUMMARY: usize = 2;
 
 /// A run whose directory has been written.
 pub(super) struct Saved {
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     pub(super) report: Report,
     pub(super) object: Value,
     reduced: Option<Reduced>,
@@ -140,6 +141,9 @@ pub(super) fn save(
     write_logs(&test, &folder, &run.record).map_err(Refusal::broken)?;
     run.results.remarks.extend(remarks);
     let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
+    if let Some(finding) = finding {
+        save_finding(&of_seed, &finding.signature(), &report.coverage, &folder, !trials.is_virtual)?;
+    }
     let mut object = json!(report);
     object["repetition"] = json!(trial.repetition);
     object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::of(&of_seed, &reduced.case)));

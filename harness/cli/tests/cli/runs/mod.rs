@@ -42,6 +42,7 @@ mod power;
 mod private_network;
 mod processes;
 mod raft_node;
+mod recheck;
 mod recovery;
 mod running;
 mod search;

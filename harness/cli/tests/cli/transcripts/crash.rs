@@ -11,7 +11,7 @@ elif test -s "$2"; then
 fi
 "#;
 
-fn with_program(script: &str) -> Transcript {
+pub(super) fn with_program(script: &str) -> Transcript {
     let mut transcript = Transcript::new();
     transcript.write("check.sh", CHECK);
     transcript.write("save.sh", &format!("cd $1\n{script}\n"));

@@ -8,6 +8,7 @@ mod arguments;
 mod bad_input;
 mod crash;
 mod help;
+mod recheck;
 mod series;
 mod summaries;
 
@@ -68,6 +69,13 @@ impl Transcript {
             writeln!(self.text, "[exit code {}]", output.status.code().unwrap()).unwrap();
         }
         self.text.push('\n');
+    }
+
+    /// Runs `harness` for the files that it writes, and records nothing.
+    pub(crate) fn prepare(&mut self, arguments: &str) {
+        let length = self.text.len();
+        self.run(arguments);
+        self.text.truncate(length);
     }
 
     /// Compares the transcript with `expected/NAME.txt`.

@@ -40,6 +40,9 @@ pub(super) struct Screen {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Section {
     pub(super) verdict: Verdict,
+    /// The word that replaces the verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) badge: Option<String>,
     pub(super) headline: String,
     pub(super) blocks: Vec<Block>,
 }
@@ -60,7 +63,7 @@ pub(super) enum Block {
 
 impl Section {
     pub(super) fn render(&self, screen: Screen) -> String {
-        let badge = self.verdict.word().to_uppercase();
+        let badge = self.badge.as_deref().unwrap_or(self.verdict.word()).to_uppercase();
         let max_headline = if screen.is_complete { usize::MAX } else { COLUMNS - badge.len() - 2 };
         let headline = truncated(&self.headline, max_headline);
         let color = color_of(self.verdict);

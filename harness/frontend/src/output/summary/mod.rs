@@ -45,7 +45,17 @@ impl TerminalSummary {
 
     /// Starts a section, such as `VALID  no violation in 900 operations`.
     pub fn section(&mut self, verdict: Verdict, headline: impl Display) {
-        self.sections.push(Section { verdict, headline: one_line(headline), blocks: Vec::new() });
+        self.sections.push(Section {
+            verdict,
+            badge: None,
+            headline: one_line(headline),
+            blocks: Vec::new(),
+        });
+    }
+
+    /// Replaces the verdict at the start of the last section by another word, such as `fixed`. Its color stays.
+    pub(crate) fn set_badge(&mut self, badge: &str) {
+        self.sections.last_mut().expect("a summary starts with a section").badge = Some(badge.to_owned());
     }
 
     /// Starts a section that explains a finding or a doubt.

@@ -104,6 +104,23 @@ impl Protocol for Etcd {
         &workload::Name::ETCD
     }
 
+    fn requests(&self, workload: &Entry) -> Option<&'static str> {
+        Some(match workload.name() {
+            "register" => "write: Put\nread: Range",
+            "cas-register" => "write: Put\nread: Range\ncas: Txn that compares the value, and then puts",
+            "set" => "add: Put of a key for the element\nread: Range over the keys of the set",
+            "counter" => {
+                "add: Put of a key for the number, whose version counts\nread: Range over those keys"
+            }
+            "unique-ids" => "generate: Put, whose revision is the ID",
+            "bank" => {
+                "transfer: Range, and then Txn that compares the revisions\nread: Range over all accounts"
+            }
+            "list-append" => "txn: a Range for each key, and then Txn that compares their revisions",
+            _ => return None,
+        })
+    }
+
     fn ports(&self) -> Ports {
         Ports::starting_at(2379)
     }

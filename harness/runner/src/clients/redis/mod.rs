@@ -65,6 +65,22 @@ impl Protocol for Redis {
         self.0.workloads()
     }
 
+    fn requests(&self, workload: &Entry) -> Option<&'static str> {
+        if self.0 != Dialect::Redis {
+            return None;
+        }
+        Some(match workload.name() {
+            "register" => "write: SET key value\nread: GET key",
+            "cas-register" => "write: SET key value\nread: GET key\ncas: EVAL of a script with GET and SET",
+            "set" => "add: SADD key element\nread: SMEMBERS key",
+            "counter" => "add: INCRBY key number\nread: GET key",
+            "unique-ids" => "generate: INCR key",
+            "bank" => "transfer: EVAL of a script that changes two fields of a hash\nread: HGETALL key",
+            "list-append" => "txn: EVAL of one script with all its appends and reads",
+            _ => return None,
+        })
+    }
+
     fn ports(&self) -> Ports {
         PORTS
     }

@@ -159,6 +159,28 @@ impl Protocol for Sql {
         &WORKLOADS
     }
 
+    fn requests(&self, workload: &Entry) -> Option<&'static str> {
+        Some(match workload.name() {
+            "register" | "cas-register" => {
+                "write: INSERT that updates the row if it exists\nread: SELECT value FROM … WHERE id = key\n\
+                 cas: UPDATE … SET value = new WHERE id = key AND value = old"
+            }
+            "set" => "add: INSERT INTO … VALUES (key, element)\nread: SELECT element FROM … WHERE id = key",
+            "counter" => {
+                "add: INSERT that adds to the row if it exists\nread: SELECT value FROM … WHERE id = key"
+            }
+            "bank" => {
+                "transfer: BEGIN, SELECT of the balances, an upsert of each account, COMMIT\nread: one SELECT"
+            }
+            "list-append" => {
+                "txn: BEGIN, its steps, COMMIT; a single step has no BEGIN\n\
+                 append: an upsert or UPDATE that concatenates the element to the row's value\n\
+                 r: SELECT of the row; some use FOR UPDATE, a scan, or an INSERT that changes nothing"
+            }
+            _ => return None,
+        })
+    }
+
     fn reads_locally(&self) -> bool {
         false
     }

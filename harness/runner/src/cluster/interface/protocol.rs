@@ -61,6 +61,11 @@ pub trait Protocol: Send + Sync {
         ready(false).boxed()
     }
 
+    /// Says which requests the operations of a workload become, for a bug report.
+    fn requests(&self, _workload: &Entry) -> Option<&'static str> {
+        None
+    }
+
     /// Whether clients can ask for an isolation level.
     fn isolates(&self) -> bool {
         false

@@ -1,0 +1,188 @@
+//! `harness recheck`: finds the saved findings, has each one's engine supply its variations, and prints the results.
+//!
+//! [`frontend::recheck`] decides when a finding counts as fixed.
+
+#[cfg(feature = "full")]
+mod saved_command;
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use engine::{Folder, Verdict, stamp};
+use frontend::exit::{Exit, Refusal};
+use frontend::flags::{LONGEST, count, seconds, writable_folder};
+use frontend::formats::TestCase;
+use frontend::recheck::{Recheck, SavedEngine, Variations};
+use frontend::signals::is_interrupted;
+use frontend::{Board, TerminalSummary, render, threads};
+use runner::Password;
+use serde_json::{Value, json};
+
+use crate::args::RecheckArgs;
+use crate::saved_findings::{self, Located};
+use crate::search;
+
+/// The directory and the result of each finding.
+type Results = Vec<(String, Result<Recheck, Refusal>)>;
+
+/// Runs `harness recheck`.
+pub(crate) fn recheck(args: &RecheckArgs, password: Option<&Password>) -> Result<Exit, Refusal> {
+    let output = &args.destination.output;
+    output.reports.check()?;
+    let mut cases = Vec::new();
+    let result = recheck_all(args, password).and_then(|results| {
+        cases = results.iter().map(|(name, result)| test_case(name, result)).collect();
+        conclude(args, results)
+    });
+    output.report("harness recheck", cases, result)
+}
+
+fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Results, Refusal> {
+    let budget = seconds("--for", args.budget, LONGEST)?;
+    threads::use_threads(args.threads)?;
+    let findings = saved_findings::find_all(&args.findings)?;
+    if findings.is_empty() {
+        return Err(Refusal::wrong(format_args!(
+            "{}: there is no finding to recheck",
+            args.findings[0].display()
+        )));
+    }
+    findings.iter().try_for_each(|located| check_flags(args, located))?;
+    // The partial build starts over, so that must happen before any run.
+    #[cfg(not(feature = "full"))]
+    if findings.iter().any(|located| located.saved.engine != SavedEngine::Run) {
+        return Err(crate::partial_build::build_and_continue("recheck"));
+    }
+    writable_folder("--out", &args.destination.out)?;
+
+    let mut results = Results::new();
+    for mut located in findings {
+        let name = located.directory.to_string_lossy().into_owned();
+        // Real runs mostly wait, and decide for themselves how many fit.
+        let max_threads =
+            if located.saved.engine == SavedEngine::Run { threads::MOST } else { threads::count() };
+        located.saved.threads = args.threads.unwrap_or(located.saved.threads.min(max_threads));
+        let result = recheck_one(args, &located, password, budget);
+        // A run that has left a fault behind must be the last.
+        let must_stop = result.as_ref().is_err_and(|error| !error.is_wrong());
+        results.push((name, result));
+        if must_stop {
+            break;
+        }
+    }
+    Ok(results)
+}
+
+/// Rejects a change that the engine of a finding would ignore.
+fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Result<(), Refusal> {
+    let (accepted, advice): (&[&str], _) = match saved.engine {
+        SavedEngine::Run => (&["--system", "--set", "--bin", "--bug"], "use --set, --bin or --system"),
+        SavedEngine::Sim => {
+            (&["--set", "--bug"], "the simulator runs the code in this program, so rebuild it, or use --bug")
+        }
+        _ => (&["--bin", "--"], "change the program itself, use --bin, or put other words after --"),
+    };
+    match args.changes.flags().into_iter().find(|flag| !accepted.contains(flag)) {
+        Some(flag) => {
+            Err(Refusal::wrong(format_args!("{flag} doesn't apply to {}; {advice}", directory.display())))
+        }
+        None => Ok(()),
+    }
+}
+
+fn recheck_one(
+    args: &RecheckArgs,
+    located: &Located,
+    password: Option<&Password>,
+    budget: Duration,
+) -> Result<Recheck, Refusal> {
+    let Located { directory, saved } = located;
+    if !is_interrupted() {
+        let name = if saved.name.is_empty() { String::new() } else { format!(" ({})", saved.name) };
+        Board::new().line(&format!("rechecking {}{name}", directory.display()));
+    }
+    let run = |variations: &dyn Variations, out: &Path| {
+        Folder::create_output(out)?;
+        let folder = Folder::create(&out.join("rechecks"), &stamp(SystemTime::now()))?.in_use();
+        let recheck = saved.recheck(variations, folder.path(), budget);
+        // The directory stays only if it has a run, and `harness runs` then lists it with this result.
+        if fs::remove_dir(folder.path()).is_err()
+            && let Ok(recheck) = &recheck
+        {
+            folder.write_json(Folder::RESULTS, &recheck.object())?;
+        }
+        recheck
+    };
+
+    let out = std::path::absolute(&args.destination.out).map_err(Refusal::broken)?;
+    match saved.engine {
+        SavedEngine::Run => run(&search::RunVariations::of_finding(located, args, password)?, &out),
+        #[cfg(feature = "full")]
+        SavedEngine::Sim => run(&*crate::sim::variations(directory, saved, &args.changes)?, &out),
+        #[cfg(feature = "full")]
+        _ => saved_command::with_variations(located, &args.changes, &out, |variations| run(variations, &out)),
+        #[cfg(not(feature = "full"))]
+        _ => unreachable!("the full build has taken over"),
+    }
+}
+
+/// Prints the results, and returns the worst.
+fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, Refusal> {
+    if let [(_, Err(_))] = results[..] {
+        return results.remove(0).1.map(|_| Exit::Unknown);
+    }
+    let verdicts: Vec<Verdict> =
+        results.iter().map(|(name, result)| test_case(name, result).verdict).collect();
+    let with_verdict = |wanted| verdicts.iter().filter(|verdict| **verdict == wanted).count();
+    let mut worst_first = [Verdict::Invalid, Verdict::Unknown].into_iter();
+    let verdict = worst_first.find(|verdict| with_verdict(*verdict) > 0).unwrap_or(Verdict::Valid);
+
+    let output = &args.destination.output;
+    if output.json {
+        let findings: Vec<Value> = results.iter().map(|(name, result)| object(name, result)).collect();
+        render::json(&json!({ "verdict": verdict, "findings": findings }))?;
+    } else {
+        let mut summary = TerminalSummary::new(verdict);
+        for (name, result) in &results {
+            match result {
+                Ok(recheck) if results.len() == 1 => recheck.add_to(&mut summary, ""),
+                Ok(recheck) => recheck.add_to(&mut summary, &format!("{name}: ")),
+                Err(error) => {
+                    summary.section(Verdict::Unknown, format_args!("{name}: not rechecked"));
+                    summary.field("error", error.why());
+                }
+            }
+        }
+        if results.len() > 1 {
+            let [fixed, failing, unknown] =
+                [Verdict::Valid, Verdict::Invalid, Verdict::Unknown].map(with_verdict);
+            let findings = count(results.len() as u64, "finding");
+            summary.section(
+                verdict,
+                format_args!("{findings}: {fixed} fixed, {failing} failing, {unknown} unknown"),
+            );
+        }
+        output.print_summary("", &summary)?;
+    }
+
+    let errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
+    let exits = errors.map(|error| if error.is_wrong() { Exit::Wrong } else { Exit::Broken });
+    Ok(exits.fold(verdict.into(), Exit::worse))
+}
+
+fn test_case(name: &str, result: &Result<Recheck, Refusal>) -> TestCase {
+    match result {
+        Ok(recheck) => recheck.test_case(name),
+        Err(error) => TestCase::of_error(name, error),
+    }
+}
+
+fn object(name: &str, result: &Result<Recheck, Refusal>) -> Value {
+    let mut object = match result {
+        Ok(recheck) => recheck.object(),
+        Err(error) => json!({ "verdict": Verdict::Unknown, "status": "error", "reason": error.why() }),
+    };
+    object["path"] = name.into();
+    object
+}

@@ -1,0 +1,198 @@
+//! Finds the findings and failed runs that a path names, for `recheck` and `search --known`.
+//!
+//! A directory that can't be understood is an error. If it were skipped, CI would pass without testing it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use engine::{Coverage, Folder, Verdict};
+use frontend::exit::Refusal;
+use frontend::recheck::{SavedEngine, SavedFinding};
+use itertools::Itertools as _;
+use serde::Deserialize;
+
+/// How many levels of directories may group findings. It also ends a loop of links.
+const MAX_DEPTH: usize = 4;
+
+/// A finding, and the directory with its case.
+pub(crate) struct Located {
+    pub(crate) directory: PathBuf,
+    pub(crate) saved: SavedFinding,
+}
+
+/// The keys of `results.json` that identify a failed run of real processes.
+#[derive(Deserialize)]
+struct Results {
+    verdict: Verdict,
+    #[serde(default)]
+    findings: Vec<Named>,
+    #[serde(default)]
+    coverage: Coverage,
+}
+
+#[derive(Deserialize)]
+struct Named {
+    name: String,
+}
+
+/// Returns the findings in these directories, each once. A file stands for its directory.
+pub(crate) fn find_all(paths: &[PathBuf]) -> Result<Vec<Located>, Refusal> {
+    let mut found = Vec::new();
+    for path in paths {
+        let metadata = fs::metadata(path).map_err(|error| wrong(path, &error))?;
+        let directory = match path.parent() {
+            _ if metadata.is_dir() => path,
+            Some(parent) if parent != Path::new("") => parent,
+            _ => Path::new("."),
+        };
+        collect(directory, 0, &mut found)?;
+    }
+    Ok(found.into_iter().unique_by(|located| located.directory.canonicalize().ok()).collect())
+}
+
+/// True if this very directory is a finding or a failed run.
+pub(crate) fn is_finding(directory: &Path) -> bool {
+    let is_run =
+        || directory.join("run.json").exists() && without_file(directory).is_ok_and(|saved| saved.is_some());
+    directory.join(SavedFinding::FILE).exists() || is_run()
+}
+
+fn wrong(path: &Path, why: &dyn std::fmt::Display) -> Refusal {
+    Refusal::wrong(format_args!("{}: {why}", path.display()))
+}
+
+fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(), Refusal> {
+    // The reduced case of a run is faster, and has a measured failure rate.
+    let reduced = directory.join("reduced");
+    let directory = if reduced.join(SavedFinding::FILE).exists() { &reduced } else { directory };
+    if let Some(saved) = SavedFinding::read(directory)? {
+        found.push(Located { directory: directory.to_owned(), saved });
+        return Ok(());
+    }
+    let has = |name: &str| directory.join(name).exists();
+    if has("run.json") || has("case.json") || has("replay.json") || has("ops.txt") || has("messages.jsonl") {
+        match without_file(directory)? {
+            Some(saved) => found.push(Located { directory: directory.to_owned(), saved }),
+            None if depth == 0 => return Err(wrong(directory, &"this run has not found a bug")),
+            None => {}
+        }
+        return Ok(());
+    }
+
+    let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let entries = entries.map_err(|error| wrong(directory, &error))?;
+    let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let (mut children, files): (Vec<PathBuf>, Vec<PathBuf>) =
+        visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
+    if has(Folder::RESULTS) || has("part.json") {
+        // The runs of a search have the same findings as its bug reports, so they count only if it has reduced nothing.
+        let reports = children.iter().filter(|child| child.join("case.json").exists()).cloned().collect_vec();
+        if !reports.is_empty() {
+            children = reports;
+        }
+    } else if depth >= MAX_DEPTH || (depth > 0 && children.is_empty() && !files.is_empty()) {
+        return Err(wrong(
+            directory,
+            &"this is neither a finding nor a failed run: it has no finding.json or case.json",
+        ));
+    }
+    children.iter().try_for_each(|child| collect(child, depth + 1, found))
+}
+
+/// Describes a directory without `finding.json`: a run of real processes, or a finding of an earlier release. Returns None
+/// for a run that has not found a bug.
+fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
+    let has = |name: &str| directory.join(name).exists();
+    let unnamed = |engine| SavedFinding::new(engine, "", &Coverage::default());
+    if has("replay.json") {
+        return Ok(Some(unnamed(SavedEngine::Sim)));
+    }
+    if !has(Folder::RESULTS) {
+        // A bug report has no results, and neither has an interrupted run.
+        return Ok(
+            (has("case.json") && !has("run.json")).then(|| with_any_threads(unnamed(SavedEngine::Run)))
+        );
+    }
+
+    let path = directory.join(Folder::RESULTS);
+    let text = history::read_text(&path).map_err(|error| wrong(&path, &error))?;
+    let Results { verdict, findings, coverage } =
+        serde_json::from_str(&text).map_err(|error| wrong(&path, &error))?;
+    if verdict != Verdict::Invalid && findings.is_empty() {
+        return Ok(None);
+    }
+    if has("ops.txt") || has("messages.jsonl") {
+        return Err(wrong(
+            directory,
+            &"this run is from an earlier release; repeat it, and recheck the new run",
+        ));
+    }
+    let name = findings.first().map_or("", |finding| &finding.name);
+    Ok(Some(with_any_threads(SavedFinding::new(SavedEngine::Run, name, &coverage))))
+}
+
+/// Real runs mostly wait, so they aren't limited to one for each core.
+fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
+    saved.threads = frontend::threads::MOST;
+    saved
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOST_WRITE: &str = r#"{"verdict": "invalid", "findings": [{"name": "history: lost write"}],
+        "coverage": {"faults": {"kill": 2, "pause": 0}, "facts": {}}}"#;
+
+    /// Returns each finding below a directory with these files, or the error.
+    fn found(files: &[(&str, &str)]) -> String {
+        let root = tempfile::tempdir().unwrap();
+        for (name, content) in files {
+            let path = root.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, content).unwrap();
+        }
+        let describe = |Located { directory, saved }| {
+            format!("{} `{}` {:?}", directory.display(), saved.name, saved.faults)
+        };
+        let text = match find_all(&[root.path().to_owned()]) {
+            Ok(found) => found.into_iter().map(describe).join("; "),
+            Err(error) => error.why().to_owned(),
+        };
+        text.replace(root.path().to_str().unwrap(), ".")
+    }
+
+    #[test]
+    fn failed_runs_and_old_reports_are_found_in_groups() {
+        let files = [
+            ("README.md", ""),
+            (".git/config", ""),
+            ("db/run/run.json", ""),
+            ("db/run/results.json", LOST_WRITE),
+            ("db/passed/run.json", ""),
+            ("db/passed/results.json", r#"{"verdict": "valid"}"#),
+            ("old/case.json", ""),
+        ];
+        assert_eq!(found(&files), r#"./db/run `history: lost write` ["kill"]; ./old `` []"#);
+    }
+
+    #[test]
+    fn search_stands_for_its_bug_reports() {
+        let mut files = vec![
+            ("results.json", ""),
+            ("seed-1/db/1/run.json", ""),
+            ("seed-1/db/1/results.json", LOST_WRITE),
+        ];
+        assert!(found(&files).starts_with("./seed-1/db/1 "));
+        files.push(("finding-1/case.json", ""));
+        assert_eq!(found(&files), "./finding-1 `` []");
+    }
+
+    #[test]
+    fn directory_that_is_not_understood_is_an_error() {
+        assert!(found(&[("lost-write/README.md", "")]).starts_with("./lost-write: this is neither"));
+        assert!(found(&[("lost-write/finding.json", "{")]).starts_with("./lost-write/finding.json: EOF"));
+        let valid = [("run.json", ""), ("results.json", r#"{"verdict": "valid"}"#)];
+        assert_eq!(found(&valid), ".: this run has not found a bug");
+    }
+}

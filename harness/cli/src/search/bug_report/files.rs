@@ -1,0 +1,238 @@
+//! Collects the files that a system file needs, and copies them into a bug report.
+//!
+//! A file is needed if the system file names it, or if a script that is needed names or imports it. Only small text files
+//! are copied, and never one that holds keys or an environment.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{self, Component, Path, PathBuf};
+
+use frontend::exit::Refusal;
+
+use super::OWN_FILES;
+use super::secrets::Secrets;
+use crate::case::report::{DIRECTORY_PLACEHOLDER, ReportFiles, checksum, placeholder};
+
+const MAX_FILES: usize = 200;
+const MAX_BYTES: u64 = 1 << 20;
+const SCRIPT_ENDINGS: &str = "sh bash py js mjs cjs ts rb pl lua php";
+const KEY_ENDINGS: &str = "env key pem p8 p12 pfx jks keystore keytab kdbx gpg htpasswd";
+/// A file that is not a script holds credentials if its name contains one of these.
+const KEY_NAMES: &str = ".env .netrc .pgpass .npmrc .my.cnf id_rsa id_dsa id_ecdsa id_ed25519 credential secret passw token keyfile kubeconfig";
+
+/// The files of a system.
+#[derive(Default)]
+pub(super) struct SystemFiles {
+    /// The innermost directory that contains all of them.
+    pub(super) root: PathBuf,
+    /// The system file, relative to the root.
+    pub(super) system: PathBuf,
+    /// The content of each file to copy.
+    pub(super) texts: BTreeMap<PathBuf, String>,
+    /// The files that are needed but not copied, with the reason.
+    pub(super) omitted: BTreeMap<PathBuf, &'static str>,
+    /// The contents of the omitted files with credentials, which a node may print.
+    pub(super) private_texts: Vec<String>,
+}
+
+impl SystemFiles {
+    pub(super) fn collect(system: &Path) -> Result<SystemFiles, Refusal> {
+        let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
+        let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
+        let home = system.parent().unwrap_or(&system).to_owned();
+        let mut files = SystemFiles::default();
+        let text = history::read_text(&system).map_err(|error| wrong(&error))?;
+        let mut pending = VecDeque::from(named_files(&system, &text, &home));
+        files.texts.insert(system.clone(), text);
+
+        while let Some(path) = pending.pop_front() {
+            if files.texts.contains_key(&path) || files.omitted.contains_key(&path) {
+                continue;
+            }
+            match files.read(&path) {
+                Ok(text) => {
+                    pending.extend(named_files(&path, &text, &home));
+                    files.texts.insert(path, text);
+                }
+                Err(why) => drop(files.omitted.insert(path, why)),
+            }
+        }
+
+        // A path such as ../lib/client.py must stay valid among the copies.
+        let is_root = |directory: &&Path| {
+            files.texts.keys().chain(files.omitted.keys()).all(|file| file.starts_with(directory))
+        };
+        let root = home.ancestors().find(is_root).unwrap_or(&home).to_owned();
+        let relative = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
+        files.system = relative(&system);
+        files.texts = files.texts.into_iter().map(|(path, text)| (relative(&path), text)).collect();
+        files.omitted = files.omitted.into_iter().map(|(path, why)| (relative(&path), why)).collect();
+        files.root = root;
+        Ok(files)
+    }
+
+    /// Returns the content of a file, or the reason why it must not be copied.
+    fn read(&mut self, path: &Path) -> Result<String, &'static str> {
+        let is_small = fs::metadata(path).is_ok_and(|metadata| metadata.len() <= MAX_BYTES);
+        let text =
+            is_small.then(|| history::read_text(path).ok()).flatten().filter(|text| !text.contains('\0'));
+        // A link can give a key file a harmless name.
+        let has_key_name = is_key_name(path) || path.canonicalize().is_ok_and(|target| is_key_name(&target));
+        if has_key_name || text.as_ref().is_some_and(|text| text.contains("PRIVATE KEY")) {
+            self.private_texts.extend(text);
+            return Err("it may hold keys or passwords");
+        }
+        if self.texts.len() >= MAX_FILES {
+            return Err("the report has too many files");
+        }
+        text.ok_or("it is not a small text file")
+    }
+
+    /// Writes the copies, and returns their list. A file that can't be copied joins the omitted ones.
+    pub(super) fn copy_to(&mut self, report: &Path, secrets: &Secrets) -> Result<ReportFiles, Refusal> {
+        let mut manifest = ReportFiles::default();
+        for (path, text) in &self.texts {
+            let is_system = *path == self.system;
+            // The system file may have any name, such as that of the report's schedule.
+            let is_taken = OWN_FILES.iter().any(|own| path == Path::new(own));
+            let name = if is_system && is_taken { Path::new("system.toml") } else { path };
+            let Some(name) = name.to_str().filter(|_| is_system || !is_taken) else {
+                self.omitted.insert(path.clone(), "its name can't be used in the report");
+                continue;
+            };
+            let Some(copy) = secrets.replaced_in_file(path, &self.without_root(path, text)) else {
+                self.omitted.insert(path.clone(), "it doesn't parse without its secrets");
+                continue;
+            };
+
+            let target = report.join(name);
+            let write = || {
+                fs::create_dir_all(target.parent().unwrap_or(report))?;
+                fs::write(&target, &copy)?;
+                // The reader must be able to read the copy, and to run a script.
+                let is_executable = fs::metadata(self.root.join(path))?.permissions().mode() & 0o100 != 0;
+                fs::set_permissions(
+                    &target,
+                    fs::Permissions::from_mode(if is_executable { 0o755 } else { 0o644 }),
+                )
+            };
+            write().map_err(|error| Refusal::broken(format_args!("{}: {error}", target.display())))?;
+            let used = secrets.variables().filter(|variable| copy.contains(&placeholder(variable)));
+            manifest.variables.extend(used.map(str::to_owned));
+            manifest.copies.insert(name.to_owned(), checksum(&copy));
+            if is_system {
+                manifest.system = Some(name.to_owned());
+            }
+        }
+        Ok(manifest)
+    }
+
+    /// Replaces the absolute path of the project in a file.
+    fn without_root(&self, path: &Path, text: &str) -> String {
+        // Commands run in the directory of the system file, but a script can change to any other.
+        let is_at_root = *path == self.system && path.parent() == Some(Path::new(""));
+        let replacement = if is_at_root { "." } else { DIRECTORY_PLACEHOLDER };
+        match self.root.to_str() {
+            // A directory such as /usr or /tmp also occurs in other paths.
+            Some(root) if self.root.components().count() > 2 => {
+                text.replace(&format!("{root}/"), &format!("{replacement}/"))
+            }
+            _ => text.to_owned(),
+        }
+    }
+}
+
+fn has_ending(path: &Path, endings: &str) -> bool {
+    path.extension()
+        .is_some_and(|ending| endings.split(' ').any(|listed| ending.eq_ignore_ascii_case(listed)))
+}
+
+fn is_key_name(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let is_code = has_ending(path, SCRIPT_ENDINGS) && !name.starts_with(".env");
+    has_ending(path, KEY_ENDINGS) || (!is_code && KEY_NAMES.split(' ').any(|part| name.contains(part)))
+}
+
+/// Resolves `.` and `..` without following links, as the copies have none.
+fn normalized(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(normal.pop()),
+            Component::CurDir => {}
+            part => normal.push(part),
+        }
+    }
+    normal
+}
+
+/// Returns the existing files that a file names. `home` is the directory of the system file, in which commands run.
+fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
+    let directory = path.parent().unwrap_or(home);
+    let mut candidates = BTreeSet::new();
+    // A comment may mention any file.
+    for line in text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with(['#', ';']) && !line.trim_start().starts_with("//"))
+    {
+        // A name with spaces is in quotes.
+        let quoted = ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2));
+        let words =
+            line.split(|letter: char| letter.is_whitespace() || "\"'`=,;:()[]{}<>|&\\".contains(letter));
+        for word in quoted.chain(words).filter(|word| !word.is_empty()) {
+            candidates
+                .extend(spellings(word, path).flat_map(|name| [home.join(&name), directory.join(&name)]));
+        }
+        if has_ending(path, "py") || has_ending(path, "toml sh") {
+            let modules = python_modules(line);
+            candidates.extend(
+                modules.flat_map(|module| [home, directory].map(|base| module_files(base, module))).flatten(),
+            );
+        }
+    }
+
+    // Absolute paths outside the project name installed software, or files such as /etc/hosts.
+    let is_installed = |file: &Path| !file.starts_with(home) && text.contains(&*file.to_string_lossy());
+    let files = candidates.iter().map(|candidate| normalized(candidate));
+    files.filter(|file| file.is_file() && !is_installed(file)).collect()
+}
+
+/// Returns the paths that a word of the file at `path` may stand for.
+fn spellings(word: &str, path: &Path) -> impl Iterator<Item = String> {
+    let mut names = vec![word.to_owned()];
+    // Such as "$(dirname "$0")/lib.sh" and $DIR/lib.sh.
+    if word.starts_with(['/', '$']) {
+        names.extend(word.split_once('/').map(|(_, rest)| rest.to_owned()));
+    }
+    // Such as require('./lib') and require_relative 'lib'.
+    if has_ending(path, "js mjs cjs ts rb lua") {
+        names.push(format!("{word}.{}", path.extension().unwrap_or_default().to_string_lossy()));
+    }
+    names.into_iter().filter(|name| !name.is_empty())
+}
+
+/// Returns the names in a line that imports or runs Python modules. Some of them are not modules.
+fn python_modules(line: &str) -> impl Iterator<Item = &str> {
+    let words: Vec<&str> =
+        line.split(|letter: char| !letter.is_alphanumeric() && !"_.-".contains(letter)).collect();
+    let has_modules = words.iter().any(|word| ["import", "-m", "uvicorn", "gunicorn"].contains(word));
+    words.into_iter().map(|word| word.trim_matches('.')).filter(move |word| has_modules && !word.is_empty())
+}
+
+/// Returns the files of a module: its own, or all those of its top package.
+fn module_files(base: &Path, module: &str) -> Vec<PathBuf> {
+    let top = base.join(module.split('.').next().unwrap_or(module));
+    let mut files = vec![base.join(module.replace('.', "/")).with_extension("py"), top.with_extension("py")];
+    let mut packages = vec![top];
+    while let Some(package) = packages.pop() {
+        if !package.join("__init__.py").is_file() || files.len() > MAX_FILES {
+            continue;
+        }
+        let entries = fs::read_dir(package).into_iter().flatten().flatten().map(|entry| entry.path());
+        let (scripts, others): (Vec<_>, Vec<_>) = entries.partition(|path| has_ending(path, "py"));
+        files.extend(scripts);
+        packages.extend(others);
+    }
+    files
+}

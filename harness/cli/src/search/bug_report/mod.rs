@@ -1,0 +1,131 @@
+//! Writes the bug report of a reduced run: a directory to send to the maintainers of the system, or to commit.
+//!
+//! The directory is self-contained. It has the case, a [copy](files) of the system's files, the history and the logs of
+//! one failed run, and a [README](readme). No file has a [secret](secrets) or a path of this machine.
+
+mod files;
+mod logs;
+mod readme;
+mod redactions;
+mod requests;
+mod secrets;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use engine::{Finding, Folder};
+use frontend::exit::Refusal;
+use frontend::recheck::SavedFinding;
+use runner::{Password, Plan};
+
+use self::files::SystemFiles;
+use self::redactions::Redactions;
+use self::secrets::Secrets;
+use super::candidate::SCHEDULE;
+use super::recorded::RecordedRun;
+use crate::case::Case;
+use crate::case::report::{ReportFiles, portable};
+use crate::plan::Settings;
+
+pub(super) const FILE: &str = "README.md";
+const HISTORY: &str = "history.jsonl";
+const LOG: &str = "nodes.log";
+/// The files of the report itself.
+const OWN_FILES: [&str; 6] = [FILE, HISTORY, LOG, SCHEDULE, crate::case::FILE, SavedFinding::FILE];
+
+/// A reduced case, and one run in which it has failed.
+pub(super) struct BugReport<'a> {
+    pub(super) case: &'a Case,
+    pub(super) plan: &'a Plan,
+    pub(super) settings: &'a Settings,
+    /// The password of the system's URL.
+    pub(super) password: Option<&'a Password>,
+    pub(super) steps: &'a [String],
+    pub(super) finding: &'a Finding,
+    pub(super) saved: &'a SavedFinding,
+    /// The directory of that run, and its `results.json`.
+    pub(super) run: &'a Path,
+    pub(super) results: &'a RecordedRun,
+}
+
+impl BugReport<'_> {
+    pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
+        let is_file = runner::system::is_file(&self.plan.system);
+        let files = is_file.then(|| SystemFiles::collect(Path::new(&self.plan.system))).transpose()?;
+        let mut files = files.unwrap_or_default();
+        let secrets = Secrets::find(self.case, self.password, &files);
+        let redactions = Redactions::new(&secrets, self.local_directories(folder.path(), &files));
+
+        let mut manifest = files.copy_to(folder.path(), &secrets)?;
+        let case = self.portable_case(folder.path(), &mut manifest);
+        folder.write(crate::case::FILE, case.to_json_with_own_paths())?;
+        if let Some(schedule) = &case.schedule {
+            folder.write(SCHEDULE, schedule)?;
+        }
+        for name in [HISTORY, LOG] {
+            // A cluster that did not start has left neither.
+            let Ok(source) = File::open(self.run.join(name)) else { continue };
+            let copied = redactions.copy(source, folder.create_file(name)?, name == HISTORY);
+            copied
+                .map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))?;
+        }
+        let readme = readme::Readme {
+            report: self,
+            case: &case,
+            files: &files,
+            manifest: &manifest,
+            secrets: &secrets,
+        };
+        folder.write(FILE, readme.text(&redactions))?;
+
+        // `harness clean` takes any file that is newer than this one for the user's.
+        let mut saved = self.saved.clone();
+        saved.name = secrets.redacted(&saved.name);
+        saved.set_setup(&manifest)?;
+        saved.write(folder)
+    }
+
+    /// Returns the case with relative paths, and records them.
+    fn portable_case(&self, report: &Path, manifest: &mut ReportFiles) -> Case {
+        let mut case = self.case.with_absolute_paths();
+        if let Some(copy) = &manifest.system {
+            let original = fs::canonicalize(case.chosen.common.system()).unwrap_or_default();
+            let as_given = Path::new(case.chosen.common.system());
+            // The link that the user gave may be in the project, and its target elsewhere.
+            manifest.origin = portable(as_given, report).or_else(|| portable(&original, report));
+            case.chosen.common.system = Some(format!("./{copy}"));
+        }
+        case.chosen.replace_paths(&mut |path| {
+            let portable = portable(path, report).filter(|_| path.is_file())?;
+            manifest.paths.insert(portable.clone());
+            Some(portable.into())
+        });
+        case
+    }
+
+    /// Returns the directories of this machine that may occur in the output of a run, each with its replacement.
+    fn local_directories(
+        &self,
+        report: &Path,
+        files: &SystemFiles,
+    ) -> Vec<(std::path::PathBuf, &'static str)> {
+        let mut directories =
+            vec![(report.to_owned(), "./"), (self.run.to_owned(), "run/"), (files.root.clone(), "./")];
+        directories.push((".".into(), "./"));
+        directories
+            .extend(std::env::home_dir().into_iter().chain([std::env::temp_dir()]).map(|path| (path, "…/")));
+
+        // The reader has the programs in other directories.
+        let overrides = &self.settings.overrides;
+        let programs =
+            self.plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to);
+        let named_files = self.plan.settings.values().map(Path::new);
+        for file in programs.map(AsRef::as_ref).chain(named_files).filter(|path| path.is_file()) {
+            let file = std::path::absolute(file).unwrap_or_default();
+            directories.extend(file.parent().map(|directory| (directory.to_owned(), "…/")));
+        }
+        directories
+    }
+}

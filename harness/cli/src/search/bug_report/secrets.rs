@@ -1,0 +1,270 @@
+//! Finds the secrets of a case and of its files, and replaces them by placeholders.
+//!
+//! A secret is recognized by its name in one place, such as `requirepass` in a template, and is then replaced everywhere,
+//! such as in a client script. The reader supplies its value in an environment variable. A wrong guess breaks the
+//! reproduction, because the reader can't know the value, so ambiguous names such as `key` need a value that looks random.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::path::Path;
+
+use itertools::Itertools as _;
+use runner::Password;
+use runner::system::FROM_ENVIRONMENT;
+
+use super::files::SystemFiles;
+use crate::case::report::{escaped, placeholder};
+use crate::case::{Case, PASSWORD_VARIABLE, variable_for};
+
+/// A value is secret if its name ends in one of these, without its punctuation.
+const SECRET_ENDINGS: &str = "password passwd passphrase pwd pass secret secretkey masterauth";
+/// With these endings, it must also look random.
+const AMBIGUOUS_ENDINGS: &str = "key token auth authorization bearer cookie credential credentials";
+/// These defaults hide nothing, and they also occur as the names of programs and users.
+const PUBLIC_VALUES: &str =
+    "admin default false guest mysql no none null off on password postgres redis root secret test true yes";
+/// A value that starts like this refers to another value, or is code.
+const REFERENCE_STARTS: [&str; 14] =
+    ["{", "$", "[", "(", ")", "<", "+", ",", "%s", "-", "/", "./", "=", FROM_ENVIRONMENT];
+/// A shorter secret is replaced only where it is a whole word.
+const MIN_DISTINCT_LENGTH: usize = 8;
+/// The endings of programs, in which a word without quotes is an expression.
+const CODE_ENDINGS: [&str; 12] =
+    ["py", "js", "mjs", "cjs", "ts", "rb", "pl", "lua", "php", "go", "rs", "java"];
+
+/// The secrets of a report, each with its environment variable.
+#[derive(Default)]
+pub(super) struct Secrets {
+    values: Vec<(String, String)>,
+    /// The variables that the case and the system file name themselves.
+    pub(super) required: BTreeSet<String>,
+}
+
+impl Secrets {
+    pub(super) fn find(case: &Case, password: Option<&Password>, files: &SystemFiles) -> Secrets {
+        let mut secrets = Secrets::default();
+        if let Some(password) = password {
+            secrets.add(PASSWORD_VARIABLE, password.expose());
+            secrets.required.insert(PASSWORD_VARIABLE.to_owned());
+        }
+        for setting in case.unsaved_settings() {
+            secrets.add(&variable_for(&setting.name), &setting.value);
+            secrets.required.insert(variable_for(&setting.name));
+            secrets.scan(&setting.value, true, &[]);
+        }
+
+        // The runner reads these variables, and a node may print them.
+        let system = files.texts.get(&files.system).map_or("", String::as_str);
+        let of_settings =
+            case.chosen.settings.iter().filter_map(|setting| setting.value.strip_prefix(FROM_ENVIRONMENT));
+        let of_file = system.split("{env.").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+        for variable in of_settings.chain(of_file) {
+            secrets.add(variable, &env::var(variable).unwrap_or_default());
+            secrets.required.insert(variable.to_owned());
+        }
+
+        let table: toml::Table = system.parse().unwrap_or_default();
+        let declared = table.get("secrets").and_then(toml::Value::as_array).into_iter().flatten();
+        let declared = declared.filter_map(toml::Value::as_str).collect_vec();
+        for (key, value) in &table {
+            secrets.scan_nested(value, &mut vec![key], &declared);
+        }
+        for (path, text) in &files.texts {
+            let first_line = text.lines().next().unwrap_or_default();
+            let is_script = first_line.starts_with("#!") && !first_line.ends_with("sh");
+            let is_code = is_script
+                || path.extension().is_some_and(|ending| CODE_ENDINGS.iter().any(|code| ending == *code));
+            secrets.scan(text, !is_code, &declared);
+        }
+        files.private_texts.iter().for_each(|text| secrets.scan_private(text));
+
+        // One secret may contain another, as a URL contains its password.
+        secrets.values.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
+        secrets
+    }
+
+    pub(super) fn variables(&self) -> impl Iterator<Item = &str> {
+        self.values.iter().map(|(variable, _)| variable.as_str())
+    }
+
+    fn add(&mut self, variable: &str, value: &str) {
+        let is_public = PUBLIC_VALUES.split(' ').any(|public| value.eq_ignore_ascii_case(public));
+        let is_small_number = value.len() < 4 && value.bytes().all(|byte| byte.is_ascii_digit());
+        if is_public || is_small_number || self.values.iter().any(|(_, known)| known == value) {
+            return;
+        }
+        let numbered = (2_u32..).map(|number| format!("{variable}_{number}"));
+        let mut names = [variable.to_owned()].into_iter().chain(numbered);
+        let name = names
+            .find(|name| self.variables().all(|taken| taken != name))
+            .expect("the numbers never run out");
+        self.values.push((name, value.to_owned()));
+    }
+
+    /// Finds the secrets of a system file whose name is not next to them: defaults of options, and lists of values.
+    fn scan_nested<'a>(&mut self, value: &'a toml::Value, keys: &mut Vec<&'a str>, declared: &[&str]) {
+        match (value, &keys[..]) {
+            (toml::Value::Table(table), _) => {
+                for (key, value) in table {
+                    keys.push(key);
+                    self.scan_nested(value, keys, declared);
+                    keys.pop();
+                }
+            }
+            (toml::Value::Array(values), _) => {
+                for value in values {
+                    self.scan_nested(value, keys, declared);
+                }
+            }
+            (toml::Value::String(text), ["options", name, "default"] | [.., name, "one-of"])
+                if is_secret(name, text, declared) =>
+            {
+                self.add(&variable_for(name), text);
+            }
+            _ => {}
+        }
+    }
+
+    /// Finds the values that follow a secret name, and the passwords of URLs. `has_bare_values` is false for a program.
+    fn scan(&mut self, text: &str, has_bare_values: bool, declared: &[&str]) {
+        for line in text.lines() {
+            for url in line.split("://").skip(1) {
+                let url = url.split([' ', '"', '\'']).next().unwrap_or(url);
+                let password = url.rsplit_once('@').and_then(|(login, _)| login.split_once(':'));
+                if let Some((_, password)) = password.filter(|(_, password)| is_literal(password)) {
+                    self.add("SECRET_PASSWORD", password);
+                }
+            }
+
+            let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
+            let mut start = 0;
+            for part in line.split_inclusive(|letter| !is_of_name(letter)) {
+                let name = part.trim_end_matches(|letter| !is_of_name(letter));
+                let (before, rest) = (&line[..start], &line[start + name.len()..]);
+                start += part.len();
+                // In `take.token = "access_token"`, the value is the name of a field.
+                if let Some(value) = value_after(before, name, rest, has_bare_values)
+                    && !before.ends_with("take.")
+                    && is_secret(name, value, declared)
+                {
+                    self.add(&variable_for(name.trim_start_matches('-')), value);
+                }
+            }
+        }
+    }
+
+    /// Finds the secrets in a file of credentials. It may have nothing but a password.
+    fn scan_private(&mut self, text: &str) {
+        self.scan(text, true, &[]);
+        if let Ok(word) = text.split_whitespace().exactly_one()
+            && !word.contains('=')
+        {
+            self.add("SECRET_PASSWORD", word);
+        }
+    }
+
+    /// Replaces the secrets in the output of a run, also in their escaped forms.
+    pub(super) fn redacted(&self, text: &str) -> String {
+        self.replaced(text, false)
+    }
+
+    /// Returns the copy of a file. None if it is JSON or TOML, and would no longer parse.
+    pub(super) fn replaced_in_file(&self, path: &Path, text: &str) -> Option<String> {
+        let parses = |text: &str| match path.extension().and_then(|ending| ending.to_str()) {
+            Some("toml") => text.parse::<toml::Table>().is_ok(),
+            Some("json") => serde_json::from_str::<serde_json::Value>(text).is_ok(),
+            _ => true,
+        };
+        // A template may not parse in the first place.
+        let mut copies = [false, true].into_iter().map(|quotes_numbers| self.replaced(text, quotes_numbers));
+        copies.find(|copy| parses(copy) || !parses(text))
+    }
+
+    /// With `quotes_numbers`, a placeholder for a bare number gets quotes, so that it is still a value.
+    fn replaced(&self, text: &str, quotes_numbers: bool) -> String {
+        let mut text = text.to_owned();
+        for (variable, value) in &self.values {
+            let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
+            for spelling in [value.clone(), escaped(value), percent_encoded(value)].into_iter().unique() {
+                let mut replaced = String::new();
+                let mut end = 0;
+                for (start, _) in text.match_indices(&spelling) {
+                    let before = text[..start].chars().next_back();
+                    let after = text[start + spelling.len()..].chars().next();
+                    let is_in_word = before
+                        .into_iter()
+                        .chain(after)
+                        .any(|letter| letter.is_alphanumeric() || letter == '_');
+                    if is_in_word && (is_number || value.len() < MIN_DISTINCT_LENGTH) {
+                        continue;
+                    }
+                    let quote = if quotes_numbers && is_number && !matches!(before, Some('"' | '\'')) {
+                        "\""
+                    } else {
+                        ""
+                    };
+                    replaced.extend([&text[end..start], quote, &placeholder(variable), quote]);
+                    end = start + spelling.len();
+                }
+                text = replaced + &text[end..];
+            }
+        }
+        text
+    }
+}
+
+/// Returns the literal that is assigned to a name. `before` and `rest` are the other parts of its line.
+fn value_after<'a>(before: &str, name: &str, rest: &'a str, has_bare_values: bool) -> Option<&'a str> {
+    let is_flag = name.starts_with("--");
+    let is_quoted_name = rest.starts_with(['"', '\'']) && before.ends_with(&rest[..1]);
+    let rest = if is_quoted_name { rest[1..].trim_start_matches(']') } else { rest };
+
+    // A comma separates a flag from its value in a list, and a variable from its default in `environ.get`.
+    let takes_comma = is_flag || (is_quoted_name && !name.contains(char::is_lowercase));
+    let mut separators = [":=", "=>", "=", ":"].into_iter().chain(takes_comma.then_some(","));
+    let after_separator = separators.find_map(|separator| rest.trim_start().strip_prefix(separator));
+    let value = after_separator.or(rest.strip_prefix([' ', '\t']))?.trim_start();
+
+    // A string of Python may have a prefix, and a string inside a string has escaped quotes.
+    let unprefixed = value.strip_prefix(['b', 'r', 'f', '\\']).unwrap_or(value);
+    if let Some(quote) = unprefixed.chars().next().filter(|letter| "\"'".contains(*letter)) {
+        let inside = &unprefixed[1..];
+        let is_nested = value.starts_with('\\');
+        let is_end = |end: &usize| is_nested || !inside[..*end].ends_with('\\');
+        let end = inside.match_indices(quote).map(|(end, _)| end).find(is_end)?;
+        let literal = inside[..end].trim_end_matches('\\');
+        let literal = literal.strip_prefix("Bearer ").or(literal.strip_prefix("Basic ")).unwrap_or(literal);
+        return Some(literal).filter(|literal| literal.trim() == *literal);
+    }
+    let is_directive = before.trim().is_empty();
+    let is_assigned = is_flag || (has_bare_values && (after_separator.is_some() || is_directive));
+    let word = value.split(|letter: char| letter.is_whitespace() || "\"',;&}".contains(letter)).next()?;
+    // In a program, the word after a flag and a comma is a variable.
+    let is_variable = !has_bare_values && rest.starts_with(',');
+    (is_assigned && !is_variable).then_some(word)
+}
+
+fn is_literal(value: &str) -> bool {
+    !value.is_empty()
+        && !REFERENCE_STARTS.iter().any(|start| value.starts_with(start))
+        && !value.starts_with("__SECRET")
+}
+
+fn is_secret(name: &str, value: &str, declared: &[&str]) -> bool {
+    let letters = name.to_lowercase().replace(['-', '_'], "");
+    let ends_in = |endings: &str| endings.split(' ').any(|ending| letters.ends_with(ending));
+    let is_mixed =
+        value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic);
+    let is_file_name = Path::new(value).extension().is_some_and(|ending| ending.len() <= 4);
+    let looks_random =
+        value.len() >= MIN_DISTINCT_LENGTH && is_mixed && !value.contains([' ', '{']) && !is_file_name;
+    let is_named = declared.contains(&name.trim_start_matches('-'))
+        || (ends_in(SECRET_ENDINGS) && !letters.ends_with("bypass"));
+    is_literal(value) && (is_named || (ends_in(AMBIGUOUS_ENDINGS) && looks_random))
+}
+
+fn percent_encoded(text: &str) -> String {
+    const RESERVED: &percent_encoding::AsciiSet =
+        &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
+}

@@ -1,0 +1,138 @@
+//! Writes the bug report of a project, moves it elsewhere, and loads its case again.
+
+use std::fs;
+use std::path::PathBuf;
+
+use engine::{Coverage, Kind};
+use frontend::recheck::SavedEngine;
+use tempfile::TempDir;
+
+use super::*;
+use crate::args::RunArgs;
+use crate::plan::resolve;
+
+const SYSTEM: &str = r#"
+protocol = "command"
+nodes = 1
+templates = ["conf/server.conf"]
+start = ["sh", "start.sh", "--admin-password", "hush1", "--tls-key", "server.key", "--host", "{host}"]
+client = ["python3", "client.py", "../shared/words.txt"]
+environment = { API_TOKEN = "hush2hush2", PRIMARY_KEY = "id", DB = "postgres://ann:hush3@db/shop" }
+options.db-secret = { default = "hush4", about = "a password" }
+"#;
+
+const PROJECT: [(&str, &str); 11] = [
+    ("db/system.toml", SYSTEM),
+    ("db/conf/server.conf", "requirepass hush5\npassword_encryption scram\nport {port}\n"),
+    (
+        "db/start.sh",
+        "# See NOTES.md\n. ./.env\nexec python3 \"$(dirname \"$0\")/server.py\" PROJECT/db/seed.json\n",
+    ),
+    ("db/server.py", "import json, store\npassword = args.password\n"),
+    ("db/store.py", "PASSWORD = os.environ.get('DB_PASSWORD', 'hush6')\n"),
+    ("db/client.py", "send(b'AUTH hush5')\nkey = op['key']\n"),
+    ("db/seed.json", r#"{"limit": 100000, "pin_password": 4821}"#),
+    ("db/server.key", "hush7"),
+    ("db/.env", "SESSION_SECRET=hush8\n"),
+    ("db/NOTES.md", "unrelated"),
+    ("shared/words.txt", "one two"),
+];
+
+const HISTORY_LINE: &str = r#"{"index":0,"time":4821,"process":0,"type":"invoke","f":"write","node":"n1","value":{"limit":100000,"said":"hush1 hush9"}}"#;
+
+/// Returns a directory with the project, and with its bug report in `known/lost`.
+fn project_with_report() -> (TempDir, PathBuf) {
+    let project = tempfile::tempdir().unwrap();
+    let root = project.path().canonicalize().unwrap();
+    let log = "0.0 n1 | hush1 hush2hush2 hush3 hush4 hush5 hush6 hush7 hush8 hush9 in PROJECT/db/store.py\n";
+    for (name, content) in
+        PROJECT.into_iter().chain([("run/history.jsonl", HISTORY_LINE), ("run/nodes.log", log)])
+    {
+        let path = root.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content.replace("PROJECT", root.to_str().unwrap())).unwrap();
+    }
+    let system = format!("--system={}/db/system.toml", root.display());
+    let words = [&system, "--set=user-password=hush9", "--set=max-keys=100000"].map(str::to_owned);
+    let case = Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap();
+    let (plan, settings) = resolve(&case).unwrap();
+    let folder = Folder::create(&root.join("known"), "lost").unwrap();
+    let report = BugReport {
+        case: &case,
+        plan: &plan,
+        settings: &settings,
+        password: None,
+        steps: &[],
+        finding: &Finding::new(Kind::History, "history: <b>lost</b> write", "n1 said hush1"),
+        saved: &SavedFinding::new(SavedEngine::Run, "history: lost write", &Coverage::default()),
+        run: &root.join("run"),
+        results: &RecordedRun::default(),
+    };
+    report.write(&folder).unwrap();
+    (project, folder.path().to_owned())
+}
+
+/// Returns the content of every file below a directory, by its relative path.
+fn contents(directory: &Path) -> std::collections::BTreeMap<String, String> {
+    let mut files = std::collections::BTreeMap::new();
+    let mut pending = vec![directory.to_owned()];
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            pending.extend(entries.map(|entry| entry.unwrap().path()));
+        } else {
+            let name = path.strip_prefix(directory).unwrap().to_str().unwrap();
+            files.insert(name.to_owned(), fs::read_to_string(&path).unwrap());
+        }
+    }
+    files
+}
+
+#[test]
+fn report_has_the_needed_files_but_no_secret_and_no_local_path() {
+    let (project, report) = project_with_report();
+    let files = contents(&report);
+    let expected = "README.md case.json db/client.py db/conf/server.conf db/seed.json db/server.py db/start.sh db/store.py \
+                    db/system.toml finding.json history.jsonl nodes.log shared/words.txt";
+    assert_eq!(itertools::join(files.keys(), " "), expected);
+    let project_name = project.path().file_name().unwrap().to_str().unwrap();
+    for (name, text) in &files {
+        assert!(!text.contains("hush") && !text.contains(project_name), "{name}:\n{text}");
+    }
+
+    assert_eq!(files["db/client.py"], "send(b'AUTH __SECRET_REQUIREPASS__')\nkey = op['key']\n");
+    assert_eq!(files["db/server.py"], PROJECT[3].1);
+    assert_eq!(files["db/seed.json"], r#"{"limit": 100000, "pin_password": "__SECRET_PIN_PASSWORD__"}"#);
+    assert!(files["db/conf/server.conf"].contains("password_encryption scram"));
+    assert!(files["db/system.toml"].contains(r#"PRIMARY_KEY = "id""#));
+    let line: serde_json::Value = serde_json::from_str(&files["history.jsonl"]).unwrap();
+    assert_eq!((&line["time"], &line["value"]["limit"]), (&4821.into(), &100_000.into()));
+
+    let readme = &files["README.md"];
+    assert!(
+        readme.lines().next().unwrap().ends_with(r": \<b\>lost\</b\> write, without any fault"),
+        "{readme}"
+    );
+    for line in [
+        "SECRET_USER_PASSWORD",
+        "db/.env: it may hold keys or passwords",
+        "harness recheck . --system ./db/system.toml",
+    ] {
+        assert!(readme.contains(&format!("\n    {line}\n")), "{line}: {readme}");
+    }
+}
+
+#[test]
+fn replay_tests_the_project_unless_the_copy_is_edited_or_alone() {
+    let (project, report) = project_with_report();
+    let system = |report: &Path| PathBuf::from(Case::read(report).unwrap().chosen.common.system());
+    assert_eq!(system(&report), project.path().canonicalize().unwrap().join("db/system.toml"));
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let moved = elsewhere.path().canonicalize().unwrap().join("report");
+    fs::rename(&report, &moved).unwrap();
+    assert_eq!(system(&moved), moved.join("db/system.toml"));
+
+    fs::rename(&moved, &report).unwrap();
+    fs::write(report.join("db/conf/server.conf"), "port {port}\n").unwrap();
+    assert_eq!(system(&report), report.join("db/system.toml"));
+}

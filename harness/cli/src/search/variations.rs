@@ -1,0 +1,204 @@
+//! The variations of a case of real processes, which measure its failure rate and test a fix.
+//!
+//! A variation has another seed, and its faults come up to a second later. It never uses a reduced list of operations,
+//! because such a list fails only as long as the system's timing stays the same.
+
+use std::path::Path;
+use std::time::Duration;
+
+use engine::{Finding, Kind, Outcome};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::recheck::Variations;
+use nemesis::{AnySchedule, End, Start};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use runner::Password;
+
+use super::admission::Admission;
+use super::passes::aimed_at_leader;
+use super::process::{Ended, Launcher};
+use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
+use crate::case::{Case, run_command};
+use crate::plan::{Settings, resolve};
+use crate::run::Job;
+use crate::saved_findings::Located;
+
+const MAX_DELAY_MILLIS: u64 = 1000;
+
+/// Runs a case and its variations.
+pub(crate) struct RunVariations {
+    case: Case,
+    schedule: Option<AnySchedule>,
+    nodes: u16,
+    time_limit: Duration,
+    settings: Settings,
+    launcher: Launcher,
+    admission: Admission,
+    threads: usize,
+}
+
+impl RunVariations {
+    /// `first` is the number of the first run that will be made.
+    pub(super) fn new(
+        mut case: Case,
+        launcher: Launcher,
+        threads: usize,
+        first: u64,
+    ) -> Result<Self, Refusal> {
+        case.generated.fail_on_crash = true;
+        let (plan, settings) = resolve(&case)?;
+        let schedule =
+            case.schedule.as_deref().map(|text| parse_schedule(text, None, settings.layout.roles()));
+        Ok(RunVariations {
+            schedule: schedule.transpose()?,
+            case,
+            nodes: plan.nodes,
+            time_limit: plan.time_limit,
+            // Runs on an external cluster would disturb each other.
+            threads: if settings.layout.has_running_nodes() { 1 } else { threads },
+            settings,
+            launcher,
+            admission: Admission::new(first),
+        })
+    }
+
+    /// Returns the variations of a saved finding, on the system as the user has changed it.
+    pub(crate) fn of_finding(
+        located: &Located,
+        args: &RecheckArgs,
+        password: Option<&Password>,
+    ) -> Result<Self, Refusal> {
+        let changes = &args.changes;
+        let mut case = Case::read(&located.directory)?;
+        let mut flags = RunFlags {
+            virtual_time: case.flags().virtual_time,
+            settings: changes.settings.clone(),
+            bin: changes.bin.clone(),
+            ..RunFlags::default()
+        };
+        flags.common.system.clone_from(&changes.system);
+        if let Some(bugs) = changes.bugs() {
+            case.chosen.common.bug = bugs;
+        }
+        case.apply(&flags)?;
+        case.note_on_system.iter().for_each(|note| Board::new().line(&format!("note: {note}")));
+
+        let launcher = Launcher::new(case.take_password(password.cloned()));
+        let mut variations = RunVariations::new(case, launcher, located.saved.threads, 0)?;
+        if args.threads.is_none() {
+            variations.threads = variations.threads.min(super::default_threads(&variations.settings));
+        }
+        Ok(variations)
+    }
+
+    fn variation(&self, number: u64) -> Case {
+        if number == 0 {
+            return self.case.clone();
+        }
+        let mut rng = ChaCha8Rng::seed_from_u64(self.case.flags().seed.unwrap_or_default());
+        rng.set_stream(number);
+        let seed = rng.random::<u32>().into();
+        let mut case = Case { ops: None, checksum: None, file: None, ..self.case.with_seed(seed) };
+        let Some(mut schedule) = self.schedule.clone() else { return case };
+
+        let delay = Duration::from_millis(rng.random_range(0..=MAX_DELAY_MILLIS));
+        postpone(&mut schedule, delay);
+        // A reduced case in virtual time names the node that led with its own seed.
+        let names_leader = self.settings.place.repeats_exactly() && self.settings.layout.can_show_failover();
+        if names_leader && number % 2 == 1 {
+            for step in &mut schedule.steps {
+                if let Some(aim) = aimed_at_leader(step, self.nodes) {
+                    step.aim = aim.into();
+                }
+            }
+        }
+        case.schedule = Some(schedule.to_toml());
+        case.chosen.common.schedule = None;
+        if case.flags().common.is_limited() {
+            case.chosen.common.time_limit = Some((self.time_limit + delay).as_secs_f64());
+        }
+        case
+    }
+}
+
+fn postpone(schedule: &mut AnySchedule, delay: Duration) {
+    for step in &mut schedule.steps {
+        if let Start::At(at) = &mut step.start {
+            *at = at.after(delay);
+        }
+        if let End::Until(until) = &mut step.end {
+            *until = until.after(delay);
+        }
+    }
+    schedule.until = schedule.until.map(|until| until.after(delay));
+}
+
+impl Variations for RunVariations {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        must_stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        let Some(_ticket) = self.admission.admit(number, must_stop) else { return Ok(None) };
+        let case = self.variation(number);
+        let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
+        match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
+            Ended::Outcome(mut outcome) => {
+                // No flags can give the schedule of a variation.
+                if let Some(folder) = &outcome.folder {
+                    outcome.repeat = run_command(&case.replay_words(folder));
+                }
+                Ok(Some(*outcome))
+            }
+            // One of its faults may still be active.
+            Ended::Failure(failure) if self.settings.layout.has_running_nodes() => Err(failure.refusal()),
+            // A program is missing, for example. A system that doesn't start is a result of the change instead.
+            Ended::Failure(failure) if number == 0 && failure.is_users && !failure.is_of_system => {
+                Err(failure.refusal())
+            }
+            Ended::Failure(failure) => {
+                let is_explained = failure.is_users || failure.is_rejected_setting;
+                let kind = if is_explained { Kind::Inconclusive } else { Kind::Undecided };
+                let mut outcome = Outcome::default();
+                outcome.set_findings([Finding::new(kind, "no result", failure.why)]);
+                Ok(Some(outcome))
+            }
+            Ended::Interrupted | Ended::NotStarted => Ok(None),
+        }
+    }
+
+    fn threads(&self) -> usize {
+        self.threads
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use itertools::Itertools as _;
+
+    use super::*;
+
+    #[test]
+    fn variations_differ_in_seed_and_timing_and_use_the_workload() {
+        let schedule = "[[step]]\nat = '1s'\nuntil = '2s'\nfault = 'kill'\n".to_owned();
+        let mut case =
+            Case { schedule: Some(schedule), ops: Some(Vec::new()), ..Case::default() }.with_seed(7);
+        case.generated.common.time_limit = Some(3.0);
+        case.generated.virtual_time = true;
+        let variations = RunVariations::new(case, Launcher::new(None), 1, 0).unwrap();
+        assert!(variations.variation(0).ops.is_some());
+
+        let cases = (1..6).map(|number| variations.variation(number)).collect_vec();
+        assert_eq!(cases[2], variations.variation(3), "a number decides its variation");
+        assert!(cases.iter().map(|case| case.flags().seed).chain([Some(7)]).all_unique());
+        assert!(cases.iter().map(|case| &case.schedule).all_unique());
+        for case in cases {
+            let (plan, _) = resolve(&case).unwrap();
+            let last_heal = plan.schedule.unwrap().last().unwrap().since(nemesis::Time::default());
+            assert_eq!((plan.time_limit.as_secs_f64() - last_heal.as_secs_f64()).round().to_string(), "1");
+            assert!(case.ops.is_none());
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The variations of a failed simulation, for `harness recheck`.
+//!
+//! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list of operations.
+//! The odd variations inject its faults under the normal workload. The even ones are the original sweep with another seed.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use engine::{Folder, Outcome};
+use frontend::exit::Refusal;
+use frontend::flags::{of, program, quote};
+use frontend::recheck::{SavedEngine, SavedFinding, Variations};
+use frontend::series::Engine as _;
+use frontend::signals::stop_on_signal;
+use nemesis::{Kind, Kinds, Schedule};
+use serde::{Deserialize, Serialize};
+use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System};
+use suite::simulated::faults_flag;
+
+use super::arguments::{Arguments, RATE};
+use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
+use crate::args::Changes;
+
+/// The limits of measuring a failure rate.
+const MAX_MEASURED_RUNS: u64 = 1000;
+const MEASURING_TIME: Duration = Duration::from_secs(10);
+/// How much longer than the reduced run a variation lasts. Its operations are generated, so they need more time.
+const EXTRA_TIME: Duration = Duration::from_secs(2);
+
+/// The flags of a sweep, and the seed that has failed.
+#[derive(Clone, Serialize, Deserialize)]
+struct Sweep {
+    system: String,
+    options: Vec<(String, String)>,
+    workload: String,
+    nodes: u16,
+    concurrency: usize,
+    rate: f64,
+    time_limit: Duration,
+    faults: String,
+    schedule: Option<String>,
+    bugs: Vec<String>,
+    seed: u64,
+}
+
+struct Simulations {
+    name: String,
+    seed: u64,
+    original: Arguments,
+    /// The plan with the faults of the reduced run.
+    focused: Option<Arguments>,
+    /// The reduced run and its path, unless the system was changed by flags.
+    replay: Option<(ReplayFile, PathBuf)>,
+    threads: usize,
+}
+
+/// Returns the variations of the finding in `directory`.
+pub(crate) fn variations(
+    directory: &Path,
+    saved: &SavedFinding,
+    changes: &Changes,
+) -> Result<Box<dyn Variations>, Refusal> {
+    let path = directory.join(REPLAY_FILE);
+    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
+    let read = || {
+        ReplayFile::parse(&history::read_text(&path).map_err(|why| wrong(&why))?).map_err(|why| wrong(&why))
+    };
+    let (mut sweep, replay) = match saved.setup::<Sweep>()? {
+        Some(sweep) => (sweep, path.exists().then(read).transpose()?),
+        None => read().map(|file| (Sweep::from_replay(&file), Some(file)))?,
+    };
+
+    // Editing the replay file is another way to turn a bug off.
+    if let Some(file) = &replay {
+        sweep.bugs.clone_from(&file.bugs);
+    }
+    if let Some(bugs) = changes.bugs() {
+        sweep.bugs = frontend::bugs::named("--bug", &sweep.system, &bugs)?;
+    }
+    sweep
+        .options
+        .extend(changes.settings.iter().map(|setting| (setting.name.clone(), setting.value.clone())));
+
+    let focused = replay
+        .as_ref()
+        .map(|file| sweep.focused_on(file).arguments(Some(directory.join(SMALL_SCHEDULE_FILE))));
+    let is_changed = changes.bugs().is_some() || !changes.settings.is_empty();
+    Ok(Box::new(Simulations {
+        name: saved.name.clone(),
+        seed: sweep.seed,
+        original: sweep.arguments(None)?,
+        focused: focused.transpose()?,
+        replay: if is_changed { None } else { replay.map(|file| (file, path)) },
+        threads: saved.threads,
+    }))
+}
+
+/// Writes `finding.json` into the directory of a failure. `run` is the coverage of the smallest run that has it.
+pub(super) fn save_finding(
+    arguments: &Arguments,
+    seed: u64,
+    signature: &str,
+    run: &engine::Coverage,
+    folder: &Folder,
+) -> Result<(), Refusal> {
+    let mut saved = SavedFinding::new(SavedEngine::Sim, signature, run);
+    saved.set_setup(&Sweep::from_plan(&arguments.plan, seed))?;
+    if arguments.measures {
+        let variations = variations(folder.path(), &saved, &Changes::default())?;
+        saved.measure(&*variations, folder.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
+    }
+    saved.write(folder)
+}
+
+impl Sweep {
+    fn from_plan(plan: &AnyPlan, seed: u64) -> Sweep {
+        let base = plan.base();
+        Sweep {
+            system: base.system().to_owned(),
+            options: plan
+                .options()
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+            workload: plan.workload().to_owned(),
+            nodes: base.nodes,
+            concurrency: base.concurrency,
+            rate: base.rate,
+            time_limit: base.time_limit,
+            faults: faults_flag(&base.kinds),
+            schedule: base.schedule.as_ref().map(Schedule::to_toml),
+            bugs: base.bug_names().into_iter().map(str::to_owned).collect(),
+            seed,
+        }
+    }
+
+    /// Earlier releases saved only the reduced run.
+    fn from_replay(file: &ReplayFile) -> Sweep {
+        let sweep = Sweep {
+            system: file.simulated().map_or("", System::name).to_owned(),
+            options: Vec::new(),
+            workload: file.workload.clone(),
+            nodes: file.nodes,
+            concurrency: file.concurrency,
+            rate: RATE,
+            time_limit: Duration::ZERO,
+            faults: String::new(),
+            schedule: None,
+            bugs: file.bugs.clone(),
+            seed: file.seed,
+        };
+        sweep.focused_on(file)
+    }
+
+    fn focused_on(&self, reduced: &ReplayFile) -> Sweep {
+        Sweep {
+            nodes: reduced.nodes,
+            time_limit: Duration::from_nanos(reduced.time_limit) + EXTRA_TIME,
+            schedule: Some(reduced.schedule.join("\n")),
+            ..self.clone()
+        }
+    }
+
+    /// `schedule_file` is a file that has the schedule, for the command that repeats a run.
+    fn arguments(&self, schedule_file: Option<PathBuf>) -> Result<Arguments, Refusal> {
+        let wrong =
+            |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", SavedFinding::FILE));
+        let system = System::named(&self.system).ok_or_else(|| wrong(&"this system can't be simulated"))?;
+        let schedule =
+            self.schedule.as_ref().map(|text| Schedule::parse(text, &nemesis::cluster(self.nodes)));
+        let schedule = schedule.transpose().map_err(|why| wrong(&why))?;
+        let kinds = match &schedule {
+            Some(schedule) => schedule.kinds(),
+            None => Kinds::parse(&self.faults, &Kind::ALL).map_err(|why| wrong(&why))?,
+        };
+        let Sweep { nodes, concurrency, rate, time_limit, .. } = *self;
+        let bugs = system.bugs(&self.bugs).map_err(|why| wrong(&why))?;
+        let plan = Plan { nodes, concurrency, rate, time_limit, kinds, schedule, bugs, ..Plan::default() };
+        let mut plan =
+            AnyPlan::new(system, &self.workload, plan).ok_or_else(|| wrong(&"unknown workload"))?;
+        for (name, value) in &self.options {
+            plan.set_option(name, value).map_err(of("--set"))?;
+        }
+        Arguments::for_variations(plan, schedule_file).map_err(|why| wrong(&why.why()))
+    }
+}
+
+impl Simulations {
+    /// Returns the plan and the seed of a variation.
+    fn variation(&self, number: u64) -> (&Arguments, u64) {
+        let seed = self.seed.wrapping_add(number);
+        match &self.focused {
+            Some(focused) if number % 2 == 1 => (focused, seed),
+            _ => (&self.original, seed),
+        }
+    }
+}
+
+impl Variations for Simulations {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        _: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        let (arguments, seed) = self.variation(number);
+        let (0, Some((file, path))) = (number, &self.replay) else {
+            return Ok(arguments.outcome(seed, &arguments.run(seed, out)?));
+        };
+        let run = file.check(RunOptions::default().until(stop_on_signal())).map_err(Refusal::wrong)?;
+        let mut outcome = arguments.outcome(file.seed, &run);
+        if let Some(outcome) = &mut outcome {
+            outcome.repeat = replay_command(path);
+        }
+        Ok(outcome)
+    }
+
+    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+        // The saved case has its files already.
+        if number == 0 && self.replay.is_some() {
+            return Ok(());
+        }
+        let (arguments, seed) = self.variation(number);
+        let run = arguments.run(seed, out)?;
+        let same = run.failures.iter().find(|failure| failure.signature() == self.name);
+        // An interrupted run has no failures.
+        let Some(selected) = same.or(run.failures.first()) else { return Ok(()) };
+        let failure = investigate(arguments, out, seed, &run.result, selected)?;
+        failure.save_alone(arguments)?;
+
+        let mut example = engine::Example::default();
+        failure.describe_in(&mut example);
+        let findings = outcome.finding.iter_mut().chain(&mut outcome.other_findings);
+        for finding in findings.filter(|finding| finding.signature == selected.signature()) {
+            finding.synopsis.clone_from(&example.synopsis);
+        }
+        if let Some(replay) =
+            example.folder.as_ref().map(|folder| folder.join(REPLAY_FILE)).filter(|file| file.exists())
+        {
+            outcome.repeat = replay_command(&replay);
+        }
+        outcome.folder = example.folder;
+        Ok(())
+    }
+
+    fn threads(&self) -> usize {
+        self.threads
+    }
+}
+
+fn replay_command(file: &Path) -> String {
+    format!("{} sim --replay {}", program(), quote(&file.to_string_lossy()))
+}

@@ -1,0 +1,100 @@
+//! The variations of a failed run, for `harness recheck`. Each records the program again, and samples states with another
+//! seed.
+
+use std::path::Path;
+
+use engine::{Coverage, Folder, Outcome};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::recheck::{SavedCommand, SavedEngine, SavedFinding, Variations};
+use rayon::{ThreadPool, ThreadPoolBuilder};
+use serde::{Deserialize, Serialize};
+
+use crate::args::{CrashArgs, Settings};
+use crate::examine;
+use crate::explore::Purpose;
+use crate::report::Report;
+
+/// The signature of every failure. The message of a check usually has details that differ in each state.
+pub(crate) const SIGNATURE: &str = "the check fails after a power failure";
+const MAX_MEASURED_RUNS: u64 = 20;
+
+#[derive(Serialize, Deserialize)]
+struct Setup {
+    seed: u64,
+}
+
+struct Recordings {
+    settings: Settings,
+    /// Runs the checks.
+    pool: ThreadPool,
+}
+
+impl CrashArgs {
+    /// Returns the variations of a saved finding. These arguments come from its command, which is `argv`.
+    pub fn variations(self, argv: &[String], saved: &SavedFinding) -> Result<Box<dyn Variations>, Refusal> {
+        let settings = self.into_settings(argv)?;
+        faulty_disk::check_machine().map_err(Refusal::broken)?;
+        let seed = saved.setup::<Setup>()?.map_or(settings.seed, |setup| setup.seed);
+        Ok(Box::new(Recordings::new(Settings { seed, ..settings }, saved.threads)?))
+    }
+}
+
+/// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off reducing.
+pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), Refusal> {
+    let mut saved = unmeasured_finding(settings)?;
+    let folder = Folder::open(report.directory())?.in_use();
+    saved.write(&folder)?;
+    let Some(budget) = settings.reduce_for else { return Ok(()) };
+
+    board.phase("measuring how often it fails");
+    let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
+    let recordings = Recordings::new(settings.clone(), saved.threads)?;
+    // The verdict stands even if the program can't run a second time.
+    match saved.measure(&recordings, scratch.path(), MAX_MEASURED_RUNS, budget) {
+        Ok(()) => saved.write(&folder),
+        Err(error) => {
+            board.line(&format!("note: the failure rate was not measured: {}", error.why()));
+            Ok(())
+        }
+    }
+}
+
+fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, Refusal> {
+    let mut saved = SavedFinding::new(SavedEngine::Crash, SIGNATURE, &Coverage::default());
+    saved.command = Some(SavedCommand::new(&settings.argv));
+    saved.set_setup(&Setup { seed: settings.seed })?;
+    Ok(saved)
+}
+
+impl Recordings {
+    fn new(settings: Settings, threads: usize) -> Result<Recordings, Refusal> {
+        let pool = ThreadPoolBuilder::new().num_threads(threads).build().map_err(Refusal::broken)?;
+        Ok(Recordings { settings: Settings { reduce_for: None, ..settings }, pool })
+    }
+}
+
+impl Variations for Recordings {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        _: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        let seed = self.settings.seed.wrapping_add(number);
+        let settings = Settings { out: out.to_owned(), ..self.settings.with_seed(seed) };
+        let report = self.pool.install(|| examine(&settings, &Board::hidden(), Purpose::Recheck))?;
+        Ok((!frontend::signals::is_interrupted()).then(|| report.outcome()))
+    }
+
+    fn save(&self, number: u64, _: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+        let seed = self.settings.seed.wrapping_add(number);
+        let Some(directory) = &outcome.folder else { return Ok(()) };
+        unmeasured_finding(&self.settings.with_seed(seed))?.write(&Folder::open(directory)?)
+    }
+
+    /// The checks of one run use all threads.
+    fn threads(&self) -> usize {
+        1
+    }
+}

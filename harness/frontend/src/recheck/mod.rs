@@ -1,0 +1,248 @@
+//! Decides whether a saved finding is fixed, for any engine.
+//!
+//! One passing replay proves nothing, because any change to a system gives a different run. So an engine supplies
+//! [`Variations`] of the failed case. When a finding is saved, [`SavedFinding::measure`] counts how many of them fail.
+//! Later, [`SavedFinding::recheck`] runs the same variations on the changed system, until one fails or until so many have
+//! passed that an unfixed system would almost certainly have failed.
+//!
+//! Both count a run only if it could have shown the bug: it has a verdict, and the faults that the case needs took effect.
+//! A change that only makes the bug much rarer can still pass.
+
+mod rate;
+mod report;
+mod saved;
+#[cfg(test)]
+mod tests;
+
+use std::fs;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use engine::{Kind, Outcome, Verdict, run_seeds};
+
+pub use self::rate::FailureRate;
+pub use self::report::Recheck;
+use self::report::{Ending, KeptRun};
+pub use self::saved::{SavedCommand, SavedEngine, SavedFinding};
+use crate::Board;
+use crate::exit::Refusal;
+use crate::signals::is_interrupted;
+
+/// A measurement makes at least this many runs, and continues until it has seen this many failures.
+const MIN_MEASURED_RUNS: u64 = 5;
+const MIN_MEASURED_FAILURES: u64 = 3;
+/// A recheck gives up if this many consecutive runs could not have shown the bug.
+const MAX_UNCOUNTED_STREAK: u64 = 15;
+
+/// A failed case, and any number of similar ones.
+pub trait Variations: Sync {
+    /// Runs the saved case if `number` is 0, and otherwise that variation. Its files go into the directory `out`. Returns
+    /// None if the run was stopped.
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        must_stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal>;
+
+    /// Saves a failed run in `out` if [`Variations::run`] hasn't done so, and updates its outcome.
+    fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// The number of variations that may run concurrently.
+    fn threads(&self) -> usize;
+}
+
+/// What one run says about a finding.
+enum Evidence {
+    /// The run has this finding.
+    SameBug,
+    OtherBug,
+    Passed,
+    /// The run could not have shown the bug, for this reason.
+    Uncounted(String),
+    /// The run may hide a violation, for this reason.
+    Suspicious(String),
+}
+
+impl SavedFinding {
+    /// Measures and stores the failure rate. The runs write below `scratch`. After the first
+    /// few, no more start once `max_runs` or the `budget` is reached. An interrupt leaves the rate unknown.
+    pub fn measure(
+        &mut self,
+        variations: &dyn Variations,
+        scratch: &Path,
+        max_runs: u64,
+        budget: Duration,
+    ) -> Result<(), Refusal> {
+        let started = Instant::now();
+        let threads = variations.threads();
+        let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
+        let mut rate = FailureRate::default();
+
+        // The saved case was chosen because it fails, so it would flatter the rate.
+        let mut batch = 1..1 + MIN_MEASURED_RUNS;
+        loop {
+            let flow = run_seeds(batch.clone(), threads, &run, &mut |_, result| {
+                let outcome = match result {
+                    Ok(Some(outcome)) => outcome,
+                    stopped => return ControlFlow::Break(stopped.map(drop)),
+                };
+                match self.weigh(&outcome) {
+                    Evidence::SameBug => rate.add_run(true),
+                    Evidence::OtherBug | Evidence::Passed => rate.add_run(false),
+                    Evidence::Uncounted(_) | Evidence::Suspicious(_) => {}
+                }
+                ControlFlow::Continue(())
+            });
+            if let ControlFlow::Break(stopped) = flow {
+                return stopped;
+            }
+            let is_enough = rate.runs >= MIN_MEASURED_RUNS && rate.failed >= MIN_MEASURED_FAILURES;
+            if is_enough || batch.end > max_runs || started.elapsed() >= budget {
+                break;
+            }
+            batch = batch.end..batch.end + threads as u64;
+        }
+        self.rate = Some(rate);
+        Ok(())
+    }
+
+    /// Runs the case and its variations until the result is clear, or the `budget` is over. Of their files, only those of
+    /// one run that explains the result stay in `directory`.
+    pub fn recheck(
+        &self,
+        variations: &dyn Variations,
+        directory: &Path,
+        budget: Duration,
+    ) -> Result<Recheck, Refusal> {
+        let started = Instant::now();
+        let is_over = AtomicBool::new(false);
+        let must_stop = || is_over.load(Ordering::Relaxed) || is_interrupted() || started.elapsed() >= budget;
+        let run = |number| {
+            if must_stop() {
+                return Ok(None);
+            }
+            variations.run(number, &directory_of(directory, number), &must_stop)
+        };
+
+        // Results are taken in order. Otherwise quick passing runs could outnumber a slow failing one that has started.
+        let board = Board::new();
+        let mut recheck = Recheck::new(self);
+        let mut streak = 0;
+        let flow = run_seeds(0..u64::MAX, variations.threads(), &run, &mut |number, result| {
+            let ending = match result {
+                Ok(Some(outcome)) => {
+                    let ending = self.count(&mut recheck, number, outcome, &mut streak);
+                    if recheck.kept.as_ref().is_none_or(|kept| kept.number != number) {
+                        remove(&directory_of(directory, number));
+                    }
+                    ending.map(Ok)
+                }
+                Ok(None) if is_interrupted() => Some(Ok(Ending::Interrupted)),
+                Ok(None) => Some(Ok(Ending::OutOfTime)),
+                Err(error) => Some(Err(error)),
+            };
+            board.state(|| recheck.progress());
+            is_over.store(ending.is_some(), Ordering::Relaxed);
+            ending.map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        });
+        board.end();
+        // After an error, `harness heal` may need the files of a run.
+        recheck.ending = flow.break_value().expect("the numbers never run out")?;
+
+        if recheck.verdict() == Verdict::Valid {
+            recheck.kept = None;
+        }
+        let kept = recheck.kept.as_ref().map(|kept| directory_of(directory, kept.number));
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        entries
+            .map(|entry| entry.path())
+            .filter(|path| Some(path) != kept.as_ref())
+            .for_each(|path| remove(&path));
+        if recheck.verdict() == Verdict::Invalid
+            && let Some(KeptRun { number, outcome, .. }) = &mut recheck.kept
+        {
+            variations.save(*number, &directory_of(directory, *number), outcome)?;
+        }
+        recheck.took = started.elapsed();
+        Ok(recheck)
+    }
+
+    /// Adds a run to a recheck, and returns the ending if that run decides it. `streak` is the number of consecutive runs
+    /// that didn't count.
+    fn count(
+        &self,
+        recheck: &mut Recheck,
+        number: u64,
+        outcome: Outcome,
+        streak: &mut u64,
+    ) -> Option<Ending> {
+        recheck.runs += 1;
+        let evidence = self.weigh(&outcome);
+        let keep = |why: String| Some(KeptRun { number, outcome, why });
+        match evidence {
+            Evidence::SameBug | Evidence::OtherBug => {
+                recheck.kept = keep(String::new());
+                return Some(if matches!(evidence, Evidence::SameBug) {
+                    Ending::SameBug
+                } else {
+                    Ending::OtherBug
+                });
+            }
+            Evidence::Passed => {
+                *streak = 0;
+                // The rate was measured without the saved case, so that case earns nothing here either.
+                recheck.passed += u64::from(number > 0);
+            }
+            Evidence::Uncounted(why) => {
+                *streak += 1;
+                recheck.uncounted += 1;
+                if recheck.kept.is_none() {
+                    recheck.kept = keep(why);
+                }
+            }
+            Evidence::Suspicious(why) => {
+                *streak += 1;
+                if recheck.suspicious == 0 {
+                    recheck.kept = keep(why);
+                }
+                recheck.suspicious += 1;
+            }
+        }
+        if recheck.passed >= recheck.planned_passes() {
+            return Some(Ending::Completed);
+        }
+        (*streak >= MAX_UNCOUNTED_STREAK).then_some(Ending::NothingTested)
+    }
+
+    fn weigh(&self, outcome: &Outcome) -> Evidence {
+        let Some(first) = &outcome.finding else {
+            return match self.missing_fault(outcome) {
+                Some(kind) => Evidence::Uncounted(format!("the fault {kind} had no effect")),
+                None => Evidence::Passed,
+            };
+        };
+        if outcome.findings().any(|finding| self.is_named_like(finding)) {
+            Evidence::SameBug
+        } else if first.verdict() == Verdict::Invalid {
+            Evidence::OtherBug
+        } else if first.kind == Kind::Inconclusive {
+            Evidence::Uncounted(first.sentence.clone())
+        } else {
+            Evidence::Suspicious(first.sentence.clone())
+        }
+    }
+}
+
+fn directory_of(parent: &Path, number: u64) -> PathBuf {
+    parent.join(format!("try-{number}"))
+}
+
+/// A directory that can't be removed only takes space.
+fn remove(directory: &Path) {
+    drop(fs::remove_dir_all(directory));
+}

@@ -1,0 +1,221 @@
+//! The result of a recheck, as a summary, as JSON and as a test case.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use engine::{Finding, Folder, Outcome, Synopsis, Verdict};
+use serde_json::{Value, json};
+
+use super::rate::{ASSUMED_RATE, FailureRate, required_passes};
+use super::saved::SavedFinding;
+use crate::TerminalSummary;
+use crate::flags::count;
+use crate::formats::TestCase;
+
+/// The result of rechecking one finding.
+#[derive(Debug)]
+pub struct Recheck {
+    saved: SavedFinding,
+    /// The number of variations that must pass. None if no variation has ever failed.
+    required: Option<u64>,
+    pub(super) ending: Ending,
+    /// All runs that have finished.
+    pub(super) runs: u64,
+    /// The variations that have passed.
+    pub(super) passed: u64,
+    pub(super) uncounted: u64,
+    pub(super) suspicious: u64,
+    /// The failed run, or else the first suspicious run, or else the first run that didn't count.
+    pub(super) kept: Option<KeptRun>,
+    pub(super) took: Duration,
+}
+
+/// The reason why a recheck made no more runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Ending {
+    SameBug,
+    OtherBug,
+    /// The planned number of variations has passed.
+    Completed,
+    NothingTested,
+    OutOfTime,
+    Interrupted,
+}
+
+#[derive(Debug)]
+pub(super) struct KeptRun {
+    pub(super) number: u64,
+    pub(super) outcome: Outcome,
+    /// Why it doesn't count, unless it has failed.
+    pub(super) why: String,
+}
+
+impl Recheck {
+    pub(super) fn new(saved: &SavedFinding) -> Recheck {
+        Recheck {
+            saved: saved.clone(),
+            required: required_passes(saved.rate.map_or(ASSUMED_RATE, FailureRate::lower_bound)),
+            ending: Ending::Interrupted,
+            runs: 0,
+            passed: 0,
+            uncounted: 0,
+            suspicious: 0,
+            kept: None,
+            took: Duration::ZERO,
+        }
+    }
+
+    /// The number of passing variations after which the recheck ends. Runs that can't prove a fix can still fail.
+    pub(super) fn planned_passes(&self) -> u64 {
+        self.required.or(required_passes(ASSUMED_RATE)).expect("the assumed rate is positive")
+    }
+
+    pub(super) fn progress(&self) -> String {
+        format!("{} of {} runs have passed", self.passed, self.planned_passes())
+    }
+
+    /// *Valid* if the finding is fixed, and *invalid* if any bug has appeared.
+    pub fn verdict(&self) -> Verdict {
+        match self.ending {
+            Ending::SameBug | Ending::OtherBug => Verdict::Invalid,
+            Ending::Completed if self.required.is_some() && self.suspicious == 0 => Verdict::Valid,
+            _ => Verdict::Unknown,
+        }
+    }
+
+    fn status(&self) -> &'static str {
+        match self.verdict() {
+            Verdict::Valid => "fixed",
+            Verdict::Invalid if self.ending == Ending::SameBug => "still-fails",
+            Verdict::Invalid => "other-bug",
+            Verdict::Unknown => "unknown",
+        }
+    }
+
+    /// The finding of the failed run. It is the saved one if the run has that.
+    fn finding(&self) -> Option<&Finding> {
+        let outcome = &self.kept.as_ref().filter(|_| self.verdict() == Verdict::Invalid)?.outcome;
+        outcome.findings().find(|finding| self.saved.is_named_like(finding)).or(outcome.finding.as_ref())
+    }
+
+    /// Explains the result in a headline and a few sentences.
+    pub fn synopsis(&self) -> Synopsis {
+        if let Some(finding) = self.finding() {
+            let mut synopsis = finding.synopsis();
+            synopsis.headline = format!("{} in run {}", synopsis.headline, self.runs);
+            if self.ending == Ending::OtherBug {
+                synopsis.add_sentence(&format!("The saved finding is a different one: {}", self.saved.name));
+            }
+            return synopsis;
+        }
+        let mut synopsis =
+            if self.verdict() == Verdict::Valid { self.explain_fix() } else { self.explain_doubt() };
+        if self.saved.rate.is_none() {
+            let percent = 100.0 * ASSUMED_RATE;
+            synopsis.add_sentence(&format!(
+                "This finding has no measured failure rate, so the recheck assumes that {percent}% of its runs fail."
+            ));
+        }
+        synopsis
+    }
+
+    fn explain_fix(&self) -> Synopsis {
+        let before = self.saved.rate.map(|rate| format!("; {} of {} failed before", rate.failed, rate.runs));
+        let mut synopsis =
+            Synopsis::new(format!("0 of {} failed{}", count(self.passed, "run"), before.unwrap_or_default()));
+        if self.uncounted > 0 {
+            let runs = count(self.uncounted, "other run");
+            synopsis
+                .add_sentence(&format!("{runs} didn't count, because they could not have shown the bug."));
+        }
+        synopsis
+    }
+
+    fn explain_doubt(&self) -> Synopsis {
+        let passes =
+            format!("{} of the required {} passed", self.passed, count(self.planned_passes(), "run"));
+        let (headline, hint) = match self.ending {
+            _ if self.suspicious > 0 => (
+                format!("{} of {} may hide a bug", self.suspicious, count(self.runs, "run")),
+                "find out why this run has no verdict",
+            ),
+            Ending::NothingTested => (
+                "the runs could not have shown the bug".to_owned(),
+                "check that the changed system starts and serves requests",
+            ),
+            Ending::Interrupted => (format!("interrupted after {passes}"), "let the recheck finish"),
+            _ if self.required.is_none() => (
+                format!(
+                    "0 of {} failed, but none of its variations failed before either",
+                    count(self.passed, "run")
+                ),
+                "the failure needs exact timing; to test a fix, repeat the search that found it",
+            ),
+            _ => (format!("time ran out after {passes}"), "raise --for"),
+        };
+        let mut synopsis = Synopsis::new(headline);
+        if let Some(KeptRun { number, why, .. }) = &self.kept {
+            let uncounted = self.uncounted + self.suspicious;
+            synopsis.add_sentence(&format!("{uncounted} of {} didn't count.", count(self.runs, "run")));
+            synopsis.add_sentence(&format!("Run {}: {why}", number + 1));
+        }
+        synopsis.hint = Some(hint.to_owned());
+        synopsis
+    }
+
+    fn report(&self) -> Option<PathBuf> {
+        let folder = self.kept.as_ref()?.outcome.folder.as_ref()?;
+        Some(folder.join(Folder::PAGE)).filter(|report| report.is_file())
+    }
+
+    fn repeat(&self) -> Option<&str> {
+        Some(self.kept.as_ref()?.outcome.repeat.as_str()).filter(|command| !command.is_empty())
+    }
+
+    /// Adds a section with the result to a summary. `prefix` starts its headline.
+    pub fn add_to(&self, summary: &mut TerminalSummary, prefix: &str) {
+        let mut synopsis = self.synopsis();
+        synopsis.headline.insert_str(0, prefix);
+        summary.finding(self.verdict(), &synopsis);
+        summary.set_badge(&self.status().replace('-', " "));
+        if let Some(report) = self.report() {
+            summary.path("report", &report);
+        }
+        if let Some(repeat) = self.repeat() {
+            summary.command("repeat", repeat);
+        }
+    }
+
+    /// The result in one line.
+    fn reason(&self) -> String {
+        let Synopsis { headline, sentences, .. } = self.synopsis();
+        format!("{headline}. {}", sentences.join(" ")).trim_end().to_owned()
+    }
+
+    /// Returns the result as JSON.
+    pub fn object(&self) -> Value {
+        json!({
+            "verdict": self.verdict(),
+            "status": self.status(),
+            "reason": self.reason(),
+            "name": self.saved.name,
+            "engine": self.saved.engine,
+            "rate": self.saved.rate,
+            "runs": self.runs,
+            "passed_runs": self.passed,
+            "required_runs": self.required,
+            "uncounted_runs": self.uncounted + self.suspicious,
+            "failure": self.finding().map(|found| json!({ "name": found.signature, "sentence": found.sentence })),
+            "report": self.report().map(|report| report.to_string_lossy().into_owned()),
+            "repeat": self.repeat(),
+        })
+    }
+
+    /// Returns the result as a test case with this name.
+    pub fn test_case(&self, name: &str) -> TestCase {
+        let mut case = TestCase::new(name, self.verdict(), &self.reason());
+        case.took = self.took;
+        case.page = self.report();
+        case
+    }
+}

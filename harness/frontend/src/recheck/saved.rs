@@ -1,0 +1,153 @@
+//! `finding.json`: the file that identifies a finding in its directory, for `recheck` and `search --known`.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use engine::{Coverage, Finding, Folder, Outcome, Verdict};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::rate::{self, FailureRate};
+use crate::exit::Refusal;
+use crate::threads;
+
+const FORMAT: u64 = 1;
+
+/// A finding, and what is known about reproducing it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SavedFinding {
+    format: u64,
+    /// The engine that runs its case.
+    pub engine: SavedEngine,
+    /// Its signature. It is empty for a bug report of an earlier release, which then stands for any bug.
+    pub name: String,
+    /// The kinds of fault that took effect in its failed run.
+    pub faults: Vec<String>,
+    /// How often its variations failed, if that was measured.
+    pub rate: Option<FailureRate>,
+    /// The number of threads of the command that saved it. With more, a server that has a fixed port would not start.
+    pub threads: usize,
+    /// The user's command, if the engine has no case file that replaces it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<SavedCommand>,
+    /// Data that only its engine understands.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    setup: Value,
+}
+
+/// The engine of a [`SavedFinding`], named after its command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SavedEngine {
+    /// Real processes, in real or virtual time.
+    Run,
+    /// The simulator.
+    Sim,
+    /// Node programs.
+    Maelstrom,
+    /// Power failures of a single program.
+    Crash,
+}
+
+/// A command line of the user, whose paths may be relative.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SavedCommand {
+    /// Its words, starting with the name of the program.
+    pub words: Vec<String>,
+    /// Its working directory.
+    pub directory: PathBuf,
+}
+
+impl SavedCommand {
+    /// Records a command that is running in the current directory.
+    pub fn new(argv: &[String]) -> SavedCommand {
+        let mut words = argv.to_vec();
+        if let Some(program) = words.first_mut() {
+            *program = Path::new(program).file_name().unwrap_or_default().to_string_lossy().into_owned();
+        }
+        // JSON can't hold a path that is not UTF-8.
+        let directory = std::env::current_dir().ok().filter(|directory| directory.to_str().is_some());
+        SavedCommand { words, directory: directory.unwrap_or_default() }
+    }
+}
+
+impl SavedFinding {
+    /// The name of the file.
+    pub const FILE: &str = "finding.json";
+
+    /// Describes a finding with this signature, in a run with this coverage. It has no rate yet.
+    pub fn new(engine: SavedEngine, name: &str, coverage: &Coverage) -> SavedFinding {
+        let effective = coverage.faults().filter(|(_, times)| *times > 0);
+        SavedFinding {
+            format: FORMAT,
+            engine,
+            name: name.to_owned(),
+            faults: effective.map(|(kind, _)| kind.to_owned()).collect(),
+            rate: None,
+            threads: threads::count(),
+            command: None,
+            setup: Value::Null,
+        }
+    }
+
+    /// Reads the file in a directory. Returns None if there is none.
+    pub fn read(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
+        let path = directory.join(SavedFinding::FILE);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
+        let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+
+        // A newer format may have other keys, so its number is read first.
+        let fields: Value = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+        if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
+            return Err(wrong(&format_args!(
+                "this finding has format {format}, which needs a newer release"
+            )));
+        }
+        let saved: SavedFinding = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+        if saved.rate.is_some_and(|rate| rate.failed > rate.runs || rate.runs > rate::MAX_RUNS) {
+            return Err(wrong(&format_args!("`rate` must have `failed` ≤ `runs` ≤ {}", rate::MAX_RUNS)));
+        }
+        if !(1..=threads::MOST).contains(&saved.threads) {
+            return Err(wrong(&format_args!("`threads` must be between 1 and {}", threads::MOST)));
+        }
+        Ok(Some(saved))
+    }
+
+    /// Writes the file into a directory.
+    pub fn write(&self, folder: &Folder) -> Result<(), Refusal> {
+        Ok(folder.write_json(SavedFinding::FILE, self)?)
+    }
+
+    /// Stores the engine's own data.
+    pub fn set_setup(&mut self, setup: &impl Serialize) -> Result<(), Refusal> {
+        self.setup = serde_json::to_value(setup).map_err(Refusal::broken)?;
+        Ok(())
+    }
+
+    /// Returns the engine's own data, if there is any.
+    pub fn setup<T: DeserializeOwned>(&self) -> Result<Option<T>, Refusal> {
+        Option::deserialize(&self.setup)
+            .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
+    }
+
+    /// True if this saved finding explains a finding of a run: it has the same signature, and the run had all its faults.
+    pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
+        !self.name.is_empty() && self.is_named_like(finding) && self.missing_fault(run).is_none()
+    }
+
+    pub(super) fn is_named_like(&self, finding: &Finding) -> bool {
+        finding.verdict() == Verdict::Invalid && (self.name.is_empty() || finding.signature == self.name)
+    }
+
+    /// Returns a kind of fault that the case needs, and that had no effect in this run.
+    pub(super) fn missing_fault(&self, run: &Outcome) -> Option<&str> {
+        self.faults.iter().map(String::as_str).find(|kind| run.coverage.effective(kind) == 0)
+    }
+}

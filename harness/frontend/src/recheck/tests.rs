@@ -1,0 +1,140 @@
+//! Rechecks and measurements of scripted runs.
+
+use engine::{Coverage, Finding, Folder};
+use serde_json::Value;
+
+use super::*;
+
+/// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with `n`o effect of
+/// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`).
+struct Scripted(&'static str);
+
+impl Variations for Scripted {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        _: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        let letter = self.0.chars().take(usize::try_from(number).unwrap() + 1).last().unwrap();
+        fs::create_dir_all(out).unwrap();
+        let mut outcome = Outcome::default();
+        outcome.coverage.add_faults("kill", (letter != 'n').into());
+        outcome.set_findings(match letter {
+            's' => Some(Finding::new(Kind::History, "lost write", "")),
+            'o' => Some(Finding::new(Kind::Crash, "crash", "")),
+            'i' => Some(Finding::new(Kind::Inconclusive, "nothing to check", "no write succeeded")),
+            'u' => Some(Finding::new(Kind::Undecided, "no agreement", "the nodes never agreed")),
+            _ => None,
+        });
+        Ok((letter != 'x').then_some(outcome))
+    }
+
+    fn threads(&self) -> usize {
+        2
+    }
+}
+
+fn lost_write(rate: Option<(u64, u64)>) -> SavedFinding {
+    let mut coverage = Coverage::default();
+    coverage.add_faults("kill", 1);
+    coverage.add_faults("pause", 0);
+    let mut saved = SavedFinding::new(SavedEngine::Run, "lost write", &coverage);
+    saved.rate = rate.map(|(failed, runs)| FailureRate { failed, runs });
+    saved
+}
+
+/// Returns the result as JSON, and the names of the directories that were kept.
+fn recheck(rate: Option<(u64, u64)>, runs: &'static str) -> (Value, Vec<String>) {
+    let directory = tempfile::tempdir().unwrap();
+    let recheck = lost_write(rate).recheck(&Scripted(runs), directory.path(), Duration::MAX).unwrap();
+    let kept =
+        fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    (recheck.object(), kept.collect())
+}
+
+#[test]
+fn fix_needs_enough_variations_that_could_have_failed() {
+    for (runs, status, finished, kept) in [
+        ("p", "fixed", 8, None),
+        ("pppppppsp", "still-fails", 8, Some("try-7")),
+        ("ppppppppsp", "fixed", 8, None),
+        ("ppop", "other-bug", 3, Some("try-2")),
+        ("pninp", "fixed", 11, None),
+        ("pnnnppppppsp", "still-fails", 11, Some("try-10")),
+        ("n", "unknown", 15, Some("try-0")),
+        ("pi", "unknown", 16, Some("try-1")),
+        ("pipup", "unknown", 10, Some("try-3")),
+        ("pupsp", "still-fails", 4, Some("try-3")),
+        ("pppx", "unknown", 3, None),
+    ] {
+        let (result, directories) = recheck(Some((5, 5)), runs);
+        assert_eq!(
+            (&result["status"], &result["runs"]),
+            (&status.into(), &finished.into()),
+            "{runs}: {result}"
+        );
+        assert_eq!(directories, Vec::from_iter(kept), "{runs}");
+    }
+}
+
+#[test]
+fn missing_rate_is_assumed_and_mentioned() {
+    let (result, _) = recheck(None, "p");
+    assert_eq!(
+        result["reason"],
+        "0 of 51 runs failed. This finding has no measured failure rate, so the recheck assumes that 10% of its runs fail."
+    );
+}
+
+#[test]
+fn finding_whose_variations_never_failed_is_never_fixed() {
+    assert_eq!(recheck(Some((0, 30)), "p").0["status"], "unknown");
+    assert_eq!(recheck(Some((0, 30)), "sp").0["status"], "still-fails");
+}
+
+#[test]
+fn rate_leaves_out_the_saved_case_and_runs_that_tested_nothing() {
+    for (runs, expected) in [
+        ("s", Some((5, 5))),
+        ("sp", Some((0, 11))),
+        ("psnipos", Some((3, 5))),
+        ("pspppppsps", Some((3, 9))),
+        ("ssx", None),
+    ] {
+        let mut saved = lost_write(None);
+        let scratch = tempfile::tempdir().unwrap();
+        saved.measure(&Scripted(runs), scratch.path(), 10, Duration::MAX).unwrap();
+        assert_eq!(saved.rate.map(|rate| (rate.failed, rate.runs)), expected, "{runs}");
+    }
+}
+
+#[test]
+fn known_finding_explains_only_its_signature_under_its_faults() {
+    let explains = |letter| {
+        let scratch = tempfile::tempdir().unwrap();
+        let run = Scripted(letter).run(0, scratch.path(), &|| false).unwrap().unwrap();
+        ["lost write", "stale read"]
+            .map(|name| lost_write(None).explains(&Finding::new(Kind::History, name, ""), &run))
+    };
+    assert_eq!(explains("p"), [true, false]);
+    assert_eq!(explains("n"), [false, false]);
+}
+
+#[test]
+fn impossible_file_is_rejected() {
+    let directory = tempfile::tempdir().unwrap();
+    let folder = Folder::open(directory.path()).unwrap();
+    for (key, value, expected) in [
+        ("format", "2", "needs a newer release"),
+        ("rate", r#"{"failed": 6, "runs": 5}"#, "`rate` must have"),
+        ("rate", r#"{"failed": 9000000000, "runs": 9000000000}"#, "`rate` must have"),
+        ("threads", "0", "`threads` must be"),
+    ] {
+        let mut file = serde_json::to_value(lost_write(None)).unwrap();
+        file[key] = serde_json::from_str(value).unwrap();
+        folder.write_json(SavedFinding::FILE, &file).unwrap();
+        let error = SavedFinding::read(directory.path()).unwrap_err();
+        assert!(error.why().contains(expected), "{}", error.why());
+    }
+}

@@ -1,0 +1,156 @@
+//! The variations of an invalid run, for `harness recheck`.
+//!
+//! A list of operations fails only as long as the program's timing stays the same, so no variation uses one. The odd
+//! variations inject the faults of the saved case a little later, under the normal workload. The even ones are the
+//! original test with another seed.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::{Coverage, Folder, Outcome, Verdict};
+use frontend::exit::Refusal;
+use frontend::recheck::{SavedCommand, SavedEngine, SavedFinding, Variations};
+use frontend::series::Engine as _;
+use frontend::{Board, Output};
+use serde::{Deserialize, Serialize};
+
+use super::trials::{Trial, Trials};
+use super::{CaseFile, Seeds, save};
+use crate::test::Test;
+
+/// The limits of measuring a failure rate. A learner is waiting for the verdict.
+const MAX_MEASURED_RUNS: u64 = 100;
+const MEASURING_TIME: Duration = Duration::from_secs(15);
+
+/// What identifies the run among those of its command.
+#[derive(Serialize, Deserialize)]
+struct Setup {
+    seed: u64,
+    /// The title of the test, because a challenge can have several.
+    title: Option<String>,
+    is_mixed: bool,
+    is_real_time: bool,
+}
+
+struct NodeVariations {
+    test: Test,
+    /// The reduced case, or the recording of a run in real time.
+    case: Option<CaseFile>,
+    is_real_time: bool,
+    threads: usize,
+    /// The invalid runs by their number. A run in real time can't be repeated when it is saved.
+    invalid: Mutex<BTreeMap<u64, Trial>>,
+}
+
+/// Returns the variations of the finding in `directory`. `tests` are those of its command.
+pub(crate) fn variations(
+    tests: Vec<Test>,
+    directory: &Path,
+    saved: &SavedFinding,
+) -> Result<Box<dyn Variations>, Refusal> {
+    let setup: Setup = saved.setup()?.ok_or_else(|| Refusal::wrong("finding.json has no `setup`"))?;
+    let test = tests.into_iter().find(|test| test.title == setup.title);
+    let test = test.ok_or_else(|| Refusal::wrong("the command in finding.json no longer has this test"))?;
+    let test = Test { is_mixed: setup.is_mixed, ..test.with_seed(setup.seed) };
+    Ok(Box::new(NodeVariations::new(test, directory, setup.is_real_time, saved.threads)?))
+}
+
+/// Writes `finding.json` into the directory of an invalid run of `test`, and measures the failure rate of a reduced one.
+pub(crate) fn save_finding(
+    test: &Test,
+    signature: &str,
+    coverage: &Coverage,
+    folder: &Folder,
+    is_real_time: bool,
+) -> Result<(), Refusal> {
+    let mut saved = SavedFinding::new(SavedEngine::Maelstrom, signature, coverage);
+    saved.command = Some(SavedCommand::new(&test.argv));
+    let Test { title, is_mixed, settings, .. } = test.clone();
+    saved.set_setup(&Setup { seed: settings.seed, title, is_mixed, is_real_time })?;
+
+    // In real time, even five runs take minutes.
+    if !is_real_time && test.seeds.as_ref().is_some_and(|seeds| seeds.shrinks) {
+        let board = Board::new();
+        board.state(|| "measuring how often it fails".to_owned());
+        let variations = NodeVariations::new(test.clone(), folder.path(), false, saved.threads)?;
+        let scratch = frontend::Scratch::create(&test.out, "running-").map_err(Refusal::broken)?;
+        saved.measure(&variations, scratch.path(), MAX_MEASURED_RUNS, MEASURING_TIME)?;
+        board.end();
+    }
+    saved.write(folder)
+}
+
+impl NodeVariations {
+    fn new(
+        test: Test,
+        directory: &Path,
+        is_real_time: bool,
+        threads: usize,
+    ) -> Result<NodeVariations, Refusal> {
+        let path = directory.join(CaseFile::NAME);
+        let case = path.exists().then(|| CaseFile::read(&path, &test.settings)).transpose()?;
+        Ok(NodeVariations { test, case, is_real_time, threads, invalid: Mutex::default() })
+    }
+
+    /// Returns the test that has the variation with this number as its only run.
+    fn test(&self, number: u64, out: &Path) -> Test {
+        let seed = self.test.settings.seed.wrapping_add(number);
+        let replay = match &self.case {
+            Some(case) if number == 0 => Some(case.clone()),
+            Some(case) if number % 2 == 1 => Some(case.varied(seed, self.test.settings.time_limit)),
+            _ => None,
+        };
+        let mut output = Output::default();
+        // Only the recheck prints results.
+        output.json = true;
+        let seeds = Some(Seeds::of_variation(seed, replay, self.is_real_time));
+        Test { seeds, output, out: out.to_owned(), ..self.test.with_seed(seed) }
+    }
+}
+
+impl Variations for NodeVariations {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        _: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        let test = self.test(number, out);
+        let trials = Trials::new(&test)?;
+        let trial = trials.run(test.settings.seed, out)?;
+        let (Some(mut outcome), Some(trial)) = (trials.outcome(test.settings.seed, &trial), trial) else {
+            return Ok(None);
+        };
+        // The command of a variation needs its case file, which exists only once the run is saved.
+        if trials.seeds.replay.is_some() {
+            outcome.repeat.clear();
+        }
+        if outcome.finding.as_ref().is_some_and(|finding| finding.verdict() == Verdict::Invalid) {
+            self.invalid.lock().unwrap_or_else(PoisonError::into_inner).insert(number, trial);
+        }
+        Ok(Some(outcome))
+    }
+
+    fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
+        let trial = self.invalid.lock().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        let trial = trial.expect("only an invalid run is saved");
+        let mut test = self.test(number, out);
+        if let Some(case) = test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
+            let folder = Folder::create(out, "tries")?;
+            case.write(&folder)?;
+            let position = test.argv.iter().position(|word| word == "--").unwrap_or(test.argv.len());
+            test.argv.insert(position, format!("--replay={}", folder.file(CaseFile::NAME).display()));
+        }
+        let finding = trial.run.finding().cloned();
+        let saved = save::save(&Trials::new(&test)?, out, trial, finding.as_ref())?;
+        outcome.folder = Some(saved.folder);
+        outcome.repeat = test.repeat();
+        Ok(())
+    }
+
+    fn threads(&self) -> usize {
+        self.threads
+    }
+}
