@@ -102,7 +102,9 @@ impl Recheck {
     pub fn synopsis(&self) -> Synopsis {
         if let Some(finding) = self.finding() {
             let mut synopsis = finding.synopsis();
-            synopsis.headline = format!("{} in run {}", synopsis.headline, self.runs);
+            // A headline may end with a message of the system.
+            let comma = if synopsis.headline.contains(':') { "," } else { "" };
+            synopsis.headline = format!("{}{comma} in run {}", synopsis.headline, self.runs);
             if self.ending == Ending::OtherBug {
                 synopsis.add_sentence(&format!("The saved finding is a different one: {}", self.saved.name));
             }

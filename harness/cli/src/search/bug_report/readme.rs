@@ -114,10 +114,7 @@ impl Readme<'_> {
         };
         let title = format!("{}: {}, {faults}", self.program(&started), synopsis.headline);
         out.text = format!("# {}\n", out.escaped(&title));
-        out.paragraph(&format!(
-            "A test found this by injecting faults while clients sent requests. {}",
-            self.frequency()
-        ));
+        out.paragraph(&format!("An automated test with concurrent clients found this. {}", self.frequency()));
 
         out.block("## Expected", &[self.expectation()]);
         // The checker's evidence has the indexes of the history, and for SQL also the statements.
@@ -136,8 +133,13 @@ impl Readme<'_> {
     fn program(&self, started: &Started) -> String {
         let BugReport { plan, results, .. } = self.report;
         let system = results.program.system.as_deref().unwrap_or(&plan.system);
+        // Unless a system file has a name, it gets that of its directory. The file's own name says more.
+        let stem =
+            self.files.system.file_stem().and_then(|stem| stem.to_str()).filter(|stem| *stem != "system");
+        let is_named =
+            self.files.root.join(&self.files.system).parent().is_none_or(|home| !home.ends_with(system));
+        let system = if is_named { system } else { stem.unwrap_or(system) };
         let Some(version) = &results.program.version else { return system.to_owned() };
-        // Unless a system file has a name, it gets that of its directory.
         let binary = started.binary.as_ref().and_then(|binary| binary.path.file_name()?.to_str());
         let is_interpreter = |name: &str| {
             INTERPRETERS

@@ -216,32 +216,63 @@ impl Secrets {
 /// Returns the literal that is assigned to a name. `before` and `rest` are the other parts of its line.
 fn value_after<'a>(before: &str, name: &str, rest: &'a str, has_bare_values: bool) -> Option<&'a str> {
     let is_flag = name.starts_with("--");
-    let is_quoted_name = rest.starts_with(['"', '\'']) && before.ends_with(&rest[..1]);
-    let rest = if is_quoted_name { rest[1..].trim_start_matches(']') } else { rest };
-
-    // A comma separates a flag from its value in a list, and a variable from its default in `environ.get`.
-    let takes_comma = is_flag || (is_quoted_name && !name.contains(char::is_lowercase));
-    let mut separators = [":=", "=>", "=", ":"].into_iter().chain(takes_comma.then_some(","));
-    let after_separator = separators.find_map(|separator| rest.trim_start().strip_prefix(separator));
-    let value = after_separator.or(rest.strip_prefix([' ', '\t']))?.trim_start();
-
-    // A string of Python may have a prefix, and a string inside a string has escaped quotes.
-    let unprefixed = value.strip_prefix(['b', 'r', 'f', '\\']).unwrap_or(value);
-    if let Some(quote) = unprefixed.chars().next().filter(|letter| "\"'".contains(*letter)) {
-        let inside = &unprefixed[1..];
-        let is_nested = value.starts_with('\\');
-        let is_end = |end: &usize| is_nested || !inside[..*end].ends_with('\\');
-        let end = inside.match_indices(quote).map(|(end, _)| end).find(is_end)?;
-        let literal = inside[..end].trim_end_matches('\\');
-        let literal = literal.strip_prefix("Bearer ").or(literal.strip_prefix("Basic ")).unwrap_or(literal);
-        return Some(literal).filter(|literal| literal.trim() == *literal);
+    if rest.starts_with(['"', '\'']) && before.ends_with(&rest[..1]) {
+        return value_after_quoted_name(name, &rest[1..], has_bare_values);
     }
+    let assigned = after_assignment(rest);
+    let value = assigned.or(rest.strip_prefix([' ', '\t']))?.trim_start();
+    if let Some(literal) = quoted_literal(value) {
+        return Some(literal);
+    }
+
+    let word = bare_word(value);
     let is_directive = before.trim().is_empty();
-    let is_assigned = is_flag || (has_bare_values && (after_separator.is_some() || is_directive));
-    let word = value.split(|letter: char| letter.is_whitespace() || "\"',;&}".contains(letter)).next()?;
-    // In a program, the word after a flag and a comma is a variable.
-    let is_variable = !has_bare_values && rest.starts_with(',');
-    (is_assigned && !is_variable).then_some(word)
+    if !is_flag && !(has_bare_values && (assigned.is_some() || is_directive)) {
+        return None;
+    }
+    // In a comment or a message, an ordinary word may follow the name, as in "needs --password and a user".
+    let is_comment = before.trim_start().starts_with(['#', ';', '/']);
+    let is_setting = has_bare_values && !is_comment && (is_flag || is_directive || rest.starts_with('='));
+    let is_ordinary = word.trim_end_matches(['.', ':', ')']).chars().all(char::is_alphabetic);
+    (is_setting || !is_ordinary).then_some(word)
+}
+
+/// Returns the literal that follows a name in quotes, such as the key of a map or a flag in a list.
+fn value_after_quoted_name<'a>(name: &str, rest: &'a str, has_bare_values: bool) -> Option<&'a str> {
+    if let Some(value) = after_assignment(rest.trim_start_matches(']')) {
+        return quoted_literal(value).or(has_bare_values.then(|| bare_word(value)));
+    }
+    // A comma separates a flag from its value, and an environment variable from its default.
+    if !name.starts_with("--") && name.contains(char::is_lowercase) {
+        return None;
+    }
+    let arguments = rest.strip_prefix(',')?;
+    quoted_literal(arguments.split_once("default=").map_or(arguments, |(_, default)| default).trim_start())
+}
+
+fn after_assignment(rest: &str) -> Option<&str> {
+    let mut values =
+        [":=", "=>", "=", ":"].into_iter().filter_map(|sign| rest.trim_start().strip_prefix(sign));
+    values.next().map(str::trim_start)
+}
+
+fn bare_word(text: &str) -> &str {
+    text.split(|letter: char| letter.is_whitespace() || "\"',;&}".contains(letter)).next().unwrap_or(text)
+}
+
+/// Returns the content of the string that the text starts with.
+fn quoted_literal(text: &str) -> Option<&str> {
+    // A string of Python may have a prefix, and a string inside a string has escaped quotes.
+    let unprefixed = text.strip_prefix(['b', 'r', 'f', '\\']).unwrap_or(text);
+    let quote = unprefixed.chars().next().filter(|letter| "\"'".contains(*letter))?;
+    let inside = &unprefixed[1..];
+    let is_nested = text.starts_with('\\');
+    let is_end = |end: &usize| is_nested || !inside[..*end].ends_with('\\');
+    let end = inside.match_indices(quote).map(|(end, _)| end).find(is_end)?;
+    let literal = inside[..end].trim_end_matches('\\');
+    let literal = literal.strip_prefix("Bearer ").or(literal.strip_prefix("Basic ")).unwrap_or(literal);
+    // In `"password=" + value + "&"`, the quote ends a string.
+    (literal.trim() == literal).then_some(literal)
 }
 
 fn is_literal(value: &str) -> bool {
@@ -267,4 +298,52 @@ fn percent_encoded(text: &str) -> String {
     const RESERVED: &percent_encoding::AsciiSet =
         &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
     percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(line: &str, is_code: bool) -> Vec<String> {
+        let mut secrets = Secrets::default();
+        secrets.scan(line, !is_code, &[]);
+        secrets.values.into_iter().map(|(_, value)| value).collect()
+    }
+
+    #[test]
+    fn literal_after_a_secret_name_is_found() {
+        for (line, is_code) in [
+            ("requirepass sesame", false),
+            ("  password: sesame", false),
+            ("export PGPASSWORD=sesame", false),
+            ("exec server --password sesame --port 1", false),
+            (r#"start = ["server", "--host", "--db-password", "sesame"]"#, false),
+            (r#"setup = ["sh", "-c", "psql -c \"CREATE USER a PASSWORD 'sesame'\""]"#, false),
+            ("url = 'redis://:sesame@db'", true),
+            (r#"login({"password": "sesame"})"#, true),
+            (r#"flags.add_argument("--password", help="x", default="sesame")"#, true),
+            (r#"os.environ["DB_PASSWORD"] = b'sesame'"#, true),
+        ] {
+            assert_eq!(found(line, is_code), ["sesame"], "{line}");
+        }
+    }
+
+    #[test]
+    fn prose_and_code_are_no_secrets() {
+        for (line, is_code) in [
+            (r#"assert "--db-password" in sys.argv and ok"#, true),
+            (r#""""Starts only with --db-password and a port.""""#, true),
+            ("def connect(password: str, key=key1234567):", true),
+            (r#"body = "password=" + password + "&user=" + user"#, true),
+            (r#"send(os.environ["PASSWORD"], "POST")"#, true),
+            (r#"fields = ["password", "email"]"#, true),
+            ("# Use --password unless you have a key.", false),
+            (r#"about = "the password: anything goes""#, false),
+            (r#"exec server --password "$DB_PASSWORD" --tls-key server1.pem"#, false),
+            ("requirepass {db-password}", false),
+            ("password = 'postgres'", false),
+        ] {
+            assert_eq!(found(line, is_code), [""; 0], "{line}");
+        }
+    }
 }

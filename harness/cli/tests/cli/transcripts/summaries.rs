@@ -20,8 +20,8 @@ fn show(name: &str, arguments: &str) -> Transcript {
 fn each_kind_of_result_has_a_short_summary() {
     for entry in fs::read_dir(Path::new(DIRECTORY).join("stored")).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "json") {
-            let name = path.file_stem().unwrap().to_str().unwrap();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        if path.extension().is_some_and(|extension| extension == "json") && !name.ends_with("-part") {
             show(name, "show").assert_matches(&format!("show-{name}"));
         }
     }
