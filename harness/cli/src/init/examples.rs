@@ -112,6 +112,14 @@ pub(super) static EXAMPLES: &[Example] = &[
         commands: &["./torn-checkpoint.py    # after `pip install duckdb`"],
     },
     Example {
+        name: "findings",
+        about: "scripts that reproduce findings in Valkey, Tantivy, rocksdict, Gitea and NATS",
+        files: files!("docs/examples/findings":
+            "power-cut.sh", "valkey-node-id.sh", "tantivy-commit.py", "rocksdict-open.py",
+            "gitea-counters.py", "nats-failover.py"),
+        commands: &["./power-cut.sh ext4 ./tantivy-commit.py    # as root, after `pip install tantivy`"],
+    },
+    Example {
         name: "systemd",
         about: "a systemd unit for each of the three servers",
         files: files!("docs/examples/systemd": "cache-server.service", "event-store.service", "raft-node.service"),
