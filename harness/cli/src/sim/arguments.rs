@@ -121,6 +121,8 @@ impl Arguments {
         }
         check_op_count(base)?;
         Ok(Arguments {
+            // Reducing takes long, but a schedule without a file has no other way to be repeated.
+            shrinks: base.schedule.is_some() && schedule.is_none(),
             kinds: base.kinds.clone(),
             plan,
             seeds: 0..0,
@@ -128,7 +130,6 @@ impl Arguments {
             schedule,
             out: "histories/runs".into(),
             trace: false,
-            shrinks: true,
             measures: false,
             strict: false,
         })
