@@ -82,21 +82,46 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let entries = entries.map_err(|error| wrong(directory, &error))?;
     let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-    let (mut children, files): (Vec<PathBuf>, Vec<PathBuf>) =
+    let (children, files): (Vec<PathBuf>, Vec<PathBuf>) =
         visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
-    if has(Folder::RESULTS) || has("part.json") {
-        // The runs of a search have the same findings as its bug reports, so they count only if it has reduced nothing.
-        let reports = children.iter().filter(|child| child.join("case.json").exists()).cloned().collect_vec();
-        if !reports.is_empty() {
-            children = reports;
-        }
-    } else if depth >= MAX_DEPTH || (depth > 0 && children.is_empty() && !files.is_empty()) {
+    let is_search = (has(Folder::RESULTS) || has("part.json"))
+        && children.iter().any(|child| is_numbered(child, "seed-"));
+    if is_search {
+        return collect_search(&children, found);
+    }
+    if depth >= MAX_DEPTH || (depth > 0 && children.is_empty() && !files.is_empty()) {
         return Err(wrong(
             directory,
             &"this is neither a finding nor a failed run: it has no finding.json or case.json",
         ));
     }
     children.iter().try_for_each(|child| collect(child, depth + 1, found))
+}
+
+/// Adds the bug reports of a search, and one run for each finding that has no report.
+fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), Refusal> {
+    let mut of_search = Vec::new();
+    for report in children.iter().filter(|child| is_numbered(child, "finding-")) {
+        collect(report, 1, &mut of_search)?;
+    }
+    for seed in children.iter().filter(|child| is_numbered(child, "seed-")) {
+        let directory = seed.join(Folder::LATEST);
+        // The search was stopped during this run.
+        if !directory.join(Folder::RESULTS).exists() {
+            continue;
+        }
+        let is_new = |saved: &SavedFinding| of_search.iter().all(|known| known.saved.name != saved.name);
+        if let Some(saved) = without_file(&directory)?.filter(is_new) {
+            of_search.push(Located { directory, saved });
+        }
+    }
+    found.extend(of_search);
+    Ok(())
+}
+
+fn is_numbered(directory: &Path, prefix: &str) -> bool {
+    let number = directory.file_name().and_then(|name| name.to_str()?.strip_prefix(prefix));
+    number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
 }
 
 /// Describes a directory without `finding.json`: a run of real processes, or a finding of an earlier release. Returns None
@@ -108,10 +133,11 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         return Ok(Some(unnamed(SavedEngine::Sim)));
     }
     if !has(Folder::RESULTS) {
-        // A bug report has no results, and neither has an interrupted run.
-        return Ok(
-            (has("case.json") && !has("run.json")).then(|| with_any_threads(unnamed(SavedEngine::Run)))
-        );
+        // The bug report of an earlier release has no results, and neither has an interrupted run.
+        if has("run.json") || !has("case.json") {
+            return Err(wrong(directory, &"this run has no results.json, so it is not known what it found"));
+        }
+        return Ok(Some(with_any_threads(unnamed(SavedEngine::Run))));
     }
 
     let path = directory.join(Folder::RESULTS);
@@ -177,21 +203,29 @@ mod tests {
     }
 
     #[test]
-    fn search_stands_for_its_bug_reports() {
-        let mut files = vec![
+    fn search_stands_for_its_bug_reports_and_its_other_findings() {
+        let report =
+            r#"{"format": 1, "engine": "run", "name": "history: lost write", "faults": [], "threads": 1}"#;
+        let crash = LOST_WRITE.replace("history: lost write", "crash");
+        let files = [
             ("results.json", ""),
-            ("seed-1/db/1/run.json", ""),
-            ("seed-1/db/1/results.json", LOST_WRITE),
+            ("finding-1/finding.json", report),
+            ("finding-1-runs/try-1/results.json", LOST_WRITE),
+            ("seed-1/latest/results.json", LOST_WRITE),
+            ("seed-2/latest/results.json", &crash),
+            ("seed-3/latest/run.json", ""),
         ];
-        assert!(found(&files).starts_with("./seed-1/db/1 "));
-        files.push(("finding-1/case.json", ""));
-        assert_eq!(found(&files), "./finding-1 `` []");
+        assert_eq!(
+            found(&files),
+            r#"./finding-1 `history: lost write` []; ./seed-2/latest `crash` ["kill"]"#
+        );
     }
 
     #[test]
     fn directory_that_is_not_understood_is_an_error() {
         assert!(found(&[("lost-write/README.md", "")]).starts_with("./lost-write: this is neither"));
         assert!(found(&[("lost-write/finding.json", "{")]).starts_with("./lost-write/finding.json: EOF"));
+        assert!(found(&[("cut/run.json", "")]).starts_with("./cut: this run has no results.json"));
         let valid = [("run.json", ""), ("results.json", r#"{"verdict": "valid"}"#)];
         assert_eq!(found(&valid), ".: this run has not found a bug");
     }

@@ -7,7 +7,7 @@
 //! - no requested fault ever took effect, or after enough runs, one requested kind never did;
 //! - some of its seeds have not run.
 //!
-//! A run whose findings are all known counts like a valid one.
+//! A run whose findings are all known is no failure, and with such a run no minimum of valid runs applies.
 //!
 //! The rule reads only [`Totals`], so a series has the same verdict however its seeds were divided.
 

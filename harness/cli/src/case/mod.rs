@@ -44,6 +44,8 @@ pub(crate) struct Case {
     pub(crate) file: Option<PathBuf>,
     /// Says which system file the case of a bug report has chosen.
     pub(crate) note_on_system: Option<String>,
+    /// True if that file is an edited copy, although the project has the original.
+    pub(crate) hides_project: bool,
     /// The files to use in place of the system file, if that is in a bug report and has placeholders.
     pub(crate) unpacked: Option<Unpacked>,
 }
@@ -75,6 +77,7 @@ impl Case {
         self.chosen = flags.over(&self.chosen);
         if flags.common.system.is_some() {
             self.note_on_system = None;
+            self.hides_project = false;
         }
         if flags.common.nemesis.is_some() {
             self.schedule = None;

@@ -57,19 +57,20 @@ pub(crate) fn portable(file: &Path, report: &Path) -> Option<String> {
     let shared = report.ancestors().filter(|ancestor| depth(ancestor) > 1).map(Path::to_owned);
     let bases =
         here.into_iter().chain(shared).map(|base| (".", base)).chain(env::home_dir().map(|home| ("~", home)));
-    let mut paths = bases
-        .filter_map(|(start, base)| Some(format!("{start}/{}", file.strip_prefix(base).ok()?.to_str()?)));
+    let mut paths = bases.filter_map(|(start, base)| {
+        Some(format!("{start}/{}", file.strip_prefix(base).ok()?.to_str().filter(|rest| !rest.is_empty())?))
+    });
     paths.next()
 }
 
 /// Finds the file that a [portable] path names, starting next to the `report`.
 fn find(portable: &str, report: &Path) -> Option<PathBuf> {
     if let Some(rest) = portable.strip_prefix("~/") {
-        return Some(env::home_dir()?.join(rest)).filter(|file| file.is_file());
+        return Some(env::home_dir()?.join(rest)).filter(|file| file.exists());
     }
     let relative = portable.strip_prefix("./").unwrap_or(portable);
     let bases = report.ancestors().skip(1).map(Path::to_owned).chain(env::current_dir().ok());
-    bases.filter(|base| base != report).map(|base| base.join(relative)).find(|file| file.is_file())
+    bases.filter(|base| base != report).map(|base| base.join(relative)).find(|file| file.exists())
 }
 
 impl ReportFiles {
@@ -101,7 +102,9 @@ impl Case {
 
         let Some(copy) = files.system.as_ref().map(|name| report.join(name)) else { return Ok(()) };
         let origin = files.origin.as_ref().and_then(|origin| find(origin, &report));
-        let (system, why) = match (files.edited_copy(&report), origin) {
+        let edited = files.edited_copy(&report);
+        self.hides_project = edited.is_some() && origin.is_some();
+        let (system, why) = match (edited, origin) {
             (Some(name), _) => (copy, format!("the copy in the report, because its {name} was edited")),
             (None, Some(origin)) => (origin, "not the copy in the report".to_owned()),
             (None, None) => (copy, "the copy in the report; --system selects another file".to_owned()),

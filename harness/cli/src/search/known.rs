@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use engine::{Finding, Known, Outcome, Verdict};
+use engine::{Finding, Kind, Known, Outcome, Verdict};
 use frontend::exit::Refusal;
 use frontend::recheck::SavedEngine;
 
@@ -42,7 +42,6 @@ impl KnownFindings {
     /// Moves the known findings of the run with this seed out of its findings.
     pub(super) fn separate(&self, seed: u64, outcome: &mut Outcome) {
         let mut new: Vec<Finding> = outcome.findings().cloned().collect();
-        let all = new.len();
         for Located { directory, saved } in &self.0 {
             let mut known = Known::default();
             known.name.clone_from(&saved.name);
@@ -52,9 +51,15 @@ impl KnownFindings {
             new.retain(|finding| !saved.explains(finding, outcome));
             outcome.known.insert(directory.to_string_lossy().into_owned(), known);
         }
-        // A failed run isn't also suspicious: a known crash explains why the final reads have failed, for example.
-        if new.len() < all {
-            new.retain(|finding| finding.verdict() == Verdict::Invalid);
+        // A known bug is no reason to call a run inconclusive. A known outage also explains its suspicions, such as final
+        // reads that have failed.
+        let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
+        let has_outage =
+            known.iter().any(|finding| matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness));
+        if !known.is_empty() {
+            new.retain(|finding| {
+                finding.verdict() == Verdict::Invalid || (finding.kind == Kind::Undecided && !has_outage)
+            });
         }
         outcome.set_findings(new);
     }
@@ -62,7 +67,7 @@ impl KnownFindings {
 
 #[cfg(test)]
 mod tests {
-    use engine::{Coverage, Kind, Rule};
+    use engine::{Coverage, Rule};
     use frontend::recheck::SavedFinding;
 
     use super::*;
@@ -75,13 +80,15 @@ mod tests {
         coverage
     }
 
-    /// Returns the new findings of a run and the verdict of its search, if a stale read under any fault and a lost write
+    /// Returns the new findings of a run and the verdict of its search, if a stale read, a crash, and a lost write
     /// under a partition are known.
     fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
-        let known = [("stale read", &[][..]), ("lost write", &["partition"])].map(|(name, faults)| Located {
-            directory: name.into(),
-            saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
-        });
+        let known = [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(
+            |(name, faults)| Located {
+                directory: name.into(),
+                saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
+            },
+        );
         let mut outcome = Outcome::default();
         outcome.coverage = coverage(faults);
         outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
@@ -104,9 +111,10 @@ mod tests {
     }
 
     #[test]
-    fn suspicion_counts_unless_the_run_has_a_known_finding() {
+    fn suspicion_counts_unless_a_known_outage_explains_it() {
         let doubt = (Kind::Undecided, "no agreement");
         assert_eq!(new_findings(&[], &[doubt]).1, Verdict::Unknown);
-        assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Valid);
+        assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Unknown);
+        assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, Verdict::Valid);
     }
 }

@@ -18,6 +18,7 @@ use runner::Password;
 use super::admission::Admission;
 use super::passes::aimed_at_leader;
 use super::process::{Ended, Launcher};
+use super::recorded::RecordedRun;
 use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
 use crate::case::{Case, run_command};
 use crate::plan::{Settings, resolve};
@@ -25,6 +26,8 @@ use crate::run::Job;
 use crate::saved_findings::Located;
 
 const MAX_DELAY_MILLIS: u64 = 1000;
+/// The signature of the doubt that a run has if no fault took effect.
+const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
@@ -82,6 +85,12 @@ impl RunVariations {
             case.chosen.common.bug = bugs;
         }
         case.apply(&flags)?;
+        // A fix that was tried in the copy must not stand in for the project in every later run of CI.
+        if case.hides_project && !args.findings.contains(&located.directory) {
+            return Err(Refusal::wrong(
+                "a copied file in this report was edited; undo that to test the project, or choose with --system",
+            ));
+        }
         case.note_on_system.iter().for_each(|note| Board::new().line(&format!("note: {note}")));
 
         let launcher = Launcher::new(case.take_password(password.cloned()));
@@ -122,6 +131,21 @@ impl RunVariations {
     }
 }
 
+/// Counts a power failure as effective even if it has lost nothing, because that is what a fix looks like.
+fn count_power_failures(outcome: &mut Outcome) {
+    let power = nemesis::Kind::Power.name();
+    let Some(results) = outcome.folder.as_deref().and_then(|run| RecordedRun::read(run).ok()) else { return };
+    let has_lost_power = results.faults.iter().any(|fault| fault["fault"] == power);
+    if !has_lost_power || outcome.coverage.effective(power) > 0 {
+        return;
+    }
+    outcome.coverage.add_faults(power, 1);
+    // The recheck sees for itself whether the other faults that it needs took effect.
+    let findings: Vec<Finding> =
+        outcome.findings().filter(|doubt| doubt.signature != FAULT_NOT_TESTED).cloned().collect();
+    outcome.set_findings(findings);
+}
+
 fn postpone(schedule: &mut AnySchedule, delay: Duration) {
     for step in &mut schedule.steps {
         if let Start::At(at) = &mut step.start {
@@ -146,6 +170,7 @@ impl Variations for RunVariations {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
+                count_power_failures(&mut outcome);
                 // No flags can give the schedule of a variation.
                 if let Some(folder) = &outcome.folder {
                     outcome.repeat = run_command(&case.replay_words(folder));

@@ -17,6 +17,7 @@ mod tests;
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,8 @@ const MIN_MEASURED_RUNS: u64 = 5;
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have shown the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
+/// One suspicious run rules out a fix. A few more runs may still turn the suspicion into a finding.
+const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
 /// A failed case, and any number of similar ones.
 pub trait Variations: Sync {
@@ -121,12 +124,20 @@ impl SavedFinding {
     ) -> Result<Recheck, Refusal> {
         let started = Instant::now();
         let is_over = AtomicBool::new(false);
+        let first_failure = OnceLock::new();
         let must_stop = || is_over.load(Ordering::Relaxed) || is_interrupted() || started.elapsed() >= budget;
-        let run = |number| {
+        let run = |number| -> Result<Option<Outcome>, Refusal> {
             if must_stop() {
                 return Ok(None);
             }
-            variations.run(number, &directory_of(directory, number), &must_stop)
+            let outcome = variations.run(number, &directory_of(directory, number), &must_stop)?;
+            let has_failed =
+                |outcome: &&Outcome| matches!(self.weigh(outcome), Evidence::SameBug | Evidence::OtherBug);
+            if let Some(outcome) = outcome.as_ref().filter(has_failed) {
+                // Only the first one is needed.
+                drop(first_failure.set((number, outcome.clone())));
+            }
+            Ok(outcome)
         };
 
         // Results are taken in order. Otherwise quick passing runs could outnumber a slow failing one that has started.
@@ -153,6 +164,13 @@ impl SavedFinding {
         board.end();
         // After an error, `harness heal` may need the files of a run.
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
+        // A run may have failed while an earlier one was completing the recheck.
+        if let Some((number, outcome)) =
+            first_failure.into_inner().filter(|_| recheck.verdict() != Verdict::Invalid)
+        {
+            recheck.ending =
+                self.count(&mut recheck, number, outcome, &mut 0).expect("a failure ends a recheck");
+        }
 
         if recheck.verdict() == Verdict::Valid {
             recheck.kept = None;
@@ -206,7 +224,6 @@ impl SavedFinding {
                 }
             }
             Evidence::Suspicious(why) => {
-                *streak += 1;
                 if recheck.suspicious == 0 {
                     recheck.kept = keep(why);
                 }
@@ -216,7 +233,8 @@ impl SavedFinding {
         if recheck.passed >= recheck.planned_passes() {
             return Some(Ending::Completed);
         }
-        (*streak >= MAX_UNCOUNTED_STREAK).then_some(Ending::NothingTested)
+        (*streak >= MAX_UNCOUNTED_STREAK || recheck.suspicious >= MAX_SUSPICIOUS_RUNS)
+            .then_some(Ending::NothingTested)
     }
 
     fn weigh(&self, outcome: &Outcome) -> Evidence {
@@ -230,7 +248,8 @@ impl SavedFinding {
             Evidence::SameBug
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
-        } else if first.kind == Kind::Inconclusive {
+        } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
+            // A timeout that was discounted on an overloaded machine may be this very bug.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::*;
 
 /// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with `n`o effect of
-/// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`).
+/// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits until the next has started.
 struct Scripted(&'static str);
 
 impl Variations for Scripted {
@@ -18,6 +18,9 @@ impl Variations for Scripted {
     ) -> Result<Option<Outcome>, Refusal> {
         let letter = self.0.chars().take(usize::try_from(number).unwrap() + 1).last().unwrap();
         fs::create_dir_all(out).unwrap();
+        while letter == 'w' && !directory_of(out.parent().unwrap(), number + 1).exists() {
+            std::thread::yield_now();
+        }
         let mut outcome = Outcome::default();
         outcome.coverage.add_faults("kill", (letter != 'n').into());
         outcome.set_findings(match letter {
@@ -58,7 +61,8 @@ fn fix_needs_enough_variations_that_could_have_failed() {
     for (runs, status, finished, kept) in [
         ("p", "fixed", 8, None),
         ("pppppppsp", "still-fails", 8, Some("try-7")),
-        ("ppppppppsp", "fixed", 8, None),
+        ("pppppppwsp", "still-fails", 9, Some("try-8")),
+        ("u", "unknown", 3, Some("try-0")),
         ("ppop", "other-bug", 3, Some("try-2")),
         ("pninp", "fixed", 11, None),
         ("pnnnppppppsp", "still-fails", 11, Some("try-10")),

@@ -136,7 +136,13 @@ impl SystemFiles {
         match self.root.to_str() {
             // A directory such as /usr or /tmp also occurs in other paths.
             Some(root) if self.root.components().count() > 2 => {
-                text.replace(&format!("{root}/"), &format!("{replacement}/"))
+                let mut parts = text.split(root);
+                let first = parts.next().unwrap_or_default().to_owned();
+                parts.fold(first, |copy, rest| {
+                    let is_other_name =
+                        rest.starts_with(|letter: char| letter.is_alphanumeric() || "_-.".contains(letter));
+                    copy + if is_other_name { root } else { replacement } + rest
+                })
             }
             _ => text.to_owned(),
         }
@@ -193,7 +199,11 @@ fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
     }
 
     // Absolute paths outside the project name installed software, or files such as /etc/hosts.
-    let is_installed = |file: &Path| !file.starts_with(home) && text.contains(&*file.to_string_lossy());
+    let project =
+        std::env::current_dir().ok().filter(|here| home.starts_with(here) && here.components().count() > 2);
+    let is_installed = |file: &Path| {
+        !file.starts_with(project.as_deref().unwrap_or(home)) && text.contains(&*file.to_string_lossy())
+    };
     let files = candidates.iter().map(|candidate| normalized(candidate));
     files.filter(|file| file.is_file() && !is_installed(file)).collect()
 }

@@ -18,6 +18,7 @@ use std::path::Path;
 use engine::{Finding, Folder};
 use frontend::exit::Refusal;
 use frontend::recheck::SavedFinding;
+use runner::system::FROM_ENVIRONMENT;
 use runner::{Password, Plan};
 
 use self::files::SystemFiles;
@@ -25,8 +26,8 @@ use self::redactions::Redactions;
 use self::secrets::Secrets;
 use super::candidate::SCHEDULE;
 use super::recorded::RecordedRun;
-use crate::case::Case;
 use crate::case::report::{ReportFiles, portable};
+use crate::case::{Case, variable_for};
 use crate::plan::Settings;
 
 pub(super) const FILE: &str = "README.md";
@@ -59,7 +60,7 @@ impl BugReport<'_> {
         let redactions = Redactions::new(&secrets, self.local_directories(folder.path(), &files));
 
         let mut manifest = files.copy_to(folder.path(), &secrets)?;
-        let case = self.portable_case(folder.path(), &mut manifest);
+        let case = self.portable_case(folder.path(), &secrets, &mut manifest);
         folder.write(crate::case::FILE, case.to_json_with_own_paths())?;
         if let Some(schedule) = &case.schedule {
             folder.write(SCHEDULE, schedule)?;
@@ -87,9 +88,12 @@ impl BugReport<'_> {
         saved.write(folder)
     }
 
-    /// Returns the case with relative paths, and records them.
-    fn portable_case(&self, report: &Path, manifest: &mut ReportFiles) -> Case {
+    /// Returns the case without secrets and with relative paths, which it records.
+    fn portable_case(&self, report: &Path, secrets: &Secrets, manifest: &mut ReportFiles) -> Case {
         let mut case = self.case.with_absolute_paths();
+        for setting in case.chosen.settings.iter_mut().filter(|setting| secrets.is_in(&setting.value)) {
+            setting.value = format!("{FROM_ENVIRONMENT}{}", variable_for(&setting.name));
+        }
         if let Some(copy) = &manifest.system {
             let original = fs::canonicalize(case.chosen.common.system()).unwrap_or_default();
             let as_given = Path::new(case.chosen.common.system());
@@ -98,7 +102,7 @@ impl BugReport<'_> {
             case.chosen.common.system = Some(format!("./{copy}"));
         }
         case.chosen.replace_paths(&mut |path| {
-            let portable = portable(path, report).filter(|_| path.is_file())?;
+            let portable = portable(path, report).filter(|_| path.exists())?;
             manifest.paths.insert(portable.clone());
             Some(portable.into())
         });

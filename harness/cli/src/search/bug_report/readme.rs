@@ -158,11 +158,11 @@ impl Readme<'_> {
             Some(rate) if rate.failed > 0 => {
                 format!("With other seeds and timing, the steps below fail in {rate}.")
             }
-            Some(rate) => format!(
+            Some(rate) if rate.runs > 0 => format!(
                 "The failure depends on exact timing: it didn't occur in {} with other seeds.",
                 count(rate.runs, "run")
             ),
-            None => "How often it fails was not measured.".to_owned(),
+            _ => "How often it fails was not measured.".to_owned(),
         }
     }
 
@@ -324,9 +324,10 @@ impl Readme<'_> {
         let system =
             self.manifest.system.as_ref().map(|file| format!(" --system {}", quote(&format!("./{file}"))));
         let system = system.unwrap_or_default();
+        let can_show_fix = self.report.saved.rate.is_none_or(|rate| rate.failed > 0);
+        let on_fixed_system = if can_show_fix { ". On a fixed system, it exits with 0" } else { "" };
         out.block(
-            "In this directory, this command repeats the test until it fails, and then exits with 1. On a fixed system, \
-             it exits with 0:",
+            &format!("In this directory, this command repeats the test until it fails, and then exits with 1{on_fixed_system}:"),
             &[format!("harness recheck .{system}")],
         );
         let virtual_time = if self.case.flags().virtual_time { " --virtual-time" } else { "" };

@@ -25,7 +25,7 @@ const PUBLIC_VALUES: &str =
     "admin default false guest mysql no none null off on password postgres redis root secret test true yes";
 /// A value that starts like this refers to another value, or is code.
 const REFERENCE_STARTS: [&str; 14] =
-    ["{", "$", "[", "(", ")", "<", "+", ",", "%s", "-", "/", "./", "=", FROM_ENVIRONMENT];
+    ["{", "${", "$(", "[", "(", ")", "<", ",", "%s", "--", "./", "=", "__SECRET", FROM_ENVIRONMENT];
 /// A shorter secret is replaced only where it is a whole word.
 const MIN_DISTINCT_LENGTH: usize = 8;
 /// The endings of programs, in which a word without quotes is an expression.
@@ -50,6 +50,8 @@ impl Secrets {
         for setting in case.unsaved_settings() {
             secrets.add(&variable_for(&setting.name), &setting.value);
             secrets.required.insert(variable_for(&setting.name));
+        }
+        for setting in &case.chosen.settings {
             secrets.scan(&setting.value, true, &[]);
         }
 
@@ -59,7 +61,13 @@ impl Secrets {
             case.chosen.settings.iter().filter_map(|setting| setting.value.strip_prefix(FROM_ENVIRONMENT));
         let of_file = system.split("{env.").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
         for variable in of_settings.chain(of_file) {
-            secrets.add(variable, &env::var(variable).unwrap_or_default());
+            let value = env::var(variable).unwrap_or_default();
+            // Only a variable with this prefix is filled into a copy. A value such as a mode or a host is no secret.
+            if variable.starts_with("SECRET_") {
+                secrets.add(variable, &value);
+            } else if is_secret(variable, &value, &[]) {
+                secrets.add(&variable_for(variable), &value);
+            }
             secrets.required.insert(variable.to_owned());
         }
 
@@ -78,6 +86,10 @@ impl Secrets {
         }
         files.private_texts.iter().for_each(|text| secrets.scan_private(text));
 
+        let with_secrets = case.chosen.settings.iter().filter(|setting| secrets.is_in(&setting.value));
+        let variables = with_secrets.map(|setting| variable_for(&setting.name)).collect_vec();
+        secrets.required.extend(variables);
+
         // One secret may contain another, as a URL contains its password.
         secrets.values.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
         secrets
@@ -85,6 +97,11 @@ impl Secrets {
 
     pub(super) fn variables(&self) -> impl Iterator<Item = &str> {
         self.values.iter().map(|(variable, _)| variable.as_str())
+    }
+
+    /// True if this string has a secret.
+    pub(super) fn is_in(&self, text: &str) -> bool {
+        self.redacted(text) != text
     }
 
     fn add(&mut self, variable: &str, value: &str) {
@@ -142,6 +159,7 @@ impl Secrets {
                 let name = part.trim_end_matches(|letter| !is_of_name(letter));
                 let (before, rest) = (&line[..start], &line[start + name.len()..]);
                 start += part.len();
+                let name = if name == "-a" && before.contains("-cli") { "--password" } else { name };
                 // In `take.token = "access_token"`, the value is the name of a field.
                 if let Some(value) = value_after(before, name, rest, has_bare_values)
                     && !before.ends_with("take.")
@@ -225,8 +243,10 @@ fn value_after<'a>(before: &str, name: &str, rest: &'a str, has_bare_values: boo
         return Some(literal);
     }
 
-    let word = bare_word(value);
     let is_directive = before.trim().is_empty();
+    // In a configuration file, only white space ends a value.
+    let up_to_space = value.split_whitespace().next().unwrap_or_default().trim_end_matches([';', ',']);
+    let word = if is_directive && !is_flag { up_to_space } else { bare_word(value) };
     if !is_flag && !(has_bare_values && (assigned.is_some() || is_directive)) {
         return None;
     }
@@ -275,10 +295,28 @@ fn quoted_literal(text: &str) -> Option<&str> {
     (literal.trim() == literal).then_some(literal)
 }
 
+/// False for a reference to another value. A random password can start like a variable, a path or a flag.
 fn is_literal(value: &str) -> bool {
-    !value.is_empty()
-        && !REFERENCE_STARTS.iter().any(|start| value.starts_with(start))
-        && !value.starts_with("__SECRET")
+    let consists_of = |text: &str, is_allowed: fn(&char) -> bool, others: &str| {
+        text.chars().all(|letter| is_allowed(&letter) || others.contains(letter))
+    };
+    let is_variable = value.strip_prefix('$').is_some_and(|name| {
+        consists_of(name, char::is_ascii_uppercase, "_0123456789")
+            || consists_of(name, char::is_ascii_lowercase, "_")
+    });
+    let is_path = value.starts_with('/') && consists_of(value, char::is_ascii_lowercase, "/._-0123456789");
+    let is_short_flag = value.starts_with('-') && value.len() == 2;
+    let is_concatenation = value.starts_with('+') && value.ends_with('+');
+    let is_reference = REFERENCE_STARTS.iter().any(|start| value.starts_with(start));
+    // The password of a URL is found by itself, and `proxy_pass` has none.
+    let is_url = value.contains("://");
+    !(value.is_empty()
+        || is_variable
+        || is_path
+        || is_short_flag
+        || is_concatenation
+        || is_reference
+        || is_url)
 }
 
 fn is_secret(name: &str, value: &str, declared: &[&str]) -> bool {
@@ -315,6 +353,7 @@ mod tests {
         for (line, is_code) in [
             ("requirepass sesame", false),
             ("  password: sesame", false),
+            ("redis-cli -h db -a sesame ping", false),
             ("export PGPASSWORD=sesame", false),
             ("exec server --password sesame --port 1", false),
             (r#"start = ["server", "--host", "--db-password", "sesame"]"#, false),
@@ -325,6 +364,9 @@ mod tests {
             (r#"os.environ["DB_PASSWORD"] = b'sesame'"#, true),
         ] {
             assert_eq!(found(line, is_code), ["sesame"], "{line}");
+        }
+        for password in ["/Ab3+x=", "+Ab3", "-Ab3", "$Ab3", "ab&cd"] {
+            assert_eq!(found(&format!("requirepass {password}"), false), [password]);
         }
     }
 
@@ -341,6 +383,7 @@ mod tests {
             (r#"about = "the password: anything goes""#, false),
             (r#"exec server --password "$DB_PASSWORD" --tls-key server1.pem"#, false),
             ("requirepass {db-password}", false),
+            ("proxy_pass http://backend;", false),
             ("password = 'postgres'", false),
         ] {
             assert_eq!(found(line, is_code), [""; 0], "{line}");
