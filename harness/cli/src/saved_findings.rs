@@ -66,6 +66,11 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let reduced = directory.join("reduced");
     let directory = if reduced.join(SavedFinding::FILE).exists() { &reduced } else { directory };
     if let Some(saved) = SavedFinding::read(directory)? {
+        // `mv finding fixed/` renames the finding if `fixed` doesn't exist. The next one is then moved into it.
+        let mut children = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        if let Some(inner) = children.find(|child| child.join(SavedFinding::FILE).exists()) {
+            return Err(wrong(&inner, &"this finding is inside another one; give each its own directory"));
+        }
         found.push(Located { directory: directory.to_owned(), saved });
         return Ok(());
     }
@@ -86,7 +91,10 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
         visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
     let is_search = (has(Folder::RESULTS) || has("part.json"))
         && children.iter().any(|child| is_numbered(child, "seed-"));
-    if is_search {
+    // The summary of a series has no case, and a search that found nothing has kept no run.
+    let is_summary =
+        has(Folder::RESULTS) && has(Folder::PAGE) && children.is_empty() && !has("history.jsonl");
+    if is_search || is_summary {
         return collect_search(&children, found);
     }
     if depth >= MAX_DEPTH || (depth > 0 && children.is_empty() && !files.is_empty()) {
@@ -226,6 +234,9 @@ mod tests {
         assert!(found(&[("lost-write/README.md", "")]).starts_with("./lost-write: this is neither"));
         assert!(found(&[("lost-write/finding.json", "{")]).starts_with("./lost-write/finding.json: EOF"));
         assert!(found(&[("cut/run.json", "")]).starts_with("./cut: this run has no results.json"));
+        let report = r#"{"format": 1, "engine": "run", "name": "", "faults": [], "threads": 1}"#;
+        let nested = [("finding.json", report), ("second/finding.json", report)];
+        assert!(found(&nested).starts_with("./second: this finding is inside another one"));
         let valid = [("run.json", ""), ("results.json", r#"{"verdict": "valid"}"#)];
         assert_eq!(found(&valid), ".: this run has not found a bug");
     }

@@ -90,6 +90,7 @@ class SearchFlags(RunFlags, total=False):
 
     for_: Time
     ignore: Names
+    known: PathLike | None
     no_shrink: bool
     reduce_for: Time
     threads: int | None

@@ -58,8 +58,8 @@ pub(crate) struct Changes {
     #[arg(long, value_name = "NAME")]
     pub(crate) bug: Vec<String>,
 
-    /// Replace the words after -- in the command of a node program or of `harness crash`
-    #[arg(value_name = "WORDS", last = true)]
+    /// Replace the arguments after -- in the command of a node program or of `harness crash`
+    #[arg(value_name = "ARGS", last = true)]
     pub(crate) words: Vec<String>,
 }
 

@@ -81,7 +81,7 @@ fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Re
         SavedEngine::Sim => {
             (&["--set", "--bug"], "the simulator runs the code in this program, so rebuild it, or use --bug")
         }
-        _ => (&["--bin", "--"], "change the program itself, use --bin, or put other words after --"),
+        _ => (&["--bin", "--"], "change the program itself, use --bin, or put other arguments after --"),
     };
     match args.changes.flags().into_iter().find(|flag| !accepted.contains(flag)) {
         Some(flag) => {

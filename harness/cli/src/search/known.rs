@@ -14,7 +14,9 @@ pub(super) struct KnownFindings(Vec<Located>);
 impl KnownFindings {
     /// Reads the directories of `--known`. The findings of other engines can't occur in a search, and are left out.
     pub(super) fn read(paths: &[PathBuf]) -> Result<KnownFindings, Refusal> {
-        let mut findings = saved_findings::find_all(paths)?;
+        let findings = saved_findings::find_all(paths);
+        let mut findings =
+            findings.map_err(|error| Refusal::wrong(format_args!("--known {}", error.why())))?;
         findings.retain(|located| located.saved.engine == SavedEngine::Run);
         if let Some(Located { directory, .. }) = findings.iter().find(|located| located.saved.name.is_empty())
         {

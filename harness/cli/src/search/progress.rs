@@ -63,7 +63,9 @@ pub(super) fn while_reducing<T>(faults: &AtomicUsize, work: impl FnOnce() -> T) 
         }
         let seconds = started.elapsed().as_secs();
         let faults = count(faults.load(Ordering::Relaxed) as u64, "fault");
-        format!("reducing ({seconds} s, {faults} left); press Ctrl-C to stop and keep the finding")
+        format!(
+            "reducing and measuring ({seconds} s, {faults} left); press Ctrl-C to stop and keep the finding"
+        )
     };
     board.phase(&status());
     let result = thread::scope(|scope| {

@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn variations_differ_in_seed_and_timing_and_use_the_workload() {
-        let schedule = "[[step]]\nat = '1s'\nuntil = '2s'\nfault = 'kill'\n".to_owned();
+        let schedule = "[[step]]\nat = '1s'\nuntil = '2s'\nfault = 'kill'\nnodes = ['n1']\n".to_owned();
         let mut case =
             Case { schedule: Some(schedule), ops: Some(Vec::new()), ..Case::default() }.with_seed(7);
         case.generated.common.time_limit = Some(3.0);

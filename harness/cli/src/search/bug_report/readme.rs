@@ -117,8 +117,8 @@ impl Readme<'_> {
         out.paragraph(&format!("An automated test with concurrent clients found this. {}", self.frequency()));
 
         out.block("## Expected", &[self.expectation()]);
-        // The checker's evidence has the indexes of the history, and for SQL also the statements.
-        let evidence = if finding.evidence.is_empty() { &synopsis.figure } else { &finding.evidence };
+        // The figure of the synopsis shows the same operations as its sentences.
+        let evidence = if synopsis.figure.is_empty() { &finding.evidence } else { &synopsis.figure };
         let observed = [synopsis.sentences.clone(), vec![format!("\n{evidence}")]].concat();
         out.block("## Observed", &observed);
         out.block("## Steps", &self.numbered_steps());
@@ -177,7 +177,10 @@ impl Readme<'_> {
             }
             _ => {
                 let level = plan.expect.map(|level| format!(" ({level})")).unwrap_or_default();
-                format!("{}{level}", settings.workload.entry().description())
+                format!(
+                    "The history passes the check of this workload{level}: {}.",
+                    settings.workload.entry().description()
+                )
             }
         }
     }
@@ -307,7 +310,7 @@ impl Readme<'_> {
     }
 
     fn add_reproduction(&self, out: &mut Markdown<'_>) {
-        out.paragraph("## To repeat it");
+        out.paragraph("## How to reproduce it");
         let variables: BTreeSet<&String> = self.secrets.required.union(&self.manifest.variables).collect();
         out.block(
             "Secrets were removed from this report. Set these environment variables first. If the test starts the server \

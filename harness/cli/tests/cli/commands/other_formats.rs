@@ -274,7 +274,7 @@ fn unknown_run_stays_unknown_when_checked_again() {
     assert_eq!(output(&["check", run]).0, 0, "a folder with a history is not yet a run");
     fs::write(folder.path().join("run.json"), r#"{"workload":"register"}"#).unwrap();
     let (code, text, _) = output(&["check", run]);
-    assert!(code == 2 && text.contains("it was interrupted"), "{text}");
+    assert!(code == 2 && text.contains("It was interrupted"), "{text}");
     assert_eq!(output(&["check", &history]).0, 0);
 }
 
