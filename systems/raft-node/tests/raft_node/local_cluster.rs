@@ -88,13 +88,16 @@ fn status(endpoints: &str, flags: &[&str]) -> Output {
 
 /// Returns the status once the cluster is available, and the leader's URL.
 async fn available(endpoints: &str) -> (Value, String) {
-    let query = || async { Some(status(endpoints, &["--json"])).filter(|output| output.status.success()) };
-    let status: Value =
-        serde_json::from_slice(&eventually("the cluster is available", query).await.stdout).unwrap();
-    let members = status["members"].as_array().unwrap();
-    let leader = members.iter().find(|member| member["name"] == status["leader"]).unwrap();
-    let url = leader["client_urls"][0].as_str().unwrap().to_owned();
-    (status, url)
+    let query = || async {
+        let output = Some(status(endpoints, &["--json"])).filter(|output| output.status.success())?;
+        let status: Value = serde_json::from_slice(&output.stdout).unwrap();
+        // A member's name and URL are entries of the log. A node that has just started may not have applied them yet.
+        let members = status["members"].as_array().unwrap();
+        let leader = members.iter().find(|member| member["name"] == status["leader"])?;
+        let url = leader["client_urls"][0].as_str()?.to_owned();
+        Some((status, url))
+    };
+    eventually("the cluster is available", query).await
 }
 
 async fn write_greeting(endpoints: &str) {

@@ -106,8 +106,8 @@ fn sessions_allow_stale_reads_but_not_going_back() {
 #[ignore = "needs ../shared; the gate runs it where that exists"]
 fn shared_histories_of_brokers_have_their_verdicts() {
     for (name, code, words) in [
-        ("redis-7.0.15-lost.jsonl.gz", 1, "\nlost: process"),
-        ("nats-2.9.10-delivered-after-ack.jsonl.gz", 1, "\ndelivered-after-ack: process"),
+        ("redis-7.0.15-lost.jsonl.gz", 1, "INVALID  lost message"),
+        ("nats-2.9.10-delivered-after-ack.jsonl.gz", 1, "\n  delivered-after-ack: process"),
         ("rabbitmq-4.2.5-clean.jsonl.gz", 0, "verdict: valid"),
         ("rabbitmq-not-drained.jsonl.gz", 2, "messages are unseen"),
         ("total-queue-lost.edn", 1, "lost: 1, not allowed"),

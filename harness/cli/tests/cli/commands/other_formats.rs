@@ -362,7 +362,7 @@ fn shared_histories_have_the_expected_verdicts() {
             "not-linearizable" => 1,
             other => panic!("{other}"),
         };
-        if code != expected || !out.contains(" ops in ") {
+        if code != expected || !out.contains(", checked as ") {
             wrong.push(format!("{path}: {code} in place of {expected}: {out}{err}"));
         }
     }
