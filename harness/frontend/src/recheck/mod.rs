@@ -59,7 +59,7 @@ pub trait Variations: Sync {
     fn threads(&self) -> usize;
 }
 
-/// What one run says about a finding.
+/// The evidence that one run gives for or against a fix.
 enum Evidence {
     /// The run has this finding.
     SameBug,
@@ -114,8 +114,8 @@ impl SavedFinding {
         Ok(())
     }
 
-    /// Runs the case and its variations until the result is clear, or the `budget` is over. Of their files, only those of
-    /// one run that explains the result stay in `directory`.
+    /// Runs the case and its variations until the result is clear, or the `budget` is over. Keeps at most one run in
+    /// `directory`: the run that explains the result.
     pub fn recheck(
         &self,
         variations: &dyn Variations,

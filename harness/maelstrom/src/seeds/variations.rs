@@ -24,7 +24,7 @@ use crate::test::Test;
 const MAX_MEASURED_RUNS: u64 = 100;
 const MEASURING_TIME: Duration = Duration::from_secs(15);
 
-/// What identifies the run among those of its command.
+/// Identifies the failed run within its command, which may make many runs.
 #[derive(Serialize, Deserialize)]
 struct Setup {
     seed: u64,
@@ -44,7 +44,7 @@ struct NodeVariations {
     invalid: Mutex<BTreeMap<u64, Trial>>,
 }
 
-/// Returns the variations of the finding in `directory`. `tests` are those of its command.
+/// Returns the variations of the finding in `directory`. `tests` come from its saved command.
 pub(crate) fn variations(
     tests: Vec<Test>,
     directory: &Path,

@@ -94,7 +94,7 @@ impl SystemFiles {
         let mut manifest = ReportFiles::default();
         for (path, text) in &self.texts {
             let is_system = *path == self.system;
-            // The system file may have any name, such as that of the report's schedule.
+            // The system file may have a name that the report needs, such as schedule.toml.
             let is_taken = OWN_FILES.iter().any(|own| path == Path::new(own));
             let name = if is_system && is_taken { Path::new("system.toml") } else { path };
             let Some(name) = name.to_str().filter(|_| is_system || !is_taken) else {
@@ -230,7 +230,7 @@ fn python_modules(line: &str) -> impl Iterator<Item = &str> {
     words.into_iter().map(|word| word.trim_matches('.')).filter(move |word| has_modules && !word.is_empty())
 }
 
-/// Returns the files of a module: its own, or all those of its top package.
+/// Returns the source file of a module, or every source file in its top-level package.
 fn module_files(base: &Path, module: &str) -> Vec<PathBuf> {
     let top = base.join(module.split('.').next().unwrap_or(module));
     let mut files = vec![base.join(module.replace('.', "/")).with_extension("py"), top.with_extension("py")];

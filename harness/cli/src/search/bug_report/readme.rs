@@ -133,7 +133,7 @@ impl Readme<'_> {
     fn program(&self, started: &Started) -> String {
         let BugReport { plan, results, .. } = self.report;
         let system = results.program.system.as_deref().unwrap_or(&plan.system);
-        // Unless a system file has a name, it gets that of its directory. The file's own name says more.
+        // A system without a `name` is named after its directory. The file name is more informative.
         let stem =
             self.files.system.file_stem().and_then(|stem| stem.to_str()).filter(|stem| *stem != "system");
         let is_named =

@@ -308,7 +308,7 @@ fn is_literal(value: &str) -> bool {
     let is_short_flag = value.starts_with('-') && value.len() == 2;
     let is_concatenation = value.starts_with('+') && value.ends_with('+');
     let is_reference = REFERENCE_STARTS.iter().any(|start| value.starts_with(start));
-    // The password of a URL is found by itself, and `proxy_pass` has none.
+    // `scan` extracts the passwords of URLs separately. Other URLs, as in `proxy_pass`, are not secret.
     let is_url = value.contains("://");
     !(value.is_empty()
         || is_variable
