@@ -1,8 +1,9 @@
-//! The program `harness`: tests distributed systems under faults, and checks what their clients saw.
+//! The `harness` binary, which tests distributed systems under faults and checks what their clients saw.
 //!
-//! This program also contains the servers under test. Called by the name of a server (the file name of its
-//! first argument, which the runner sets), it is that server. So a run needs nothing but this one file, and
-//! tests exactly what was built with it. Called `maelstrom`, it is `harness maelstrom`.
+//! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to be. For example, the
+//! runner starts a Raft node by running this binary under the name `raft-node`. A run therefore needs only this one
+//! file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
+//! `harness maelstrom`.
 //!
 //! A panic is a failure of the harness, not a verdict, and has its own exit code.
 //!
@@ -56,10 +57,15 @@ fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     name_service::restrict_if_static();
     let arguments: Vec<OsString> = std::env::args_os().collect();
+
+    // The harness starts copies of itself as helper processes. Check for those first, because entering a user
+    // namespace requires a process that has no other threads yet.
     let helpers = [private_net::helper, faulty_disk::helper, wrong_clock::helper];
     if let Some(code) = helpers.iter().find_map(|helper| helper(&arguments)) {
         return code;
     }
+
+    // Under the name of a built-in server, run that server instead of the harness.
     let called = arguments.first().map(Path::new).and_then(Path::file_name);
     match called.and_then(OsStr::to_str) {
         Some("raft-node") => return raft_node::main_from(arguments),
@@ -69,6 +75,8 @@ fn main() -> ExitCode {
         Some("event-store") => return event_store::main_from(arguments),
         _ => {}
     }
+
+    // Map aborts and panics to the exit code for a harness failure, so that scripts can't mistake them for a verdict.
     abort::exit_on_abort();
     match std::panic::catch_unwind(|| harness(arguments)) {
         Ok(exit) => exit.into(),
@@ -81,10 +89,13 @@ fn words_of(arguments: &[OsString]) -> Vec<String> {
 }
 
 fn harness(mut arguments: Vec<OsString>) -> Exit {
+    // The child processes of `--virtual-time` read their job from standard input, so they skip argument parsing.
     if let Some(exit) = run::virtual_time::helper(&words_of(&arguments)) {
         return exit;
     }
-    // The code that hides secrets looks for `--system`, so this comes first.
+
+    // Remove secrets from the arguments before any message can print them. That code looks for `--system`, so
+    // shorthands must be expanded first.
     command_line::expand_shorthands(&mut arguments);
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
@@ -95,9 +106,13 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
     if let Err(refusal) = passwords::move_secret_settings(&words) {
         return refusal.tell_all(json);
     }
+
+    // `search` runs each case in a child process, which starts here.
     if words.first().is_some_and(|name| name == search::process::NAME) {
         return search::process::run_case();
     }
+
+    // A partial build doesn't know the flags of its missing commands, so switch to the full build before parsing.
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);

@@ -1,8 +1,8 @@
-//! The commands and servers that are missing from a build without the feature `full`.
+//! Handles the commands and servers that are missing from a build without the `full` feature.
 //!
 //! `cargo harness` builds without that feature, which halves the time to the first verdict. When the user asks for a
-//! missing part, this module has Cargo build the full program and continues there. An installed program never builds
-//! anything.
+//! missing part, this module runs Cargo to build the full program, and then replaces the current process with it. An
+//! installed binary never builds anything.
 
 use std::env;
 use std::ffi::OsStr;
@@ -18,7 +18,7 @@ use runner::Plan;
 
 use crate::quick_build::IS_QUICK_BUILD;
 
-/// The missing commands whose flags are missing too, with their descriptions for `--help`.
+/// The commands that a partial build can't even parse, with their descriptions for `--help`.
 pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("maelstrom", "Test node programs that were written for Maelstrom, with the same flags"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
@@ -32,16 +32,16 @@ pub(crate) const COMMANDS: [(&str, &str); 7] = [
 /// A way to build the full program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Build {
-    /// Shares its libraries with the first build and with the tests.
+    /// Reuses the libraries that were compiled for the partial build and for the tests.
     Quick,
     /// The same binary that `cargo install` produces.
     Release,
 }
 
 impl Build {
-    /// Returns the build for this command line, whose first word is the program's name.
+    /// Chooses the build for a command line. The first word is the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
-        // Figures from the quick build would be misleading, but its help text is as good as any.
+        // Benchmark results from the quick build would be misleading, but any build can print the help for `bench`.
         let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
         let is_benchmark = command(words) == Some("bench") && !is_help;
         if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
@@ -63,7 +63,7 @@ impl Build {
     }
 }
 
-/// Returns the missing command that these words run or ask for help with.
+/// Returns the missing command that this command line runs or requests help for, if any.
 pub(crate) fn command(words: &[String]) -> Option<&str> {
     let mut words = words.iter().skip(1).map(String::as_str).skip_while(|word| *word == "help");
     words.next().filter(|first| COMMANDS.iter().any(|(name, _)| name == first))
@@ -77,9 +77,10 @@ pub(crate) fn server(plan: &Plan) -> Option<&str> {
     runner::system::find(&plan.system).ok()?.missing_feature()
 }
 
-/// Has Cargo build the full program, and continues there with the same arguments. Returns only if that fails.
+/// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
 pub(crate) fn build_and_continue(part: &str) -> Refusal {
-    // Cargo sets these for every program that it starts. If another package's tests start this one, it is installed.
+    // Cargo sets these variables for every program that it starts. If they describe a different package, then that
+    // package's tests are running an installed harness, which must not build anything.
     let is_ours = env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME"));
     let (Some(cargo), Some(package), true) =
         (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"), is_ours)
@@ -92,6 +93,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
     let build = Build::for_command_line(&crate::words_of(&arguments), IS_QUICK_BUILD);
     let name = build.name();
 
+    // Build in a separate step, so that a build failure is not mistaken for the exit code of the full program.
     let notice = format!("`{part}` needs {name}, which takes several minutes the first time");
     let failure = match run_with_notice(cargo_command(&cargo, "build", build, &package), &notice) {
         Ok(status) if status.success() => None,
@@ -109,7 +111,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
 #[expect(clippy::print_stderr, reason = "standard output is for results")]
 fn run_with_notice(mut command: Command, notice: &str) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
-    // If everything is built already, there is no wait to explain.
+    // Stay quiet if the build is already up to date, in which case Cargo exits quickly.
     for _ in 0..10 {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
@@ -125,8 +127,8 @@ fn cargo_command(cargo: &OsStr, subcommand: &str, build: Build, package: &OsStr)
     let mut cargo = Command::new(cargo);
     cargo.arg(subcommand).args(build.flags()).args(["--bin", "harness", "--manifest-path"]);
     cargo.arg(Path::new(package).join("Cargo.toml"));
-    // The build script of `ring` watches the variables that Cargo has set for this program. If the new Cargo saw them,
-    // `cargo test` would later compile `ring` and all that depends on it again.
+    // The build script of `ring` depends on variables that Cargo set for this process. If the nested Cargo inherited
+    // them, the next `cargo test` would recompile `ring` and everything that depends on it.
     for (name, _) in env::vars_os() {
         if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             cargo.env_remove(name);

@@ -1,4 +1,8 @@
-//! Turns a case into the plan of a run: fills in the defaults of the system and our own, and checks the result.
+//! Turns a case into the plan for a run.
+//!
+//! A case holds only the flags that were chosen or generated. This module fills in the rest, first from the system's
+//! defaults and then from the harness's own. It also validates the combination, so that a mistake such as an
+//! unsupported fault is reported before any node starts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,14 +24,14 @@ use crate::case::Case;
 const SYNC_DELAY_MS: u64 = 1;
 const DISK_SIZE_MIB: u64 = 2048;
 
-/// The rest of what a case resolves to, besides its plan.
+/// The settings that a case resolves to, in addition to its [`Plan`].
 pub(crate) struct Settings {
     pub(crate) workload: Choice,
     pub(crate) overrides: Overrides,
     pub(crate) layout: Layout,
     /// The capabilities of the place where the nodes run.
     pub(crate) place: Capabilities,
-    /// The faults of `all` that need more nodes.
+    /// The faults that `--nemesis all` skips because the cluster has too few nodes for them.
     pub(crate) left_out: Kinds,
 }
 
@@ -44,8 +48,9 @@ fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Ref
     })
 }
 
-/// Returns the plan and the settings of a case, unless no run would accept it.
+/// Resolves a case into a plan and its settings. Returns an error if the flags are invalid or don't fit the system.
 pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
+    // Find the system and its layout first, because most defaults depend on them.
     let mut args = case.flags();
     if let Some(unpacked) = &case.unpacked {
         args.common.system = Some(unpacked.system.clone());
@@ -62,34 +67,38 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         return Err(Refusal::wrong("--failover-timeout needs several nodes, and a way to find the leader"));
     }
 
+    // Fill in the system's defaults. Flags that the case sets take precedence.
     let default_flags = apply_defaults(&mut args, &layout)?;
     args.common.usual_nodes = u16::try_from(layout.client_nodes().len()).ok();
     if let Some(clients) = system.usual_clients() {
         args.common.default_concurrency(clients);
     }
-    // Where clients cannot ask for a level, it is only what is checked.
+    // If clients can't request an isolation level from this system, `--isolation` only selects the level to check.
     let level = args.expect.iter().filter_map(|expected| expected.level()).at_most_one();
     let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
     let isolation = args.isolation.map(|level| level.0);
     let expect = if system.protocol().isolates() { level } else { level.or(isolation) };
 
+    // Decide which faults to inject. An explicit schedule replaces the randomly generated faults.
     let nemesis = with_upgrade(&args, case.schedule.is_some())?;
     let common = &args.common;
     let nodes = common.nodes(MOST_NODES)?;
-    let (drawn, left_out) = faults(&nemesis, &*system, &layout, place)?;
-    if args.chain.is_some() && drawn.is_empty() {
+    let (generated, left_out) = faults(&nemesis, &*system, &layout, place)?;
+    if args.chain.is_some() && generated.is_empty() {
         return Err(Refusal::wrong("--chain needs faults, such as --nemesis partition,kill"));
     }
-    let drawn = drawn.in_chain(args.chain);
-    let nemesis = drawn.kinds();
+    let generated = generated.in_chain(args.chain);
+    let nemesis = generated.kinds();
     let schedule =
         case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
-    let faults = schedule.transpose()?.map_or(drawn, Faults::from);
+    let faults = schedule.transpose()?.map_or(generated, Faults::from);
     let schedule = faults.schedule();
 
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
     let time_limit = time_limit(&args, &faults, rhythm, &*system, &layout, &overrides)?;
 
+    // A default flag of the system applies only if the workload accepts it. Flags from the case are always passed on,
+    // so that an unsupported flag is reported.
     let entry = common.registered_workload()?;
     let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
     let flags = default_flags
@@ -99,38 +108,42 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         .chain(guarantees);
     let workload = Choice::new(entry).with_flags(flags.unique_by(|flag| flag.name()));
     overrides.workload = Some(workload.clone());
-    let usual = Plan::default();
+
+    // Anything that is still unset gets the harness's own default.
+    let default = Plan::default();
     let plan = Plan {
-        // Systems and clients read this name and the built-in faults here.
-        workload: workload.entry().name().parse().unwrap_or(usual.workload),
+        // This field and the next two hold only built-in workloads and faults, for systems and clients to read. The
+        // complete values are in `overrides`.
+        workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
         schedule: schedule.map(AnySchedule::built_in),
         time_limit,
         rhythm,
         concurrency: Some(common.concurrency(MOST_CLIENTS)?),
-        rate: common.rate(place.default_rate().unwrap_or(usual.rate))?,
+        rate: common.rate(place.default_rate().unwrap_or(default.rate))?,
         fail_fast: args.fail_fast,
         seed: args.seed.unwrap_or_default(),
         bugs: common.bugs()?,
         disk: if args.disk == Some(DiskArg::Lossy) { Disk::Lossy } else { Disk::Real },
-        reads: args.reads.map_or(usual.reads, Into::into),
-        isolation: isolation.unwrap_or(usual.isolation),
+        reads: args.reads.map_or(default.reads, Into::into),
+        isolation: isolation.unwrap_or(default.isolation),
         expect,
-        stay_open: args.stay_open.unwrap_or(usual.stay_open),
+        stay_open: args.stay_open.unwrap_or(default.stay_open),
         nodes,
         bin,
         settings,
-        link_delay: args.link_delay.map_or(usual.link_delay, Duration::from_millis),
+        link_delay: args.link_delay.map_or(default.link_delay, Duration::from_millis),
         toxiproxy: args.toxiproxy.clone(),
         network: args.network.map(|network| network.0),
         capture: args.capture,
         strict: common.strict,
         system: common.system().to_owned(),
-        ..usual
+        ..default
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    // Every command that starts runs gets here before it has written or started anything, so it can start over.
+    // Every command reaches this point before it writes a file or starts a node, so it is still safe to restart in
+    // the full build.
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
@@ -138,7 +151,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     Ok((plan, Settings { workload, overrides, layout, place, left_out }))
 }
 
-/// Returns the time limit. If none is given, the run is long enough for each fault at each of its targets.
+/// Returns the time limit. By default, the run is long enough to inject each fault at each of its targets.
 fn time_limit(
     args: &RunFlags,
     faults: &Faults,
@@ -154,7 +167,7 @@ fn time_limit(
         return Ok(limit);
     }
 
-    // A step that waits for a moment, or for the system, may end later than its times say.
+    // A fault that waits for a trigger or for the system to react may end later than scheduled, so allow extra time.
     let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
     if faults.moments().next().is_some() && !has_end {
         limit = limit.max(common.time_limit(None, LONGEST)?);
@@ -163,13 +176,16 @@ fn time_limit(
         let failover = overrides.timeouts.failover.or(layout.failover_timeout()).unwrap_or_default();
         limit = limit.max(LONGEST.min(2 * failover));
     }
+
+    // Leave time for every fault to reach every target. A rolling upgrade needs one round per node.
     let upgrades = if overrides.upgrade_to.is_some() { common.nodes(MOST_NODES)?.into() } else { 0 };
     let rounds = faults.rounds().max(upgrades);
     let for_all = runner::time_for_faults(system, faults, rhythm).saturating_mul(rounds);
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// The program of the role that clients use, and what the flags say about other roles, time and disks.
+/// Converts flags into [`Overrides`]. Also returns the `--bin` path without a role, which is the program for the
+/// nodes that clients connect to.
 fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
@@ -203,31 +219,33 @@ fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     Ok((bin, overrides))
 }
 
-/// Adds the system's defaults for the flags that the case leaves open. Returns those that belong to workloads, which apply
-/// only if the workload takes them.
+/// Applies the system's defaults to the flags that the case doesn't set. Workload flags are returned instead, because
+/// they apply only if the workload accepts them.
 fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Refusal> {
-    let mut of_workloads = Vec::new();
+    let mut workload_flags = Vec::new();
     for (name, value) in layout.defaults() {
-        // A guarantee of the system holds whatever else the user expects.
+        // The system's guarantees are checked in addition to those in `--expect`, so the flag doesn't replace them.
         if name != "expect" && args.has(name) {
             continue;
         }
         let system = args.common.system();
         let wrong = |why: &str| Refusal::wrong(format_args!("{system}: `defaults`: {why}"));
+
+        // Parse the default as a command-line flag, so that it gets the same validation.
         let mut default =
             RunArgs::parse(&[format!("--{name}={value}")]).map_err(|error| wrong(error.why()))?.flags;
         default.check_limits().map_err(|error| wrong(error.why()))?;
         for expected in default.expect.drain(..) {
-            of_workloads
+            workload_flags
                 .push(expected.guarantee().ok_or_else(|| wrong("for an isolation level, use `isolation`"))?);
         }
-        of_workloads.append(&mut default.workload_flags.0);
+        workload_flags.append(&mut default.workload_flags.0);
         *args = args.over(&default);
     }
-    Ok(of_workloads)
+    Ok(workload_flags)
 }
 
-/// The value of `--nemesis`, with the restarts that an upgrade consists of.
+/// Returns the value of `--nemesis`, adjusted for `--upgrade-to`. An upgrade is implemented by the `restart` fault.
 fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<String, Refusal> {
     let mut names: Vec<&str> = args.common.nemesis().split(',').map(str::trim).collect();
     if args.upgrade_to.is_none() && names.contains(&"upgrade") {
@@ -241,17 +259,20 @@ fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<String, Refusal> 
     Ok(names.join(","))
 }
 
-/// The faults of `--nemesis`, and those of `all` that need more nodes.
+/// Parses `--nemesis`. Also returns the faults that `all` skips because the cluster has too few nodes.
 fn faults(
     text: &str,
     system: &dyn System,
     layout: &Layout,
     place: Capabilities,
 ) -> Result<(Faults, Kinds), Refusal> {
+    // If the system can explain why it doesn't support a fault, prefer that explanation to a generic parse error.
     let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
     if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
+
+    // `all` selects only the system's usual faults that work where the nodes run. Other faults must be named.
     let is_all = text.split(',').any(|name| name.trim() == "all");
     let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
     if is_all {
@@ -264,6 +285,7 @@ fn faults(
         Refusal::wrong(format_args!("--nemesis: {error}{own}"))
     })?;
 
+    // Some faults need a minimum number of hosts. `all` skips such a fault, but naming it explicitly is an error.
     let has_client_links = faults.names_clients() || layout.has_running_nodes();
     let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
     if is_all {
@@ -278,7 +300,8 @@ fn faults(
         }
         return Ok((faults, left_out));
     }
-    // Only a simulated node stays down after a flipped bit, so that the others must form a majority.
+    // Bit flips are exempt. Their minimum exists for the simulator, where the damaged node stays down and the others
+    // must form a majority.
     match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
     {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),

@@ -1,6 +1,8 @@
-//! What `--help` and `-h` show, and the other spellings of flags.
+//! The layout of `--help` and `-h`, and the aliases of flags.
 //!
-//! One thing has one flag in all commands. So these tables name flags, and apply to every command that has them.
+//! A concept has the same flag in every command. The tables in this module therefore refer to flags by name, and
+//! apply to every command that has the flag. `--help` lists all flags under headings. For the larger commands, `-h`
+//! lists only the flags that a new user needs.
 
 use std::fmt::Write as _;
 
@@ -8,7 +10,7 @@ use clap::{Arg, Command};
 use frontend::formats;
 use itertools::Itertools as _;
 
-/// The commands, by what a user wants.
+/// The commands, grouped by task.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Test a system", &["run", "search", "reduce", "recheck", "init", "crash", "heal"]),
     ("Look at past runs", &["runs", "show", "open", "clean"]),
@@ -21,7 +23,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 const WORKLOAD: &str = "Workload and checks";
 const OUTPUT: &str = "Output";
 
-/// The headings of flags, in their order on the screen. Other flags are listed under "Options".
+/// The help headings in display order, each with its flags. Any other flag is listed under "Options".
 const HEADINGS: &[(&str, &str)] = &[
     ("System", "system nodes node-count bin set bug check"),
     (
@@ -42,8 +44,8 @@ const HEADINGS: &[(&str, &str)] = &[
     (OUTPUT, "out keep html json verbose trace log-stderr log-net-send log-net-recv"),
 ];
 
-/// The flags of a first run: `-h` of these commands shows no others.
-const FIRST_FLAGS: &[(&str, &str)] = &[
+/// The flags that `-h` shows for each of these commands. Only `--help` shows the rest.
+const COMMON_FLAGS: &[(&str, &str)] = &[
     ("run", "system nodes workload time-limit nemesis seed json"),
     ("search", "system set workload nemesis for fail-fast ignore known no-shrink json"),
     ("sim", "system nodes workload time-limit nemesis bug seeds replay json"),
@@ -55,7 +57,8 @@ const FIRST_FLAGS: &[(&str, &str)] = &[
     ("suite", "method only budget json"),
 ];
 
-/// The spellings of one flag. The first is its name; some released commands, and Maelstrom, have another.
+/// Groups of equivalent flag names. The first name in a group is the preferred one. The others come from earlier
+/// releases or from Maelstrom.
 const SPELLINGS: &[&[&str]] = &[
     &["nemesis", "faults", "fault"],
     &["no-shrink", "no-reduce"],
@@ -67,20 +70,20 @@ const SPELLINGS: &[&[&str]] = &[
     &["nodes", "node-count"],
 ];
 
-/// The spellings that the help mentions: our own names for flags of Maelstrom, and the words that our output uses.
+/// The aliases that the help lists: our own names for Maelstrom's flags, and the terms that our output uses.
 const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
 
 /// The commands that accept the value of `--system` without the flag, as in `harness run postgres`.
 pub(crate) const COMMANDS_WITH_SYSTEM: [&str; 3] = ["run", "search", "sim"];
 
-/// Applies the tables to the whole command line.
+/// Applies the tables above to the top-level command and all of its subcommands.
 pub(crate) fn organize(harness: Command) -> Command {
     let template =
         format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{}{{after-help}}", overview(&harness));
     harness.help_template(template).mut_subcommands(|command| organize_command(command, "harness"))
 }
 
-/// The list of commands.
+/// Returns the grouped list of commands for the top-level help.
 fn overview(harness: &Command) -> String {
     let mut text = String::new();
     for (heading, names) in GROUPS {
@@ -102,10 +105,10 @@ fn organize_command(command: Command, parent: &str) -> Command {
         command = command.override_usage(format!("{path} [SYSTEM] [OPTIONS]"));
     }
 
-    // A few flags need no structure.
-    if let Some((_, first_flags)) = FIRST_FLAGS.iter().find(|(name, _)| *name == command.get_name()) {
+    // Only commands with many flags need headings and a shorter `-h`.
+    if let Some((_, common_flags)) = COMMON_FLAGS.iter().find(|(name, _)| *name == command.get_name()) {
         command = with_headings(command).mut_args(|arg| {
-            let is_hidden = arg.get_long().is_some_and(|flag| !names(first_flags, flag));
+            let is_hidden = arg.get_long().is_some_and(|flag| !has_flag(common_flags, flag));
             arg.hide_short_help(is_hidden)
         });
         let ending = command.get_after_help().cloned().unwrap_or_default();
@@ -118,7 +121,8 @@ fn with_headings(mut command: Command) -> Command {
     let with_heading = |arg: &Arg| Some((heading_of(command.get_name(), arg)?, arg.get_id().clone()));
     let mut ids_below = command.get_arguments().filter_map(with_heading).into_group_map();
 
-    // clap lists headings in the order of their first flags, and moves a flag that is changed to the end.
+    // clap orders headings by their first flag, and `mut_arg` moves a flag to the end. Visiting the flags in the
+    // order of `HEADINGS` therefore sorts the headings.
     for (heading, _) in HEADINGS {
         for id in ids_below.remove(heading).unwrap_or_default() {
             command = command.mut_arg(id, |arg| arg.help_heading(heading));
@@ -129,8 +133,8 @@ fn with_headings(mut command: Command) -> Command {
 
 fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     let flag = arg.get_long()?;
-    // In `crash`, these name the user's check and limit the user's program.
-    if command == "crash" && names("check time-limit", flag) {
+    // These two flags mean something else in `crash`: the user's check command, and the time limit of the program.
+    if command == "crash" && has_flag("check time-limit", flag) {
         return None;
     }
     if formats::flags().any(|name| name == flag) {
@@ -139,29 +143,30 @@ fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     if workload::registry::flags().iter().any(|registered| registered.name() == flag) {
         return Some(WORKLOAD);
     }
-    HEADINGS.iter().find(|(_, flags)| names(flags, flag)).map(|(heading, _)| *heading)
+    HEADINGS.iter().find(|(_, flags)| has_flag(flags, flag)).map(|(heading, _)| *heading)
 }
 
-/// Adds the other spellings of all flags of a command.
+/// Adds the aliases of every flag of a command.
 pub(super) fn with_all_spellings(command: Command) -> Command {
     let taken: Vec<String> = command.get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect();
     command.mut_args(|arg| with_spellings(arg, &taken))
 }
 
-/// Adds the other spellings of a flag that this command does not use otherwise.
+/// Adds the aliases of one flag, except for names that are already `taken` by a flag of the same command.
 fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
     let spellings = SPELLINGS.iter().find(|all| arg.get_long().is_some_and(|flag| all.contains(&flag)));
     for other in spellings.copied().unwrap_or_default() {
         if !taken.iter().any(|flag| flag == other) {
-            arg = if names(VISIBLE_SPELLINGS, other) { arg.visible_alias(other) } else { arg.alias(other) };
+            arg =
+                if has_flag(VISIBLE_SPELLINGS, other) { arg.visible_alias(other) } else { arg.alias(other) };
         }
     }
     arg
 }
 
-/// Whether a list of flags has this one.
-fn names(flags: &str, flag: &str) -> bool {
-    // Every start of the program comes here for each flag, and splitting is much slower than searching.
+/// True if the space-separated list `flags` contains `flag`.
+fn has_flag(flags: &str, flag: &str) -> bool {
+    // This runs for every flag at startup. The substring search rules out most lists much faster than splitting.
     flags.contains(flag) && flags.split_whitespace().any(|name| name == flag)
 }
 
@@ -212,7 +217,7 @@ mod tests {
         for flag in HEADINGS.iter().flat_map(|(_, flags)| flags.split_whitespace()) {
             assert!(commands.iter().any(|command| has(command, flag)), "--{flag}");
         }
-        for (name, flags) in FIRST_FLAGS {
+        for (name, flags) in COMMON_FLAGS {
             let command = commands.iter().find(|command| command.get_name() == *name).unwrap();
             assert!(flags.split_whitespace().all(|flag| has(command, flag)), "{name}");
         }

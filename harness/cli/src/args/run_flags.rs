@@ -1,7 +1,11 @@
-//! The flags that decide a run. A new one is declared here and nowhere else: its field is both the argument of `run` and
-//! `search`, and the key in `case.json`.
+//! The flags that define a run.
 //!
-//! A flag that is not given must be `None`, false or empty, so that a lower layer can supply it. The defaults are in `plan`.
+//! A new flag is declared here and nowhere else. Its field serves both as an argument of `run` and `search`, and as a
+//! key in `case.json`.
+//!
+//! Flags are merged in layers: the user's choices override generated values, which override the defaults. A flag that
+//! was not given must therefore be `None`, false or empty, so that a lower layer can supply it. The `plan` module
+//! applies the defaults.
 
 use std::ops::RangeInclusive;
 use std::path::{self, Path, PathBuf};
@@ -20,7 +24,7 @@ const CHAIN_LENGTHS: RangeInclusive<u64> = 1..=10_000;
 const DELAYS_MS: RangeInclusive<u64> = 0..=10_000;
 const DISK_SIZES_MIB: RangeInclusive<u64> = 1..=1 << 20;
 
-// The flags that decide a run. clap would use a doc comment as the description of the command.
+// This is not a doc comment, because clap would use it as the description of the command.
 #[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "they are switches of a command line")]
@@ -81,7 +85,7 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "COMMITS")]
     pub(crate) stay_open: Option<u32>,
 
-    // It takes all keys that no other field knows, so it must be the last flattened field.
+    // This field collects every key that no other field recognizes, so it must be the last flattened field.
     #[command(flatten)]
     #[serde(flatten)]
     pub(crate) workload_flags: WorkloadFlags<true>,
@@ -190,7 +194,8 @@ impl RunFlags {
         serde_json::to_value(self).map(drop).map_err(Refusal::wrong)
     }
 
-    /// Makes the paths valid in any working directory. A name that is no file here is looked up elsewhere, and stays.
+    /// Makes file paths absolute, so that the flags work from any directory. A name that is not an existing file is
+    /// left unchanged, because it is looked up elsewhere, for example on the `PATH`.
     pub(crate) fn make_paths_absolute(&mut self) {
         let absolute = |file: &Path| {
             let absolute = if file.is_file() { path::absolute(file).ok() } else { None };
@@ -210,7 +215,7 @@ impl RunFlags {
         }
     }
 
-    /// Replaces each path of a program, and each value of a setting, for which `replace` returns another.
+    /// Calls `replace` on each program path and each `--set` value, and substitutes the path that it returns, if any.
     pub(crate) fn replace_paths(&mut self, replace: &mut dyn FnMut(&Path) -> Option<PathBuf>) {
         if let Some(new) = self.upgrade_to.as_deref().and_then(&mut *replace) {
             self.upgrade_to = Some(new);
@@ -228,10 +233,10 @@ impl RunFlags {
     }
 }
 
-/// Splits a value of `--bin`.
+/// Splits a `--bin` value of the form `[ROLE=]PATH` into its role and its path.
 pub(crate) fn role_and_program(bin: &Path) -> (Option<&str>, &Path) {
     match bin.to_str().and_then(|text| text.split_once('=')) {
-        // The name of a file can contain `=`, too.
+        // A file name can contain `=` too, so an existing file is never split.
         Some((role, program)) if !role.contains('/') && !bin.exists() => (Some(role), Path::new(program)),
         _ => (None, bin),
     }

@@ -1,7 +1,7 @@
 //! Loads the cases and run directories of earlier releases, which recorded command lines instead of data.
 //!
-//! This is the only code that parses a command that the harness printed. Those releases didn't record which flags the user
-//! chose, so all of them count as chosen.
+//! This is the only code that parses a command that the harness printed. Earlier releases didn't record which flags
+//! the user chose and which were generated, so the flags are treated as the user's choices.
 
 use std::path::Path;
 
@@ -25,14 +25,14 @@ pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
     Ok(RunArgs::parse(words)?.flags)
 }
 
-/// Returns the case of a run directory that has no `case.json`.
+/// Reconstructs the case of a run directory that has no `case.json`.
 pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let not_a_run =
         || Refusal::wrong(format_args!("{}: this is not a run directory from `harness run`", run.display()));
     let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
     let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
 
-    // Unlike the user's own command, the one with the same faults has absolute paths.
+    // Prefer the command that replays the same faults, because it has absolute paths and the user's command may not.
     let command = commands.same_faults.as_ref().unwrap_or(&commands.repeat);
     let words = shlex::split(command).ok_or_else(not_a_run)?;
     let position = words.iter().take(3).position(|word| word == "run").ok_or_else(not_a_run)?;
@@ -45,7 +45,8 @@ pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
         case.schedule =
             Some(schedule.map_err(|error| Refusal::wrong(format_args!("{}: {error}", path.display())))?);
         case.chosen.common.schedule = Some(path);
-        // That command spells out these two even if they were defaults, which would keep the reducer from lowering them.
+        // That command includes the client and node counts even if they were defaults. Mark them as generated, so
+        // that the reducer may lower them.
         case.generated.common.concurrency = case.chosen.common.concurrency.take();
         case.generated.common.node_counts = std::mem::take(&mut case.chosen.common.node_counts);
     }

@@ -1,11 +1,15 @@
-//! `--virtual-time`: makes a run in a machine of its own, and finds out whether it repeats.
+//! Implements `--virtual-time`: executes a run under a tracer, and checks that the run is repeatable.
 //!
 //! ```text
 //! harness run ─ starts ─▶ harness-machine ─ traces ─▶ harness-traced ─ starts ─▶ nodes and client programs
 //! ```
 //!
-//! Both are this program, with that word as their argument, and read their [`Orders`] from standard input. The traced one
-//! prints how its run has ended.
+//! The *machine* is the process that traces the run and controls its clock and network. Both the machine and the
+//! traced process are copies of this binary. Each gets its role as its only argument, and reads a [`Request`] from
+//! standard input. The traced process prints the result of the run as JSON.
+//!
+//! A seed should always produce the same history and node logs. To verify this, a run that finds a bug is normally
+//! executed a second time, and the files of the two runs are compared.
 
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -31,36 +35,39 @@ use crate::case::{self, Case, run_command};
 
 const MACHINE: &str = "harness-machine";
 const TRACED: &str = "harness-traced";
-const POLL: Duration = Duration::from_millis(10);
-/// The files that are equal in two runs of a seed.
-const COMPARED: [&str; 2] = ["history.jsonl", "nodes.log"];
-/// Variables that describe a terminal or a login, and so differ between two shells of one user. A name that ends in `_`
-/// stands for all that begin with it. Even a program that only copies its environment runs differently with another one.
-const OF_THE_SHELL: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The files that must be identical in two runs of the same seed.
+const COMPARED_FILES: [&str; 2] = ["history.jsonl", "nodes.log"];
+/// Environment variables that describe a terminal or a login session, and so differ between shells. They are removed,
+/// because even a program that only copies its environment runs differently when the environment changes. A name that
+/// ends in `_` is a prefix, except for `_` itself.
+const SHELL_VARIABLES: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 
-/// The run to make.
+/// The run that the machine and the traced process should execute.
 #[derive(Clone, Serialize, Deserialize)]
-struct Orders {
+struct Request {
     machine: Machine,
     job: Job,
 }
 
-/// How a run has ended. The error says why the tracer could not carry it.
+/// The result of a run. The error explains why the run could not finish under the tracer.
 type Ended = Result<Finished, String>;
 
-/// Makes a run. One that fails is made a second time.
+/// Executes a run in virtual time. Repeats it for `--check`, or if it found a bug and the job asks for a repeat.
 pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
-    refuse_hidden_paths(plan)?;
+    reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
     let job =
         Job { case: case.clone(), out: plan.out.clone(), argv: plan.argv.clone(), ..executor.job.clone() };
-    let orders = Orders { machine: Machine::new(plan, &executor.settings.overrides), job };
+    let request = Request { machine: Machine::new(plan, &executor.settings.overrides), job };
     let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
-    let mut finished = match start_machine(executor, &orders, Stdio::inherit())? {
+
+    // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
+    let mut finished = match start_machine(executor, &request, Stdio::inherit())? {
         Ok(finished) => finished,
         Err(mut why) => {
-            if let Ok(rescued) = Folder::open(orders.machine.rescue_folder())
+            if let Ok(rescued) = Folder::open(request.machine.rescue_folder())
                 && rescued.path().is_dir()
             {
                 save(&case, &rescued)?;
@@ -77,15 +84,17 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     let Some(folder) = finished.outcome.folder.as_deref() else { return Ok(finished) };
     let folder = Folder::open(folder).map_err(broken)?;
     // A node that crashes at startup leaves no history to compare.
-    if !folder.file(COMPARED[0]).exists() {
+    if !folder.file(COMPARED_FILES[0]).exists() {
         save(&case, &folder)?;
         return Ok(finished);
     }
     finished.outcome.checksum = checksum(folder.path()).map_err(broken)?;
 
+    // Before promising that the seed reproduces this run, verify that it does. An interrupted second run proves
+    // nothing.
     let mut repetition = None;
     if executor.job.is_trial || finished.has_found_bug && executor.job.repeats_failures {
-        let repeated = repeat(executor, &orders, &folder)?;
+        let repeated = repeat(executor, &request, &folder)?;
         if !executor.cancel.is_cancelled() {
             repetition = Some(repeated);
         }
@@ -95,7 +104,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     Ok(finished)
 }
 
-fn refuse_hidden_paths(plan: &Plan) -> Result<(), Failure> {
+/// Rejects paths under [`FILES`]. The machine has its own copy of that directory, which hides the real one.
+fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
         Some(path) => {
@@ -111,33 +121,36 @@ fn broken(why: impl std::fmt::Display) -> Failure {
     Failure::new(format_args!("virtual time: {why}"), false)
 }
 
-fn start_machine(executor: &Executor, orders: &Orders, progress: Stdio) -> Result<Ended, Failure> {
+/// Executes the request in a new machine process, and waits for the result.
+fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE);
-    for (name, _) in env::vars_os().filter(|(name, _)| is_of_the_shell(&name.to_string_lossy())) {
+    for (name, _) in env::vars_os().filter(|(name, _)| is_shell_variable(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-    // The machine ends when its input does. Ctrl-C reaches only this process, which passes it on in that way.
+    // The machine exits when its standard input closes. It has its own process group, so Ctrl-C reaches only this
+    // process, which then closes the pipe.
     command
         .stdin(Stdio::piped())
         .stdout(output.try_clone().map_err(broken)?)
         .stderr(progress)
         .process_group(0);
-    let orders = serde_json::to_string(orders).map_err(broken)?;
+    let request = serde_json::to_string(request).map_err(broken)?;
     let mut machine = command.spawn().map_err(broken)?;
     let mut input = machine.stdin.take();
     if let Some(input) = &mut input {
-        // If the machine has ended already, its output says why.
-        let _ = writeln!(input, "{orders}");
+        // If the machine has already exited, its output explains why.
+        let _ = writeln!(input, "{request}");
     }
     while machine.try_wait().map_err(broken)?.is_none() {
         input.take_if(|_| executor.cancel.is_cancelled());
-        thread::sleep(POLL);
+        thread::sleep(POLL_INTERVAL);
     }
 
     let mut text = String::new();
     output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(broken)?;
+    // The machine prints its result as JSON. Missing output is an error, unless the user interrupted the run.
     match serde_json::from_str::<Result<Ended, Failure>>(&text) {
         Ok(ended) => ended,
         Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
@@ -145,29 +158,34 @@ fn start_machine(executor: &Executor, orders: &Orders, progress: Stdio) -> Resul
     }
 }
 
-fn is_of_the_shell(variable: &str) -> bool {
+fn is_shell_variable(variable: &str) -> bool {
     let is_prefix = |name: &str| name.len() > 1 && name.ends_with('_');
-    OF_THE_SHELL.split(' ').any(|name| name == variable || is_prefix(name) && variable.starts_with(name))
+    SHELL_VARIABLES.split(' ').any(|name| name == variable || is_prefix(name) && variable.starts_with(name))
 }
 
 fn checksum(folder: &Path) -> io::Result<u32> {
-    COMPARED.iter().try_fold(0, |sum, name| Ok(crc32c::crc32c_append(sum, &fs::read(folder.join(name))?)))
+    COMPARED_FILES
+        .iter()
+        .try_fold(0, |sum, name| Ok(crc32c::crc32c_append(sum, &fs::read(folder.join(name))?)))
 }
 
-/// Whether a second run was the same. The error says where the two first differ.
+/// `Ok` if the second run was identical to the first. The error describes the first difference.
 type Repetition = Result<(), String>;
 
-/// Makes the run of this folder again. The second one is kept there only if it differs.
-fn repeat(executor: &Executor, orders: &Orders, folder: &Folder) -> Result<Repetition, Failure> {
+/// Runs the request again, and compares the files with those in `folder`. The second run is kept only if it differs.
+fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
-    let machine = orders.machine.rescuing_to(out.clone());
-    let again = Orders { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..orders.job.clone() } };
+    let machine = request.machine.rescuing_to(out.clone());
+    let again =
+        Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, &again, Stdio::null())? {
         Ok(Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }) => folder,
         Ok(second) => return Ok(Err(second.reason)),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
-    for name in COMPARED {
+
+    // Report the first line that differs, because later differences usually follow from it.
+    for name in COMPARED_FILES {
         let [one, other] =
             [folder.path(), &second].map(|folder| fs::read(folder.join(name)).unwrap_or_default());
         let [one, other] = [&one, &other].map(|bytes| String::from_utf8_lossy(bytes));
@@ -188,7 +206,7 @@ fn repeat(executor: &Executor, orders: &Orders, folder: &Folder) -> Result<Repet
     Ok(Ok(()))
 }
 
-/// Adds the checksum and the repetition to each form of the report.
+/// Adds the checksum and the result of the second run to the text output, the findings and `results.json`.
 fn describe(
     finished: &mut Finished,
     executor: &Executor,
@@ -204,12 +222,14 @@ fn describe(
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
     let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
+    // `--check` must report whether the system is repeatable. A normal run only shows its checksum, and notes if that
+    // differs from the checksum in the replayed case.
     let mut lines = Lines::default();
     let mut notes = Vec::new();
     if executor.job.is_trial {
         lines.add(format_args!("virtual time: {summary}"));
-        let of_run = finished.object["notes"].as_array().into_iter().flatten();
-        of_run.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
+        let run_notes = finished.object["notes"].as_array().into_iter().flatten();
+        run_notes.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
@@ -221,12 +241,15 @@ fn describe(
         lines.add(format_args!("virtual time: checksum {checksum}"));
         finished.text.insert_str(0, &lines.to_string());
     }
+
+    // Tell the reader of each finding whether the second run reproduced it.
     let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
     let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
     for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {
         text.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }
 
+    // The traced process wrote `results.json` before any of this was known, so write the file again.
     finished.object["virtual_time"] = json!({
         "checksum": checksum,
         "repeated": repetition.map(Result::is_ok),
@@ -238,7 +261,7 @@ fn describe(
     folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)
 }
 
-/// The side of the machine, or of the traced run, if these arguments ask for one.
+/// Acts as the machine or the traced process if the arguments name one of those roles. Otherwise returns `None`.
 pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     let ended = match words {
         [_, role] if role == MACHINE => match run_machine() {
@@ -247,22 +270,22 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
             Ok(Some(why)) => Ok(Err(why)),
             Err(failure) => Err(failure),
         },
-        [_, role] if role == TRACED => read_orders().and_then(|(orders, _)| run_traced(orders.job)),
+        [_, role] if role == TRACED => read_request().and_then(|(request, _)| run_traced(request.job)),
         _ => return None,
     };
     Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
 }
 
-/// Returns the orders of this process, and the line that they came in.
-fn read_orders() -> Result<(Orders, String), Failure> {
+/// Reads the request from standard input. Also returns the raw line, so that the machine can forward it.
+fn read_request() -> Result<(Request, String), Failure> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(broken)?;
     Ok((serde_json::from_str(&line).map_err(broken)?, line))
 }
 
 fn run_machine() -> Result<Option<String>, Failure> {
-    let (orders, line) = read_orders()?;
-    orders.machine.run_with_input(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
+    let (request, line) = read_request()?;
+    request.machine.run_with_input(&[TRACED.to_owned()], line.as_bytes()).map_err(broken)
 }
 
 fn run_traced(job: Job) -> Result<Ended, Failure> {
@@ -276,7 +299,7 @@ fn run_traced(job: Job) -> Result<Ended, Failure> {
         executor.execute_here(&plan, Arc::new(Screen::new(plan.time_limit)))
     });
     match ended.map_err(broken)? {
-        // The tracer may be the reason why a system does not start.
+        // The tracer may be the reason why the system failed to start, so don't blame the system.
         Err(failure) if failure.is_of_system => Ok(Err(failure.why)),
         ended => ended.map(Ok),
     }

@@ -1,8 +1,15 @@
-//! `harness search` and `harness reduce`: many short runs of real processes, and the smallest run that shows a finding.
+//! `harness search` and `harness reduce`: look for bugs in many short runs of real processes, and reduce each finding
+//! to a small run that still shows it.
 //!
-//! A [`Mix`] generates a case from each seed. Each case runs in a [process] of its own, as soon as the machine
-//! [has room](admission). A finding is then [reduced](reduce), and gets a [report](bug_report), unless it is
-//! [known] already. Its [variations] measure how often it fails.
+//! A search has three steps:
+//!
+//! 1. A [`Mix`] generates a case from each seed.
+//! 2. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
+//! 3. Each finding that isn't already [known] is [reduced](reduce) and gets a [bug report](bug_report). Running
+//!    [variations] of its case measures how often it fails.
+//!
+//! Real processes are not deterministic. Unless the search uses virtual time, a seed repeats the case but not its
+//! timing.
 
 mod admission;
 mod bug_report;
@@ -52,20 +59,23 @@ use crate::case::{Case, run_command};
 use crate::plan::Settings;
 use crate::run::{Failure, Job};
 
-/// How many seeds a search has without `--seeds`. Its budget ends first.
-const SEEDS: u64 = 1_000_000_000;
-/// Fewer valid runs than these say too little about a system.
+/// The number of seeds when `--seeds` is not given. It is large enough that the time budget always runs out first.
+const DEFAULT_SEED_COUNT: u64 = 1_000_000_000;
+/// The minimum number of valid runs for a valid verdict. Fewer runs say too little about a system.
 const MIN_VALID_RUNS: u64 = 5;
-/// Runs mostly wait, so several fit on a core.
+/// The default number of concurrent runs per core. A run spends most of its time waiting, so several can share a
+/// core.
 const RUNS_PER_CORE: usize = 4;
-/// If so many runs fail to start before any has a result, the system or the flags are wrong.
+/// The search aborts after this many errors if no run has produced a result, because the system or a flag must be
+/// wrong.
 const MAX_EARLY_ERRORS: u64 = 3;
-/// How many runs of a finding are tried until one fails again.
+/// The maximum number of runs per finding that the reducer tries to reproduce.
 const MAX_REDUCED_RUNS: usize = 3;
-/// How many inconclusive runs keep their directory. A few are enough to see why they tested nothing.
+/// The maximum number of inconclusive runs whose directories are kept. A few are enough to see why they tested
+/// nothing.
 const MAX_KEPT_INCONCLUSIVE_RUNS: u64 = 5;
 
-/// The generated cases of a search, as an engine.
+/// The state of a search. It implements [`Engine`] by running the generated case for each seed.
 struct Search<'a> {
     mix: &'a Mix,
     launcher: &'a Launcher,
@@ -79,12 +89,13 @@ struct Search<'a> {
     /// The value of `--keep`.
     keep: KeepArg,
     inconclusive_runs: AtomicU64,
-    /// Ends the runs in progress.
+    /// Set to true to stop the runs in progress.
     is_over: AtomicBool,
 }
 
 /// Runs `harness search`.
 pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, Refusal> {
+    // Validate the flags first, so that a mistake is reported before any run starts.
     let RunArgs { destination, part, flags, .. } = &args.run;
     if args.run.check || args.run.replay.is_some() {
         return Err(Refusal::wrong("--check and --replay belong to `harness run`"));
@@ -102,14 +113,15 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     mix.stops_at_violation = known.is_empty();
     use_threads(args.threads, mix.settings())?;
 
-    // Parts must agree on their seeds. Any other search should try new ones each time.
+    // All parts of a split search must use the same seed range. Other searches start at a random seed by default, so
+    // that each one tries new cases.
     let given = args.run.seeds.as_deref().map(seeds).transpose()?;
-    let part = part.part(given.as_ref().unwrap_or(&(0..SEEDS)))?;
+    let part = part.part(given.as_ref().unwrap_or(&(0..DEFAULT_SEED_COUNT)))?;
     let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
-    let seeds = given.clone().unwrap_or(first..first.saturating_add(SEEDS));
+    let seeds = given.clone().unwrap_or(first..first.saturating_add(DEFAULT_SEED_COUNT));
     let definition =
         mix.definition(seeds.clone(), budget, &args.ignore, &known, rule_for(&mix)).within(budget);
-    // The series creates the directory of a part itself.
+    // With `--part`, the series creates the directory itself.
     let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
     let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
     let mut series = Series::open(out, definition, part)?;
@@ -140,7 +152,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     }
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
-    // The findings before an error are reported.
+    // An error must not hide the findings that came before it. Report only the error if there are none.
     let summary = series.summary_saved_in(&directory);
     let error = match ended {
         Err(error) if summary.totals().failures.is_empty() => {
@@ -168,7 +180,7 @@ fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal>
 
 fn default_threads(settings: &Settings) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    // A run with its own clock never waits.
+    // A run in virtual time never idles, so it needs a whole core.
     let usual = if settings.place.has_own_clock() { cores } else { cores * RUNS_PER_CORE };
     usual.min(threads::MOST)
 }
@@ -177,13 +189,14 @@ fn rule_for(mix: &Mix) -> Rule {
     let mut rule = Rule::default();
     rule.min_valid_runs = MIN_VALID_RUNS;
     if !mix.listed_faults().is_empty() {
-        // Each of them must take effect, and few searches of real processes reach the usual number of runs.
+        // Require every listed fault to take effect, even in a short search. The default threshold is too high,
+        // because few searches of real processes reach that many runs.
         rule.enough_runs = 1;
     }
     rule
 }
 
-/// Returns the command that makes the same runs again, from any working directory.
+/// Returns a command that repeats this search from any working directory.
 fn command(case: &Case, args: &SearchArgs, seeds_flag: &str) -> String {
     let mut case = case.with_absolute_paths();
     case.chosen.seed = None;
@@ -206,7 +219,7 @@ fn announcement(mix: &Mix, budget: Duration, seeds: &Range<u64>) -> String {
 }
 
 impl Search<'_> {
-    /// Makes the runs of a series.
+    /// Runs the remaining seeds of the series, until the search runs out of time or has a reason to stop early.
     fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
         let mut has_finding = false;
         let mut errors = Vec::new();
@@ -217,11 +230,14 @@ impl Search<'_> {
                     novelty.add(&outcome.coverage, line_kinds);
                     has_finding |= outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
                 }
-                // One of its faults may still be active.
+                // A fault from the failed run may still be active on the external cluster, so it isn't safe to
+                // continue.
                 Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(&failure)),
                 Ended::Failure(failure) => errors.push(failure),
                 Ended::Interrupted | Ended::NotStarted => {}
             }
+
+            // If the first few runs all end in errors, the setup is probably wrong and more runs won't help.
             let is_hopeless = novelty.runs == 0 && errors.len() as u64 >= MAX_EARLY_ERRORS;
             if is_hopeless && !has_earlier_results {
                 return Err(self.abort(&errors[0]));
@@ -229,6 +245,8 @@ impl Search<'_> {
             let has_enough = self.fails_fast && has_finding;
             Ok(if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
+
+        // A search in which no run produced a result has no verdict, so report the first error.
         match errors.first() {
             Some(first) if novelty.runs == 0 && !has_earlier_results => Err(first.refusal()),
             _ => Ok(()),
@@ -244,7 +262,7 @@ impl Search<'_> {
         is_interrupted() || self.is_over.load(Ordering::Relaxed)
     }
 
-    /// True if the directory of a run is worth its space.
+    /// True if the run's directory should be kept. Each inconclusive run that is kept counts toward the limit.
     fn is_worth_keeping(&self, outcome: &Outcome) -> bool {
         match &outcome.finding {
             _ if self.keep == KeepArg::Always => true,
@@ -274,6 +292,8 @@ impl Search<'_> {
             if minimized || is_interrupted() {
                 continue;
             }
+
+            // Start with the smallest run that showed the finding.
             let run = if series.is_part() { series.out().join(folder) } else { folder };
             let report = series.out().join(format!("finding-{number}"));
             let reduce = |seed, folder: &Path| {
@@ -286,9 +306,10 @@ impl Search<'_> {
             };
             let mut reduction = reduce(seed, &run)?;
 
-            // That run may have needed luck that another one did not.
+            // If that run didn't fail again, it may have depended on lucky timing. Try other runs with the same
+            // finding.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
-                Some((*other, folder_of(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
+                Some((*other, run_directory(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
             });
             for (other, folder) in others.take(MAX_REDUCED_RUNS - 1) {
                 if reduction.has_failed_again() || is_interrupted() {
@@ -309,18 +330,20 @@ impl Search<'_> {
 }
 
 impl Engine for Search<'_> {
-    /// How the run has ended, and the kinds of line in its logs.
+    /// The result of the run, and the kinds of line that appeared in its logs.
     type Run = (Ended, BTreeSet<String>);
 
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
+        // Wait until the machine has capacity for another run. The search may end in the meantime.
         let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
         let Some(_ticket) = self.admission.admit(seed, &is_too_late) else {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
-        let folder = folder_of(out, seed);
+        let folder = run_directory(out, seed);
         let job = Job::new(self.mix.case(seed)?, folder.clone(), self.keep);
         let mut ended = self.launcher.run(job, &|| self.must_stop())?;
 
+        // Filter out known and ignored findings, and then decide whether the run's files are worth keeping.
         let mut is_kept = self.keep == KeepArg::Always;
         let mut kinds = BTreeSet::new();
         match &mut ended {
@@ -336,12 +359,12 @@ impl Engine for Search<'_> {
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }
-            // `harness heal` needs the folder.
+            // Keep the directory, because `harness heal` needs it to undo any faults that the run left behind.
             Ended::Failure(_) => is_kept = true,
             Ended::Interrupted | Ended::NotStarted => {}
         }
         if !is_kept {
-            // What cannot be removed only takes space.
+            // Ignore errors, because a leftover directory only wastes space.
             drop(fs::remove_dir_all(folder));
         }
         Ok((ended, kinds))
@@ -352,7 +375,8 @@ impl Engine for Search<'_> {
         match ended {
             Ended::Outcome(finished) => outcome = with_listed_faults(finished, self.mix),
             Ended::NotStarted => return None,
-            // Results count in the order of the seeds, so this run must not hide the finding of a later one.
+            // Results are counted in seed order, and `None` would end the series. Count this run as inconclusive, so
+            // that findings from later seeds are still reported.
             Ended::Interrupted => {
                 outcome.set_findings([Finding::new(
                     Kind::Inconclusive,
@@ -360,6 +384,7 @@ impl Engine for Search<'_> {
                     "the run was interrupted",
                 )]);
             }
+            // A generated case that is rejected tests nothing. Any other error might hide a violation.
             Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
                 if *is_users || *is_rejected_setting =>
             {
@@ -382,15 +407,16 @@ impl Engine for Search<'_> {
     }
 }
 
-/// A run takes only a few of the listed faults. The series must also report those that no run has drawn.
+/// Marks every fault listed in `--nemesis` as requested. Each run samples only a few of them, and the series must
+/// also report a fault that no run sampled.
 fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());
     outcome
 }
 
-/// The output folder of the run with this seed.
-fn folder_of(out: &Path, seed: u64) -> PathBuf {
+/// Returns the output directory of the run with this seed.
+fn run_directory(out: &Path, seed: u64) -> PathBuf {
     out.join(format!("seed-{seed}"))
 }
 
