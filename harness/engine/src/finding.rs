@@ -1,4 +1,8 @@
-//! What one run has shown, in the same terms for all engines.
+//! The result of a single run, in a form that all engines share.
+//!
+//! Every run produces an [`Outcome`]. A run that is not valid has at least one [`Finding`], which describes a
+//! violation or explains why the verdict is unknown. Findings from different runs are grouped by signature, so a bug
+//! that appears in a hundred runs is reported once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -17,16 +21,16 @@ use crate::verdict::Verdict;
 pub struct Finding {
     /// The kind of problem.
     pub kind: Kind,
-    /// A few words without any detail of the run, such as `history: G1c`. Findings with one signature form a group.
+    /// A short name without run-specific details, such as `history: G1c`. Findings are grouped by signature.
     pub signature: String,
-    /// What happened, for people.
+    /// A human-readable description of what happened.
     pub sentence: String,
-    /// The ops and faults that show it, as text. It may be empty.
+    /// The operations and faults that demonstrate the problem, as text. May be empty.
     pub evidence: String,
     /// The signatures that earlier releases gave this finding. `--ignore` still accepts them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_signatures: Vec<String>,
-    /// When the problem was noticed, in milliseconds on the clock of the history.
+    /// The time at which the problem was detected, in milliseconds on the history's clock.
     #[serde(default)]
     pub at_millis: Option<u64>,
     /// The nodes involved.
@@ -38,22 +42,22 @@ pub struct Finding {
     /// The faults that may have caused the problem, such as `kill n1`.
     #[serde(default)]
     pub faults: Vec<String>,
-    /// True if only a missed deadline shows the problem, so that an overloaded machine could explain it.
+    /// True if the only evidence is a missed deadline, which an overloaded machine could also cause.
     #[serde(default)]
     pub is_timeout: bool,
-    /// The account for summaries, if it differs from the signature and the sentence. See [`Finding::synopsis`].
+    /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
 }
 
-/// The sort of a [`Finding`].
+/// The category of a [`Finding`], which determines its verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Kind {
-    /// Clients got answers that no correct system gives.
+    /// Clients saw results that a correct system could not have returned.
     History,
-    /// A rule about the nodes or their data was broken.
+    /// An invariant of the nodes or their data was violated.
     Invariant,
     /// A node crashed.
     Crash,
@@ -68,7 +72,7 @@ pub enum Kind {
 }
 
 impl Finding {
-    /// A finding without evidence.
+    /// Creates a finding that has no evidence yet.
     pub fn new(kind: Kind, signature: impl Into<String>, sentence: impl Into<String>) -> Finding {
         Finding {
             kind,
@@ -85,7 +89,7 @@ impl Finding {
         }
     }
 
-    /// Returns the account that a summary gives of this finding.
+    /// Returns the description of this finding that summaries show.
     pub fn synopsis(&self) -> Synopsis {
         if let Some(synopsis) = &self.synopsis {
             return synopsis.clone();
@@ -101,7 +105,7 @@ impl Finding {
         iter::once(&self.signature).chain(&self.former_signatures).any(|name| name.contains(pattern))
     }
 
-    /// The verdict on a run with this finding.
+    /// Returns the verdict that this finding implies for its run.
     pub fn verdict(&self) -> Verdict {
         match self.kind {
             Kind::History | Kind::Invariant | Kind::Crash | Kind::Restart | Kind::Liveness => {
@@ -112,52 +116,53 @@ impl Finding {
     }
 }
 
-/// The result of one run. An engine fills in what it knows.
+/// The result of one run. An engine leaves the fields that don't apply to it at their defaults.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcome {
     /// The seed of the run.
     pub seed: u64,
-    /// The most serious finding, which decides the verdict. None if the run is valid.
+    /// The most serious finding, which decides the verdict. `None` if the run is valid.
     pub finding: Option<Finding>,
     /// The remaining findings. [`Outcome::set_findings`] fills both fields.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The known findings that the run was compared with, by their directory. They are not among its findings.
+    /// The known findings that the run was compared with, keyed by their directory. A finding that matches one of
+    /// them is recorded here instead of in `finding` or `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
-    /// The number of ops of its clients.
+    /// The number of client operations.
     pub ops: u64,
     /// The number of faults that were injected.
     pub faults: u64,
-    /// The kinds of fault that were requested. The coverage also has those that were only possible.
+    /// The kinds of fault that were requested. `coverage` also lists kinds that were possible but not requested.
     pub requested_faults: BTreeSet<String>,
-    /// What the run has tried.
+    /// The faults and situations that the run exercised.
     pub coverage: Coverage,
-    /// Further counts that a series adds up, and that are no part of its coverage.
+    /// Additional counters that are summed over a series, but are not part of the coverage.
     pub situations: BTreeMap<String, u64>,
-    /// What users must hear of even if the series is valid: a sentence for each signature.
+    /// Messages to show even if the series is valid. Each key is a signature, and its value is the message.
     pub notes: BTreeMap<String, String>,
-    /// A checksum of all that happened, if the run repeats exactly.
+    /// A checksum of the run's events. Only meaningful for a deterministic run.
     pub checksum: u32,
     /// The command that repeats the run. Only a run with a finding needs it.
     pub repeat: String,
-    /// The folder with the files of the run, if it has one.
+    /// The directory that holds the run's files, if there is one.
     pub folder: Option<PathBuf>,
 }
 
-/// A finding that the user knows already, and the runs that had it.
+/// A finding that the user already knows about, and the runs in which it occurred.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Known {
-    /// Its signature.
+    /// The signature of the finding.
     pub name: String,
-    /// The seeds of the runs that had it.
+    /// The seeds of the runs in which the finding occurred.
     pub seeds: BTreeSet<u64>,
 }
 
 impl Outcome {
-    /// True if the run has failed, but only with known findings.
+    /// True if the run failed, but all of its findings were already known.
     pub fn has_only_known_findings(&self) -> bool {
         self.finding.is_none() && self.known.values().any(|known| !known.seeds.is_empty())
     }
@@ -167,7 +172,7 @@ impl Outcome {
         self.finding.iter().chain(&self.other_findings)
     }
 
-    /// Replaces the findings. Of several with the same signature, only the first is kept.
+    /// Replaces the findings, and sorts them by severity. If several have the same signature, only the first is kept.
     pub fn set_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
         let mut findings = findings.into_iter().unique_by(|finding| finding.signature.clone()).collect_vec();
         // The sort is stable, so findings that are equally serious stay in the engine's order.

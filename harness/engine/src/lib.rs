@@ -1,11 +1,16 @@
-//! What all engines share. Real processes, the simulator, node programs and `crash` each have their own scheduler; what
-//! follows a run exists only here. Flags and output are in the crate `frontend`.
+//! The result handling that all engines share.
 //!
-//! - A run has an [`Outcome`], with its [`Coverage`]. Unless it is valid, it also has one [`Finding`] or more.
-//! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns these into one [`Verdict`].
-//! - A [`Crash`] is named from the output and the exit status of a process.
-//! - The [`Reducer`] makes a failed case smaller.
-//! - A run keeps its files in a [`Folder`].
+//! An *engine* is a way to execute a test: real processes, the simulator, Maelstrom node programs or `harness crash`.
+//! Each engine schedules its own runs, but they all use this crate to evaluate the results. A verdict therefore means
+//! the same thing everywhere. Flags and output are in the `frontend` crate.
+//!
+//! - Each run produces an [`Outcome`], which includes its [`Coverage`]. A run that is not valid has at least one
+//!   [`Finding`].
+//! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into a
+//!   [`Verdict`].
+//! - [`Crash`] identifies a crash from the output and the exit status of a process.
+//! - The [`Reducer`] makes a failing case smaller.
+//! - [`Folder`] is the directory that holds the files of a run.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,8 +1,12 @@
-//! Makes a failed case smaller: tries a smaller one, and keeps it if it fails in the same way.
+//! Reduces a failing case to a smaller case that fails in the same way.
 //!
-//! An engine knows what can be left out of its cases, and offers candidates. The reducer runs them, keeps the smallest
-//! case so far, and counts the budget. Leaving something out changes later random choices, and real runs never repeat.
-//! So a candidate can get several tries. The first try that fails counts, whichever thread is fastest.
+//! Each engine knows what can be removed from its cases, and proposes smaller candidates. The reducer runs each
+//! candidate, keeps it if it still fails, and stops when the budget is spent. A case is kept only after it has been
+//! seen to fail, so the result is always a real failure. It is not necessarily the smallest one possible.
+//!
+//! A candidate can pass by chance: removing something changes later random choices, and runs of real processes never
+//! repeat exactly. A candidate may therefore get several tries. If more than one fails, the reducer keeps the try
+//! with the lowest number, so the result doesn't depend on which thread finishes first.
 
 use std::ops::ControlFlow;
 
@@ -10,42 +14,44 @@ use delta_debugging::minimise;
 
 use crate::seeds::run_seeds;
 
-/// An engine with one failure that is to be kept.
+/// An engine, together with the failure that reduction must preserve.
 pub trait Reducible: Sync {
-    /// All that determines a run.
+    /// The complete input of a run.
     type Case: Clone + Send + Sync;
-    /// What a run has shown.
+    /// The result of a run.
     type Run: Send;
-    /// A failure of the harness or the machine. It ends the search.
+    /// A failure of the harness or the machine, which stops the reduction.
     type Error: Send;
 
     /// Runs a case.
     fn run(&self, case: &Self::Case) -> Result<Self::Run, Self::Error>;
 
-    /// Whether this run has the failure.
+    /// True if this run shows the failure that is being reduced.
     fn fails_alike(&self, run: &Self::Run) -> bool;
 
-    /// What this run takes from the budget. A count of work, unlike a time, gives the same result on any machine.
+    /// Returns the amount to charge to the budget for this run. Counting work instead of time gives the same result
+    /// on any machine.
     fn cost(&self, run: &Self::Run) -> u64;
 
-    /// Whether the search was interrupted.
+    /// True if the reduction was interrupted.
     fn is_stopped(&self) -> bool;
 
-    /// Prepares a case for the try with this number, from 0. An engine whose runs repeat exactly adds it to the seed.
+    /// Varies a case for the given try, counting from 0. A deterministic engine adds the number to the seed, because
+    /// every try would otherwise be identical.
     fn vary(&self, _case: &mut Self::Case, _try_number: u64) {}
 
-    /// How many tries may run at a time.
+    /// The number of tries that may run concurrently.
     fn threads(&self) -> usize {
         1
     }
 }
 
-/// The state of the search for a smaller case.
+/// The state of a reduction in progress.
 pub struct Reducer<'a, E: Reducible> {
     engine: &'a E,
     /// The smallest case so far.
     case: E::Case,
-    /// Its run, once it has failed.
+    /// The failing run of `case`. It is `None` only until `start` has reproduced the failure.
     run: Option<E::Run>,
     budget: u64,
     spent: u64,
@@ -54,8 +60,9 @@ pub struct Reducer<'a, E: Reducible> {
 }
 
 impl<'a, E: Reducible> Reducer<'a, E> {
-    /// Repeats a failed case. None if it does not fail again in so many tries. `progress` is called with each case that
-    /// fails, and with the work so far.
+    /// Starts a reduction by reproducing the failure. Returns `None` if the case passes in all `tries`.
+    ///
+    /// `progress` is called with each case that is kept, and with the budget spent so far.
     pub fn start(
         engine: &'a E,
         case: E::Case,
@@ -68,33 +75,35 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         reducer.error.take().map_or(Ok(has_failed.then_some(reducer)), Err)
     }
 
-    /// The smallest case so far.
+    /// Returns the smallest failing case so far.
     pub fn case(&self) -> &E::Case {
         &self.case
     }
 
-    /// The run of that case.
+    /// Returns the failing run of the smallest case.
     pub fn run(&self) -> &E::Run {
         self.run.as_ref().expect("`start` has seen it fail")
     }
 
-    /// The work so far.
+    /// Returns the amount of the budget that has been spent.
     pub fn spent(&self) -> u64 {
         self.spent
     }
 
-    /// Whether no more candidates are tried: the budget is spent, the search was interrupted, or the engine has failed.
+    /// True if the reduction is over, because the budget is spent, it was interrupted, or the engine returned an
+    /// error.
     pub fn is_done(&self) -> bool {
         self.spent > self.budget || self.error.is_some() || self.engine.is_stopped()
     }
 
-    /// The smallest case and its run.
+    /// Returns the smallest case and its run, or the engine's error if there was one.
     pub fn finish(self) -> Result<(E::Case, E::Run), E::Error> {
         let run = self.run.expect("`start` has seen it fail");
         self.error.map_or(Ok((self.case, run)), Err)
     }
 
-    /// Tries a change of the smallest case. Keeps it, and returns true, if one of the tries fails alike.
+    /// Applies `change` to a copy of the smallest case, and runs the copy up to `tries` times. If a try fails in the
+    /// same way, keeps the copy and returns true.
     pub fn attempt(&mut self, tries: u64, change: impl FnOnce(&mut E::Case)) -> bool {
         let mut candidate = self.case.clone();
         change(&mut candidate);
@@ -106,7 +115,7 @@ impl<'a, E: Reducible> Reducer<'a, E> {
             (case, run)
         };
 
-        // If a candidate fails at all, it mostly does so at once. So the first try runs alone.
+        // A candidate that fails usually does so on the first try. Run that try alone to avoid wasting parallel runs.
         for batch in [0..1, 1..tries] {
             if self.is_done() {
                 break;
@@ -119,7 +128,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         false
     }
 
-    /// Breaks with true if the case is kept, and with false if the search is over.
+    /// Processes the result of one try. Breaks with true if the case is kept, and with false if the reduction is
+    /// over.
     fn take(&mut self, case: E::Case, run: Result<E::Run, E::Error>) -> ControlFlow<bool> {
         let run = match run {
             Ok(_) if self.is_done() => return ControlFlow::Break(false),
@@ -139,8 +149,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         ControlFlow::Break(true)
     }
 
-    /// Leaves out as many of these items as the failure allows, by delta debugging. `keep` limits a case to some of
-    /// them. `tries` may depend on the smallest run so far.
+    /// Removes as many of `items` as possible by delta debugging. `keep` restricts a case to a subset of the items.
+    /// `tries` computes the number of tries per candidate from the smallest failing run so far.
     pub fn drop_items<T: Clone>(
         &mut self,
         items: &[T],
@@ -150,8 +160,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         minimise(items, &mut |kept| self.attempt(tries(self.run()), |case| keep(case, kept)));
     }
 
-    /// Moves a number from `failing`, which the smallest case has, towards `passing`, until the two are at most
-    /// `precision` apart. Each value gets one try.
+    /// Reduces a numeric parameter by binary search. `failing` is its value in the smallest case, and `passing` is a
+    /// value that is assumed to pass. Stops when the two are at most `precision` apart. Each value gets one try.
     pub fn bisect(
         &mut self,
         mut failing: u64,

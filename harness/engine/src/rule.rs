@@ -1,15 +1,18 @@
-//! The only rule by which many runs make one verdict.
+//! The rule that combines the results of many runs into one verdict. All engines use it.
 //!
-//! One invalid run makes a series *invalid*. Otherwise *valid* must be earned, and the series is *unknown* if
+//! A single invalid run makes the series *invalid*. But finding no violation is not enough for *valid*, because the
+//! runs may have tested too little. The series is *unknown* in any of these cases:
 //!
-//! - a run is undecided, since it may hide a violation;
-//! - most runs are inconclusive, or too few are valid;
-//! - no requested fault ever took effect, or after enough runs, one requested kind never did;
-//! - some of its seeds have not run.
+//! - A run is undecided, so it may hide a violation.
+//! - Most runs are inconclusive, or too few are valid.
+//! - None of the requested faults ever took effect.
+//! - The series has at least [`Rule::enough_runs`] runs, and one requested kind of fault never took effect.
+//! - Some seeds have not run.
 //!
-//! A run whose findings are all known is no failure, and with such a run no minimum of valid runs applies.
+//! A run whose findings are all already known doesn't count as a failure. It also waives the minimum number of valid
+//! runs, because it shows that the series can find bugs.
 //!
-//! The rule reads only [`Totals`], so a series has the same verdict however its seeds were divided.
+//! The rule reads only [`Totals`], so the verdict doesn't depend on how the seeds were split into parts.
 
 use std::{fmt, iter};
 
@@ -24,13 +27,14 @@ pub const ENOUGH_RUNS: u64 = 100;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Rule {
-    /// Whether the requested faults must take effect at all.
+    /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,
-    /// From this many runs on, each requested kind must have taken effect, and not just one of them.
+    /// The number of runs after which every requested kind of fault must have taken effect. In a shorter series, one
+    /// kind is enough.
     pub enough_runs: u64,
-    /// Whether a single inconclusive run makes the series unknown.
+    /// True if a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
-    /// How many runs of the whole series must be valid.
+    /// The minimum number of valid runs in the whole series.
     pub min_valid_runs: u64,
 }
 
@@ -40,36 +44,36 @@ impl Default for Rule {
     }
 }
 
-/// Why a series is not valid although each of its runs may be.
+/// A reason why the verdict of a series is unknown, even though no run found a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Doubt {
     /// This kind of fault was requested, and never took effect.
     NoEffect(String),
-    /// Most runs prove nothing.
+    /// Most runs were inconclusive, which means that they could not have detected a violation.
     #[non_exhaustive]
     Inconclusive {
-        /// How many prove nothing.
+        /// The number of inconclusive runs.
         runs: u64,
-        /// The number of all runs.
+        /// The total number of runs.
         of: u64,
-        /// The reason of the first one.
+        /// The reason why the first of these runs was inconclusive.
         why: Option<String>,
     },
     /// Too few runs were valid.
     #[non_exhaustive]
     TooFewRuns {
-        /// How many were.
+        /// The number of valid runs.
         valid: u64,
-        /// How many are needed.
+        /// The required number of valid runs.
         needed: u64,
     },
-    /// Some seeds have not run, or their results cannot be used, as this sentence says.
+    /// Some seeds have not run, or their results can't be used. The string explains why.
     Incomplete(String),
 }
 
 impl Rule {
-    /// What one run adds to the totals of its series.
+    /// Converts the outcome of one run into totals that can be added to the totals of its series.
     pub fn count(&self, outcome: Outcome) -> Totals {
         let known_runs = outcome.has_only_known_findings().into();
         let Outcome {
@@ -87,8 +91,10 @@ impl Rule {
             repeat,
             folder,
         } = outcome;
+
+        // Every run contributes its counters, whatever its verdict.
         let tally = |(name, times): (&str, u64)| (name.to_owned(), Tally::of_run(times));
-        let of_engine = situations.iter().map(|(name, times)| (name.as_str(), *times));
+        let engine_situations = situations.iter().map(|(name, times)| (name.as_str(), *times));
         let note = |(signature, sentence)| (signature, Note { runs: 1, seed, sentence });
         let mut totals = Totals {
             runs: 1,
@@ -96,7 +102,7 @@ impl Rule {
             ops,
             checksum,
             faults: requested_faults.iter().map(|kind| tally((kind, coverage.effective(kind)))).collect(),
-            situations: of_engine.chain(coverage.situations()).map(tally).collect(),
+            situations: engine_situations.chain(coverage.situations()).map(tally).collect(),
             coverage,
             notes: notes.into_iter().map(note).collect(),
             known,
@@ -104,13 +110,17 @@ impl Rule {
             ..Totals::default()
         };
         let Some(first) = finding else { return totals };
+
+        // By default, an inconclusive run joins no group of findings. Keep its reason in case most runs are
+        // inconclusive.
         if first.kind == Kind::Inconclusive && !self.requires_every_run {
             let hint = first.synopsis.and_then(|synopsis| synopsis.hint);
             totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat, hint });
             return totals;
         }
 
-        // A run joins the group of each of its findings, but it has only one verdict: an invalid run isn't also unknown.
+        // A run joins one group per finding, but it has only one verdict. Skip the findings with a different verdict,
+        // so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
         let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
@@ -132,14 +142,18 @@ impl Rule {
         totals
     }
 
-    /// What these runs lack. Faults count only for a whole series: what one part has not tested, another may have.
+    /// Returns the reasons why these runs are not enough for a valid verdict.
+    ///
+    /// `is_whole` is false for one part of a split series. Fault coverage and the minimum number of runs are then not
+    /// checked, because other parts may make up for them.
     pub fn doubts(&self, totals: &Totals, is_whole: bool) -> Vec<Doubt> {
         let mut doubts = Vec::new();
-        // A series may end at its first failure, so much is missing then, and none of it matters.
+        // A failure decides the verdict. The series may have stopped early because of it, so gaps in coverage don't
+        // matter.
         if !totals.failures.is_empty() {
             return doubts;
         }
-        // A run that has hit a known bug has shown that the series can find bugs.
+        // A run that hit a known bug shows that the series can find bugs, so the minimum doesn't apply.
         if is_whole && totals.known_runs == 0 && totals.valid_runs() < self.min_valid_runs {
             doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
         }
@@ -147,12 +161,15 @@ impl Rule {
             return doubts;
         }
 
+        // A short series can miss one kind of fault by chance. Report that only if no fault took effect at all, or if
+        // there were enough runs to rule out chance.
         let has_any_effect = totals.faults.values().any(|tally| tally.runs > 0);
         if is_whole && self.requires_faults && (!has_any_effect || totals.runs >= self.enough_runs) {
             let without_effect = totals.faults.iter().filter(|(_, tally)| tally.runs == 0);
             doubts.extend(without_effect.map(|(kind, _)| Doubt::NoEffect(kind.clone())));
         }
 
+        // A few inconclusive runs are normal, but a majority means that the series tested very little.
         let runs = totals.inconclusive_runs();
         if runs > totals.runs / 2 {
             let why = totals.first_inconclusive.clone().map(|first| first.sentence);
@@ -161,7 +178,8 @@ impl Rule {
         doubts
     }
 
-    /// The verdict on these runs, given their [doubts](Rule::doubts) and what is known about missing seeds.
+    /// Returns the verdict of a series. `doubts` holds the result of [`Rule::doubts`], plus any doubts about missing
+    /// seeds.
     pub fn verdict(totals: &Totals, doubts: &[Doubt]) -> Verdict {
         if !totals.failures.is_empty() {
             Verdict::Invalid

@@ -1,17 +1,22 @@
-//! The loop over seeds.
+//! Runs seeds in parallel, and delivers their results in seed order.
+//!
+//! Runs finish in an unpredictable order. If results were handled as they arrived, the "first failure" would depend
+//! on thread scheduling. Instead, each worker claims the next seed and adds a channel for its result to a queue, and
+//! the caller reads the channels in queue order. The queue is bounded, so one slow seed can't make results pile up in
+//! memory.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 
-/// How many results each thread may be ahead of the slowest seed. They are kept in memory until their turn.
+/// The number of results per thread that may be queued behind a slow seed. Queued results are held in memory.
 const MAX_AHEAD: usize = 4;
 
-/// Calls `run` for each seed on this many threads, and hands the results to `take` until that breaks, for example at a
-/// failure or at the end of a budget.
+/// Calls `run` for each seed on up to `threads` threads, and passes each result to `take`. Stops early if `take`
+/// breaks, for example after a failure or when a budget is spent.
 ///
-/// `take` is called on this thread and in the order of the seeds, so what it sees does not depend on the number of
-/// threads. With one thread, no seed starts before the previous result was taken.
+/// `take` is called on the current thread and in seed order, so its input doesn't depend on the number of threads.
+/// With one thread, a seed starts only after `take` has handled the previous result.
 pub fn run_seeds<R: Send, B>(
     seeds: Range<u64>,
     threads: usize,
@@ -25,23 +30,24 @@ pub fn run_seeds<R: Send, B>(
 
     let unstarted = Mutex::new(seeds.clone());
     thread::scope(|scope| {
-        // Each seed gets a channel for its result. The queue of these channels keeps the order, and is bounded.
+        // Each seed gets its own channel for its result. A bounded queue of these channels keeps the results in
+        // order.
         let (queue, pending) = mpsc::sync_channel(MAX_AHEAD * threads);
         for _ in 0..threads {
             let queue = queue.clone();
             let unstarted = &unstarted;
             scope.spawn(move || {
                 while let Some((seed, result)) = claim(unstarted, &queue) {
-                    // The loop may have ended meanwhile.
+                    // Sending fails if the loop below has already stopped, and the result is then no longer needed.
                     let _ = result.send(run(seed));
                 }
             });
         }
         drop(queue);
 
-        // Leaving this loop closes the queue, which ends the threads after their current runs.
+        // Leaving this loop closes the queue, so each worker exits after its current run.
         for (seed, result) in seeds.zip(pending) {
-            // A run has panicked, and the scope passes that on.
+            // A channel closes without a result only if its run panicked. The scope then propagates the panic.
             let Ok(result) = result.recv() else { break };
             take(seed, result)?;
         }
@@ -49,7 +55,8 @@ pub fn run_seeds<R: Send, B>(
     })
 }
 
-/// Takes the next seed, and puts the channel for its result into the queue. The lock keeps both in the same order.
+/// Claims the next seed, and adds the channel for its result to the queue. Both happen under one lock, so the queue
+/// stays in seed order.
 fn claim<R>(
     unstarted: &Mutex<Range<u64>>,
     queue: &mpsc::SyncSender<mpsc::Receiver<R>>,

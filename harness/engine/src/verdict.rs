@@ -1,24 +1,24 @@
-//! The three answers that a test can give.
+//! The three possible verdicts of a test.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Whether a system has kept its promises. The worse verdict is the greater one.
+/// The conclusion of a test. Verdicts are ordered from best to worst, so `max` combines two of them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::exhaustive_enums, reason = "the exit codes allow no other verdict")]
 pub enum Verdict {
-    /// No violation was found, and one could have been.
+    /// The test was able to detect a violation, and found none.
     Valid,
-    /// No violation was found, but that proves too little.
+    /// No violation was found, but the evidence is too weak to call the system correct.
     Unknown,
-    /// A violation was found. No further knowledge can undo that.
+    /// A violation was found. Further results can't change this verdict.
     Invalid,
 }
 
 impl Verdict {
-    /// Its name in all output.
+    /// Returns the name of the verdict as it appears in output, such as `valid`.
     pub fn word(self) -> &'static str {
         match self {
             Verdict::Valid => "valid",
@@ -27,7 +27,7 @@ impl Verdict {
         }
     }
 
-    /// Reads a verdict from a stored file or a released type. Any other word proves nothing, so it is `Unknown`.
+    /// Parses the name of a verdict. An unrecognized name gives `Unknown`.
     pub fn of_word(word: &str) -> Verdict {
         let mut decided = [Verdict::Valid, Verdict::Invalid].into_iter();
         decided.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Unknown)

@@ -1,12 +1,15 @@
-//! What the commands of all engines share: flags, a series of seeds, and output. It knows no engine. Verdicts, findings
-//! and the rule for a series are in the crate `engine`.
+//! The command-line code that all engines share: common flags, running a series of seeds, and output.
 //!
-//! - [`series`] runs the seeds of an engine, alone or in parts, and sums them up.
-//! - [`Output`] has the flags for results. [`formats`] writes those for build servers, and [`page`] frames pages.
+//! This crate doesn't depend on any particular engine. Verdicts, findings and the rule that combines them are in the
+//! `engine` crate.
+//!
+//! - [`series`] runs an engine on many seeds, optionally split into parts, and summarizes the results.
+//! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] provides the common
+//!   layout of HTML reports.
 //! - [`recheck`] decides whether a saved finding is fixed.
 //! - [`past_runs`] finds the runs in an output directory.
-//! - A [`TerminalSummary`] ends the output of every command.
-//! - [`render`] prints other results, the [`Board`] shows progress, and [`exit`] ends the program.
+//! - [`TerminalSummary`] is the summary that a command prints last.
+//! - [`render`] prints other results, [`Board`] shows progress, and [`exit`] defines errors and exit codes.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,12 +1,14 @@
-//! Names a crash from the output and the exit status of a process.
+//! Identifies a crash from the output and the exit status of a process, so that crashes can be grouped by bug.
 //!
-//! Two crashes are the same bug if they have the same signal or exception, the same top application frames and the same
-//! source line. Messages don't count, because they contain keys and addresses. Each runtime has a parser that turns its
-//! stack traces into a [`Trace`], and [`blame`] decides which trace, if any, explains the exit. Without a trace, the
-//! name is the signal or exit code, followed by the stable words of the last error message.
+//! Two crashes are the same bug if they have the same signal or exception, the same top application frames and the
+//! same source line. The message of a stack trace is ignored, because it often contains keys and addresses.
 //!
-//! All of this is a heuristic: any program can print anything. A line is examined a bounded number of times, so the time
-//! is linear in the size of the output.
+//! Each language runtime has a parser that turns its stack traces into a [`Trace`], and [`blame`] decides which
+//! trace, if any, explains the exit. Without a trace, the signature is the signal or exit code, followed by the words
+//! of the last error message that don't vary between runs.
+//!
+//! All of this is a heuristic, because a program can print anything. Each line is examined a bounded number of times,
+//! so the running time is linear in the size of the output.
 
 mod blame;
 mod exit;
@@ -40,17 +42,20 @@ pub struct Crash {
 }
 
 impl Crash {
-    /// Identifies why a process exited. `outputs` are what it printed during its whole life: stderr, then stdout.
+    /// Identifies why a process exited. `outputs` holds everything that the process printed: stderr first, then
+    /// stdout.
     pub fn identify(outputs: &[&str], status: ExitStatus) -> Crash {
         let exit = Exit::from_status(status);
         let outputs: Vec<Vec<Line>> = outputs.iter().map(|output| lines::split(output)).collect();
 
+        // A stack trace is the best evidence, because it points to the code that failed.
         if let Some((trace, lines)) = blame::find_trace(&outputs, exit) {
             let mut crash = Crash::from_trace(&trace, lines, &exit.to_string());
             crash.is_signal_or_panic |= exit.is_fatal_signal();
             return crash;
         }
 
+        // Otherwise use an error message. If there is none, only the exit status identifies the crash.
         let Some(lines) = blame::find_message(&outputs, exit) else {
             let lines = outputs.iter().find(|lines| !lines.is_empty());
             let last_lines = lines.map(|lines| blame::last_lines(lines)).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What commands print and write: results, progress, pages and files for build servers.
+//! The output of commands: results, progress, HTML reports and report files for CI.
 
 pub(crate) mod board;
 pub mod formats;
@@ -31,12 +31,12 @@ pub struct Output {
 }
 
 impl Output {
-    /// Prints text for people, unless the result is JSON.
+    /// Prints human-readable text, unless `--json` was given.
     pub fn print(&self, text: &str) -> Result<(), Refusal> {
         if self.json { Ok(()) } else { render::text(text) }
     }
 
-    /// Prints the result of a command, unless it is JSON. The `details` come first, and only with `--verbose`.
+    /// Prints the summary of a command, unless `--json` was given. With `--verbose`, prints `details` before it.
     pub fn print_summary(&self, details: &str, summary: &TerminalSummary) -> Result<(), Refusal> {
         if self.json {
             return Ok(());
@@ -47,14 +47,15 @@ impl Output {
         summary.print(self.verbose)
     }
 
-    /// Writes the files for build servers after a command has printed its result or has failed, and returns how it ends.
+    /// Writes the CI report files after a command has printed its result or failed. Returns the command's exit
+    /// status, which also reflects any failure to write the files.
     pub fn report(
         &self,
         title: &str,
         mut cases: Vec<TestCase>,
         result: Result<Exit, Refusal>,
     ) -> Result<Exit, Refusal> {
-        // A build server must not take an error for a success.
+        // Record an error as a test case, so that CI doesn't mistake it for a success.
         if let Err(error) = &result {
             cases.push(TestCase::of_error("the harness can run the test", error));
         }

@@ -1,12 +1,14 @@
 //! Decides whether a saved finding is fixed, for any engine.
 //!
-//! One passing replay proves nothing, because any change to a system gives a different run. So an engine supplies
-//! [`Variations`] of the failed case. When a finding is saved, [`SavedFinding::measure`] counts how many of them fail.
-//! Later, [`SavedFinding::recheck`] runs the same variations on the changed system, until one fails or until so many have
-//! passed that an unfixed system would almost certainly have failed.
+//! One passing replay proves nothing, because any change to a system produces a different run. Instead, the engine
+//! supplies [`Variations`] of the failing case, and the decision is statistical:
 //!
-//! Both count a run only if it could have shown the bug: it has a verdict, and the faults that the case needs took effect.
-//! A change that only makes the bug much rarer can still pass.
+//! 1. When a finding is saved, [`SavedFinding::measure`] records how often its variations fail.
+//! 2. Later, [`SavedFinding::recheck`] runs the same variations on the changed system. It stops when one fails, or
+//!    when so many have passed that an unfixed system would almost certainly have failed.
+//!
+//! Both steps count a passing run only if it could have exposed the bug, which means that it reached a verdict and
+//! the required faults took effect. A change that only makes the bug much rarer can still pass.
 
 mod rate;
 mod report;
@@ -31,18 +33,20 @@ use crate::Board;
 use crate::exit::Refusal;
 use crate::signals::is_interrupted;
 
-/// A measurement makes at least this many runs, and continues until it has seen this many failures.
+/// The minimum number of runs in a measurement of the failure rate.
 const MIN_MEASURED_RUNS: u64 = 5;
+/// A measurement continues until it has seen this many failures, unless it reaches one of its limits first.
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have shown the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// One suspicious run rules out a fix. A few more runs may still turn the suspicion into a finding.
+/// A recheck gives up after this many suspicious runs. One is enough to rule out the result "fixed", but a few more
+/// runs may turn the suspicion into a finding.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
-/// A failed case, and any number of similar ones.
+/// A failing case, and an unlimited supply of similar cases.
 pub trait Variations: Sync {
-    /// Runs the saved case if `number` is 0, and otherwise that variation. Its files go into the directory `out`. Returns
-    /// None if the run was stopped.
+    /// Runs the variation with this `number`, where 0 is the saved case itself. The run writes its files to the
+    /// directory `out`. Returns `None` if the run was stopped.
     fn run(
         &self,
         number: u64,
@@ -61,19 +65,23 @@ pub trait Variations: Sync {
 
 /// The evidence that one run gives for or against a fix.
 enum Evidence {
-    /// The run has this finding.
+    /// The run reproduced the saved finding.
     SameBug,
+    /// The run found a different violation.
     OtherBug,
+    /// The run could have exposed the bug, and passed.
     Passed,
-    /// The run could not have shown the bug, for this reason.
+    /// The run could not have exposed the bug. The string explains why.
     Uncounted(String),
-    /// The run may hide a violation, for this reason.
+    /// The run may hide a violation. The string explains why.
     Suspicious(String),
 }
 
 impl SavedFinding {
-    /// Measures and stores the failure rate. The runs write below `scratch`. After the first
-    /// few, no more start once `max_runs` or the `budget` is reached. An interrupt leaves the rate unknown.
+    /// Measures and stores the failure rate. The runs write their files under `scratch`.
+    ///
+    /// The first batch of runs always executes. Further batches start only while neither `max_runs` nor `budget` has
+    /// been reached. If the measurement is interrupted, no rate is stored.
     pub fn measure(
         &mut self,
         variations: &dyn Variations,
@@ -86,7 +94,7 @@ impl SavedFinding {
         let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
         let mut rate = FailureRate::default();
 
-        // The saved case was chosen because it fails, so it would flatter the rate.
+        // Skip variation 0. The saved case was selected because it failed, so it would inflate the failure rate.
         let mut batch = 1..1 + MIN_MEASURED_RUNS;
         loop {
             let flow = run_seeds(batch.clone(), threads, &run, &mut |_, result| {
@@ -104,6 +112,8 @@ impl SavedFinding {
             if let ControlFlow::Break(stopped) = flow {
                 return stopped;
             }
+
+            // A rate that is based on only one or two failures is unreliable, so keep going while the limits allow.
             let is_enough = rate.runs >= MIN_MEASURED_RUNS && rate.failed >= MIN_MEASURED_FAILURES;
             if is_enough || batch.end > max_runs || started.elapsed() >= budget {
                 break;
@@ -114,8 +124,8 @@ impl SavedFinding {
         Ok(())
     }
 
-    /// Runs the case and its variations until the result is clear, or the `budget` is over. Keeps at most one run in
-    /// `directory`: the run that explains the result.
+    /// Runs the case and its variations until the result is clear or `budget` runs out. Keeps at most one run in
+    /// `directory`, namely the run that explains the result.
     pub fn recheck(
         &self,
         variations: &dyn Variations,
@@ -134,13 +144,14 @@ impl SavedFinding {
             let has_failed =
                 |outcome: &&Outcome| matches!(self.weigh(outcome), Evidence::SameBug | Evidence::OtherBug);
             if let Some(outcome) = outcome.as_ref().filter(has_failed) {
-                // Only the first one is needed.
+                // Only the first failure is needed, so ignore the error if one is already stored.
                 drop(first_failure.set((number, outcome.clone())));
             }
             Ok(outcome)
         };
 
-        // Results are taken in order. Otherwise quick passing runs could outnumber a slow failing one that has started.
+        // Count results in order. Otherwise, fast passing runs could complete the recheck while a slow run is about
+        // to fail.
         let board = Board::new();
         let mut recheck = Recheck::new(self);
         let mut streak = 0;
@@ -162,9 +173,10 @@ impl SavedFinding {
             ending.map_or(ControlFlow::Continue(()), ControlFlow::Break)
         });
         board.end();
-        // After an error, `harness heal` may need the files of a run.
+        // Return an error before the cleanup below, because `harness heal` may need the files of a run.
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
-        // A run may have failed while an earlier one was completing the recheck.
+        // A later run may have failed while the loop was waiting for the run that ended the recheck. That failure
+        // still counts.
         if let Some((number, outcome)) =
             first_failure.into_inner().filter(|_| recheck.verdict() != Verdict::Invalid)
         {
@@ -172,6 +184,7 @@ impl SavedFinding {
                 self.count(&mut recheck, number, outcome, &mut 0).expect("a failure ends a recheck");
         }
 
+        // Delete every run except the one that explains the result. A successful recheck needs no explanation.
         if recheck.verdict() == Verdict::Valid {
             recheck.kept = None;
         }
@@ -190,8 +203,8 @@ impl SavedFinding {
         Ok(recheck)
     }
 
-    /// Adds a run to a recheck, and returns the ending if that run decides it. `streak` is the number of consecutive runs
-    /// that didn't count.
+    /// Adds a run to a recheck. Returns the ending if this run decides the recheck. `streak` is the number of
+    /// consecutive runs that didn't count.
     fn count(
         &self,
         recheck: &mut Recheck,
@@ -213,7 +226,8 @@ impl SavedFinding {
             }
             Evidence::Passed => {
                 *streak = 0;
-                // The rate was measured without the saved case, so that case earns nothing here either.
+                // The failure rate was measured without the saved case, so a pass of that case doesn't count here
+                // either.
                 recheck.passed += u64::from(number > 0);
             }
             Evidence::Uncounted(why) => {
@@ -230,6 +244,8 @@ impl SavedFinding {
                 recheck.suspicious += 1;
             }
         }
+
+        // Stop when enough runs have passed, or when more runs are unlikely to give a clear result.
         if recheck.passed >= recheck.planned_passes() {
             return Some(Ending::Completed);
         }
@@ -237,6 +253,7 @@ impl SavedFinding {
             .then_some(Ending::NothingTested)
     }
 
+    /// Classifies a run as evidence for or against a fix.
     fn weigh(&self, outcome: &Outcome) -> Evidence {
         let Some(first) = &outcome.finding else {
             return match self.missing_fault(outcome) {
@@ -249,7 +266,7 @@ impl SavedFinding {
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
         } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
-            // A timeout that was discounted on an overloaded machine may be this very bug.
+            // Timeouts don't qualify. Even a timeout that was blamed on an overloaded machine could be this bug.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())
@@ -261,7 +278,7 @@ fn directory_of(parent: &Path, number: u64) -> PathBuf {
     parent.join(format!("try-{number}"))
 }
 
-/// A directory that can't be removed only takes space.
+/// Removes a directory. Errors are ignored, because a leftover directory only wastes space.
 fn remove(directory: &Path) {
     drop(fs::remove_dir_all(directory));
 }

@@ -1,8 +1,11 @@
-//! A series: the runs of an [`Engine`] for many seeds, alone or divided into parts.
+//! Runs an [`Engine`] on a range of seeds, and combines the results into one verdict. This is called a *series*.
 //!
-//! A series without `--part` is part 1/1 that keeps no file and may end early. It gets its verdict from the same code
-//! as the parts and as `harness merge`, so they cannot disagree. Parts never talk to each other: the seeds of a [`Part`]
-//! follow from its number.
+//! `--part` splits a series across processes or machines. Parts never communicate, because the number of a [`Part`]
+//! determines its seeds. Each part saves its totals as it goes, so it can resume after being killed. `harness merge`
+//! then combines the parts.
+//!
+//! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. Whole
+//! series, parts and `harness merge` all compute their verdicts with the same code, so they can't disagree.
 
 mod doubts;
 mod finding;
@@ -38,50 +41,52 @@ use crate::flags::count;
 use crate::signals::is_interrupted;
 use crate::{Board, Output, threads};
 
-/// A part saves its totals at most this often. If it is killed, the runs since then are repeated.
+/// The minimum time between two periodic saves of a part's totals. A part that is killed repeats its unsaved runs.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
-/// The width of the progress bar.
-const BAR: u64 = 24;
+/// The width of the progress bar, in characters.
+const BAR_WIDTH: u64 = 24;
 
-/// A way to run the case of a seed.
+/// An engine that can generate and run a case for any seed.
 pub trait Engine: Sync {
-    /// All that a run has shown.
+    /// The full result of one run.
     type Run: Send;
 
-    /// Whether several runs can share the machine. Otherwise they take turns, and show their own progress.
+    /// True if runs may execute concurrently. Otherwise they execute one at a time, and each shows its own progress.
     const IS_PARALLEL: bool = true;
 
-    /// Draws the case of a seed, and runs it. A folder of the run belongs into `out`. An error ends the series.
+    /// Generates the case for a seed, and runs it. Any run directory must be created in `out`. An error ends the
+    /// series.
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal>;
 
-    /// What a run adds to its series. None if it was interrupted: that ends the series, and the seed stays unfinished.
+    /// Returns the outcome that a run contributes to its series. `None` means that the run was interrupted, which
+    /// ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Repeats a failed run that has no folder, reduces it, saves it in `out`, and updates the example.
+    /// Repeats a failed run that has no directory yet, reduces it, saves it in `out`, and updates the example.
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
 
-    /// Reduces a failed run as [`Engine::reduce`] does, and preserves its finding with this signature. An engine whose
-    /// runs can have several findings overrides this method.
+    /// Reduces a failed run like [`Engine::reduce`], while preserving the finding with this signature. Override this
+    /// method if a run can have several findings.
     fn reduce_finding(&self, _signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         self.reduce(example, out)
     }
 }
 
-/// A series at work.
+/// A series in progress.
 pub struct Series {
     record: Record,
-    /// Where its runs have their folders.
+    /// The directory that contains the run directories.
     out: PathBuf,
-    /// None without `--part`.
+    /// The directory in which a part saves its progress. `None` without `--part`.
     part_folder: Option<PartFolder>,
-    /// Up to when the record counts the time.
+    /// The instant up to which elapsed time has been added to `record`.
     saved: Instant,
 }
 
 impl Series {
-    /// Begins a series. A part goes on from the totals that an earlier process has left in `out`.
+    /// Starts a series. A part resumes from the totals that an earlier process saved in `out`, if there are any.
     pub fn open(out: &Path, definition: Definition, part: Option<Part>) -> Result<Series, Refusal> {
         let record = Record::new(definition, part.unwrap_or(Part::WHOLE));
         let mut series = Series { record, out: out.to_owned(), part_folder: None, saved: Instant::now() };
@@ -95,37 +100,38 @@ impl Series {
         Ok(series)
     }
 
-    /// Sets the command that the HTML report offers to repeat the whole series. Unlike the [`Definition`], it has paths.
+    /// Sets the command that the HTML report shows for repeating the whole series. Unlike the [`Definition`], the
+    /// command may contain paths.
     pub fn set_command(&mut self, command: String) {
         self.record.repeat = Some(command);
     }
 
-    /// Whether `--part` has chosen it. A part goes on after a failure, and ends with [`Series::conclude_part`].
+    /// True if `--part` was given. A part continues after a failure, and finishes with [`Series::conclude_part`].
     pub fn is_part(&self) -> bool {
         self.part_folder.is_some()
     }
 
-    /// Where its runs have their folders.
+    /// Returns the directory that contains the run directories.
     pub fn out(&self) -> &Path {
         &self.out
     }
 
-    /// The seeds that are left.
+    /// Returns the seeds that have not finished yet.
     pub fn unfinished(&self) -> Range<u64> {
         self.record.unfinished()
     }
 
-    /// What is left of its [budget](Definition::within). The engine must end the series after that.
+    /// Returns the remaining time [budget](Definition::within). The engine must end the series when it runs out.
     pub fn time_left(&self) -> Option<Duration> {
         self.record.time_left()
     }
 
-    /// The totals so far.
+    /// Returns the totals so far.
     pub fn totals(&self) -> &Totals {
         &self.record.totals
     }
 
-    /// For a part, a line that says what there is to do.
+    /// Returns a line that lists the seeds of a part and its earlier progress. Without `--part`, the string is empty.
     pub fn announcement(&self) -> String {
         if !self.is_part() {
             return String::new();
@@ -137,7 +143,7 @@ impl Series {
         format!("part {}: seeds {:?}{earlier}\n", self.record.part, self.record.seeds())
     }
 
-    /// Runs the seeds that are left. `take` gets each run in the order of the seeds, and can end the series.
+    /// Runs the remaining seeds. `take` receives each run in seed order, and can break to end the series.
     pub fn run<E: Engine>(
         &mut self,
         engine: &E,
@@ -146,7 +152,7 @@ impl Series {
         self.run_on(&Board::new(), engine, take)
     }
 
-    /// Runs the remaining seeds like [`Series::run`], and shows the progress on a board that the engine prints to as well.
+    /// Runs the remaining seeds like [`Series::run`], but shows progress on a `board` that the engine also prints to.
     pub fn run_on<E: Engine>(
         &mut self,
         board: &Board,
@@ -160,7 +166,7 @@ impl Series {
         let out = self.out.clone();
         let run = |seed| engine.run(seed, &out);
 
-        // Counts a run, and then hands it to the caller.
+        // Count each run before passing it to the caller, so that the totals include a run that ends the series.
         let seeds = self.unfinished();
         let mut step = |seed, run: E::Run| {
             let Some(outcome) = engine.outcome(seed, &run) else {
@@ -173,7 +179,7 @@ impl Series {
             take(seed, run)
         };
 
-        // An error of the engine, of the part's file or of the caller ends the loop.
+        // Stop at the first error, whether it comes from the engine, from saving the part or from the caller.
         let flow =
             run_seeds(seeds, threads, &run, &mut |seed, run| match run.and_then(|run| step(seed, run)) {
                 Ok(flow) => flow.map_break(Ok),
@@ -181,7 +187,7 @@ impl Series {
             });
         board.end();
 
-        // The runs before an error count.
+        // Save even after an error, so that the completed runs are not lost.
         let saved = self.save();
         flow.break_value().unwrap_or(Ok(())).and(saved)
     }
@@ -206,15 +212,17 @@ impl Series {
             let all = length(&self.record.seeds());
             (runs, all, format!("{runs}/{all} runs"))
         };
-        let filled = u128::from(done) * u128::from(BAR) / u128::from(all.max(1));
-        let bar: String = (0..BAR).map(|cell| if u128::from(cell) < filled { '█' } else { '░' }).collect();
+        let filled = u128::from(done) * u128::from(BAR_WIDTH) / u128::from(all.max(1));
+        let bar: String =
+            (0..BAR_WIDTH).map(|cell| if u128::from(cell) < filled { '█' } else { '░' }).collect();
         match self.totals().invalid_runs() {
             0 => format!("{bar} {text}"),
             invalid => format!("{bar} {text}, {invalid} invalid"),
         }
     }
 
-    /// A part may be copied to another machine, so the paths in its record are relative to its folder.
+    /// Returns the path to store for a run directory. A part may be copied to another machine, so it stores paths
+    /// relative to its own directory.
     pub fn recorded_path(&self, folder: &Path) -> PathBuf {
         let relative = folder.strip_prefix(&self.out).ok().filter(|_| self.is_part());
         relative.unwrap_or(folder).to_owned()
@@ -226,7 +234,7 @@ impl Series {
         self.save()
     }
 
-    /// Changes the example of the finding of this seed, after its run was saved or reduced.
+    /// Updates the example run that has this seed, after the run was saved or reduced.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -243,14 +251,15 @@ impl Series {
     }
 
     fn save(&mut self) -> Result<(), Refusal> {
-        // Only whole milliseconds are counted now, and the rest next time.
+        // The record holds whole milliseconds. Carry the remainder over to the next save, so that no time is lost.
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
         self.saved += Duration::from_millis(millis);
         self.record.millis += millis;
         self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
     }
 
-    /// Reduces the smallest failure of each group. What is interrupted is not saved, so the next start does it again.
+    /// Reduces the smallest failure of each group. An interrupted reduction is not saved, so a resumed part repeats
+    /// it.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;
@@ -270,7 +279,7 @@ impl Series {
         Ok(())
     }
 
-    /// The verdict on the runs so far.
+    /// Returns the summary and verdict for the runs so far.
     pub fn summary(&self) -> Summary {
         let mut summary = Summary::default();
         if self.is_part() {
@@ -282,7 +291,8 @@ impl Series {
         summary
     }
 
-    /// Returns the summary, and saves its HTML report and JSON: in the directory of the part, or in a new one in `OUT/series`.
+    /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own directory. A
+    /// whole series saves them in a new directory under `OUT/series`.
     pub fn saved_summary(&self) -> Summary {
         let folder = if self.is_part() {
             Folder::open(&self.out)
@@ -303,8 +313,8 @@ impl Series {
         summary
     }
 
-    /// Prints the results of a part, writes the files for build servers, and returns its verdict. If its work has
-    /// `ended` with an error, the files report that.
+    /// Prints the results of a part, writes the CI report files, and returns the exit status. If `ended` is an error,
+    /// the report files include that error.
     pub fn conclude_part(self, ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
         let mut summary = self.saved_summary();
         if let Err(error) = ended {

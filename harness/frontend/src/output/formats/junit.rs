@@ -1,4 +1,5 @@
-//! `JUnit` XML, which most build servers display. An invalid case is a failure, and an unknown one an error.
+//! Writes verdicts as `JUnit` XML, which most CI systems can display. An invalid verdict becomes a `<failure>`, and
+//! an unknown verdict becomes an `<error>`.
 
 use std::fmt::Write as _;
 
@@ -15,18 +16,19 @@ pub(super) const FORMAT: Format = Format {
     render,
 };
 
-const BEGINNING: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=";
+const HEADER: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=";
 
+/// True if a file that starts with this text was written by the harness, in this release or an earlier one.
 fn is_ours(beginning: &str) -> bool {
-    let is_of_old_suite = beginning.starts_with("<?xml ") && beginning.contains("<testsuite name=\"bugs-");
-    is_of_old_suite || beginning.starts_with(BEGINNING) && beginning.contains("\">\n  <testcase classname=")
+    let is_old_format = beginning.starts_with("<?xml ") && beginning.contains("<testsuite name=\"bugs-");
+    is_old_format || beginning.starts_with(HEADER) && beginning.contains("\">\n  <testcase classname=")
 }
 
 pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
     let title = escape(title);
     let count = |verdict| cases.iter().filter(|case| case.verdict == verdict).count();
     let mut out = format!(
-        "{BEGINNING}\"{title}\" tests=\"{}\" failures=\"{}\" errors=\"{}\">\n",
+        "{HEADER}\"{title}\" tests=\"{}\" failures=\"{}\" errors=\"{}\">\n",
         cases.len(),
         count(Verdict::Invalid),
         count(Verdict::Unknown)
@@ -43,7 +45,7 @@ pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
     out + "</testsuite>\n"
 }
 
-/// The element inside a test case, if it has one.
+/// Returns the child element of a `<testcase>`, if it needs one.
 fn content(case: &TestCase) -> Option<String> {
     let reason = escape(&abridged(&case.reason));
     let element = match case.verdict {

@@ -1,7 +1,7 @@
-//! The files in which build servers read verdicts.
+//! Writes verdicts in file formats that CI systems read.
 //!
-//! A format is a file in this folder and a line in `FORMATS`. Every command with [`Output`](crate::Output) then has
-//! its flag.
+//! To add a format, add a module to this directory and an entry to `FORMATS`. Every command that uses
+//! [`Output`](crate::Output) then gets a flag for the new format.
 
 mod junit;
 mod markdown;
@@ -19,44 +19,46 @@ use crate::flags::writable_file;
 
 const FORMATS: &[Format] = &[junit::FORMAT, markdown::FORMAT];
 
-/// A kind of file.
+/// A report file format.
 #[derive(Debug)]
 struct Format {
     /// The flag that names the file, without its dashes.
     flag: &'static str,
     help: &'static str,
     writing: Writing,
-    /// The text for a title and its test cases.
+    /// Renders the contents of the file from a title and the test cases.
     render: fn(&str, &[TestCase]) -> String,
 }
 
-/// What happens to a file that exists.
+/// The way to handle an output file that already exists.
 #[derive(Debug)]
 enum Writing {
-    /// The text is added to its end.
+    /// Append to the file.
     Append,
-    /// It is replaced if this function recognizes its beginning, and otherwise refused: it may be the user's.
+    /// Replace the file. The function recognizes our own output from the start of a file, so that the overwrite check
+    /// can protect the user's files.
     Replace(fn(&str) -> bool),
 }
 
-/// One verdict for a build server: on a run, a file, a group of runs with one finding, or a series as a whole.
+/// One verdict in a CI report. It can describe a run, a file, a group of runs with the same finding, or a whole
+/// series.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TestCase {
-    /// What was tested, such as a seed or a file.
+    /// The name of the thing that was tested, such as a seed or a file.
     pub name: String,
     /// The verdict. An error counts as unknown.
     pub verdict: Verdict,
-    /// Why it has this verdict. For a valid case, it is mostly empty.
+    /// The reason for the verdict. It is usually empty for a valid case.
     pub reason: String,
-    /// How long it took.
+    /// The duration of the test.
     pub took: Duration,
-    /// The page with the evidence.
+    /// The path of the HTML report that shows the evidence.
     pub page: Option<PathBuf>,
 }
 
 impl TestCase {
-    /// A case without a duration and a page.
+    /// Creates a test case with a duration of zero and no HTML report.
     pub fn new(name: &str, verdict: Verdict, reason: &str) -> TestCase {
         TestCase {
             name: name.to_owned(),
@@ -67,35 +69,35 @@ impl TestCase {
         }
     }
 
-    /// The case of a test that has ended with an error.
+    /// Creates a test case for a test that ended with an error. Its verdict is unknown.
     pub fn of_error(name: &str, error: &Refusal) -> TestCase {
         TestCase::new(name, Verdict::Unknown, error.why())
     }
 }
 
-/// The files that the flags ask for.
+/// The report files that were requested on the command line.
 #[derive(Clone, Debug, Default)]
 pub struct Reports {
     files: Vec<(&'static Format, PathBuf)>,
 }
 
-/// The flags of all formats, without their dashes. Each takes a file.
+/// Returns the flag of each format, without its dashes. Each flag takes a file path.
 pub fn flags() -> impl Iterator<Item = &'static str> {
     FORMATS.iter().map(|format| format.flag)
 }
 
-/// Whether a file that begins like this was written in one of the formats.
+/// True if a file that starts with this text is one of our reports, and so is safe to replace.
 pub(crate) fn is_ours(beginning: &str) -> bool {
     FORMATS.iter().any(|format| matches!(format.writing, Writing::Replace(is_ours) if is_ours(beginning)))
 }
 
 impl Reports {
-    /// Each file, with the name of its flag.
+    /// Returns each requested file, with the name of its flag.
     pub fn files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         self.files.iter().map(|(format, path)| (format.flag, path.as_path()))
     }
 
-    /// Asks for a file as the flag with this name does.
+    /// Requests a report file, as if `--FLAG PATH` had been given.
     pub fn request(&mut self, flag: &str, path: PathBuf) {
         let format = FORMATS.iter().find(|format| format.flag == flag).expect("it is the flag of a format");
         self.files.push((format, path));
@@ -140,7 +142,8 @@ fn check_append(path: &Path) -> io::Result<()> {
     let existed = path.exists();
     append(path, "")?;
     if !existed {
-        let _ = fs::remove_file(path); // it is made when there is something to say
+        // The file is created again when there is a result to write.
+        let _ = fs::remove_file(path);
     }
     Ok(())
 }

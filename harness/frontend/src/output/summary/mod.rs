@@ -1,4 +1,4 @@
-//! The summary that ends the output of every command with a verdict.
+//! The summary that a command prints last, to present its verdict.
 //!
 //! ```text
 //! INVALID  stale read of k0
@@ -7,9 +7,10 @@
 //! repeat: harness run --nemesis partition --bug skip-read-quorum --seed 36374
 //! ```
 //!
-//! A command lists what it has to say, the most important first, and [`layout`] fits that into a few rows. Strings may
-//! come from the system under test. Their control characters are escaped when they are added, so only this module can
-//! start a line or set a color.
+//! A command adds its information in order of importance, and [`layout`] fits it into a few rows.
+//!
+//! Strings may come from the system under test, so control characters are escaped when a string is added. As a
+//! result, only this module can start a new line or set a color.
 
 mod layout;
 #[cfg(test)]
@@ -27,10 +28,10 @@ use crate::exit::Refusal;
 use crate::flags::quote;
 use crate::render::{self, abridged};
 
-/// The result of a command, as a user reads it in a terminal.
+/// The result of a command, formatted for a terminal.
 ///
-/// It consists of sections. Each has a verdict and a headline, and at most 16 rows of 100 columns, or 10 if it is valid.
-/// The methods that add text add it to the last section.
+/// A summary consists of sections, each with a verdict and a headline. A section takes at most 16 rows of 100
+/// columns, or 10 rows if its verdict is valid. Methods that add text append it to the last section.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct TerminalSummary {
     verdict: Verdict,
@@ -53,12 +54,12 @@ impl TerminalSummary {
         });
     }
 
-    /// Replaces the verdict at the start of the last section by another word, such as `fixed`. Its color stays.
+    /// Replaces the verdict label of the last section with another word, such as `fixed`. The color doesn't change.
     pub(crate) fn set_badge(&mut self, badge: &str) {
         self.sections.last_mut().expect("a summary starts with a section").badge = Some(badge.to_owned());
     }
 
-    /// Starts a section that explains a finding or a doubt.
+    /// Starts a section that explains a finding, or the reason for an unknown verdict.
     pub fn finding(&mut self, verdict: Verdict, synopsis: &Synopsis) {
         self.section(verdict, &synopsis.headline);
         for sentence in &synopsis.sentences {
@@ -70,7 +71,7 @@ impl TerminalSummary {
         }
     }
 
-    /// Names a further finding or doubt in one sentence.
+    /// Adds an `also:` line that mentions another finding by its headline and first sentence.
     pub fn also(&mut self, synopsis: &Synopsis) {
         let sentence = synopsis.sentences.first().map_or("", String::as_str);
         self.field("also", format_args!("{}. {sentence}", synopsis.headline));
@@ -86,7 +87,8 @@ impl TerminalSummary {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }
 
-    /// Adds preformatted lines. They get the rows that the sentences leave, and may be cut from the end.
+    /// Adds preformatted lines. They use the rows that are left after the sentences, and are truncated if they don't
+    /// fit.
     pub fn figure(&mut self, lines: &str) {
         let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();
         if !rows.is_empty() {
@@ -94,7 +96,7 @@ impl TerminalSummary {
         }
     }
 
-    /// Adds what was and wasn't tested.
+    /// Adds the `tested:` and `not tested:` lines.
     pub fn coverage(&mut self, coverage: &Coverage) {
         if let Some(tested) = coverage.tried() {
             self.field("tested", tested);
@@ -104,20 +106,20 @@ impl TerminalSummary {
         }
     }
 
-    /// Adds a command to paste. It is never wrapped or shortened.
+    /// Adds a command for the user to copy. It is never wrapped or shortened.
     pub fn command(&mut self, label: &str, command: &str) {
         self.add(Block::Pointer { label: one_line(label), text: printable(command).into_owned() });
     }
 
-    /// Adds a path, relative to the working directory if it is below that.
+    /// Adds a path. A path inside the working directory is shown relative to it.
     pub fn path(&mut self, label: &str, path: &Path) {
         let working_directory = std::env::current_dir().unwrap_or_default();
         let relative = path.strip_prefix(working_directory).ok().filter(|rest| *rest != Path::new(""));
         self.command(label, &quote(&relative.unwrap_or(path).to_string_lossy()));
     }
 
-    /// Adds the path of a file in the directory of a run or a search. It goes through `latest` or `latest-search` if
-    /// that link leads there.
+    /// Adds the path of a file in the directory of a run or a search. If the `latest` or `latest-search` symlink
+    /// points to that directory, the path uses the symlink.
     pub fn file_of_run(&mut self, label: &str, directory: &Path, file: &str) {
         let link = link_to(directory);
         self.path(label, &link.as_deref().unwrap_or(directory).join(file));
@@ -125,7 +127,8 @@ impl TerminalSummary {
 
     /// Prints the summary on standard output. With `is_complete`, nothing is shortened.
     ///
-    /// A terminal gets colors, unless `NO_COLOR` is set. Anything else gets a last line `verdict: …` for scripts.
+    /// Output to a terminal is colored, unless `NO_COLOR` is set. Output to a file or pipe ends with a `verdict: …`
+    /// line for scripts.
     pub fn print(&self, is_complete: bool) -> Result<(), Refusal> {
         let stdout = io::stdout();
         let columns = terminal_size::terminal_size_of(&stdout).map(|(width, _)| usize::from(width.0));
@@ -153,7 +156,7 @@ impl Display for TerminalSummary {
     }
 }
 
-/// Returns the text as one printable line of a limited length.
+/// Returns the text as a single line, with control characters escaped and its length limited.
 fn one_line(text: impl Display) -> String {
     printable(&abridged(&text.to_string())).into_owned()
 }
