@@ -1,25 +1,26 @@
 //! Runs workloads and faults against real processes, and records the history.
 //!
-//! [`run`] carries out one [`Plan`]: it starts a cluster, lets clients invoke ops while faults are injected,
-//! heals all faults, reads everything once more, and checks the history. It uses a system only through its
-//! protocol and its processes, and links none of its code: every system under test is a black box.
+//! [`run`] executes one [`Plan`]. It starts a cluster, and injects faults while clients invoke operations. It then
+//! heals all faults, performs the final reads, and checks the history. Every system under test is a black box: the
+//! runner uses only its protocol and its processes, and links none of its code.
 //!
-//! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the bottom:
+//! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the bottom up:
 //!
-//! * `settings` has all that decides a run, [`folder`] its files, and `logs` the output of its nodes;
-//! * [`cluster`] starts, kills and connects nodes; faults act on it. It also has the interfaces for a [`system`] and
-//!   for a [`protocol`]: a client that sends each op once, with a closed table of the errors that mean `fail`;
-//! * `execution` is the course of a run: [`drive`] gives ops to clients, [`recorder`] writes the history, [`play`]
-//!   injects the faults. All that knows the types of a workload's ops is in its `ops.rs` and `open_op.rs`, since it is
-//!   compiled again for each workload;
-//! * `clients` implement the interface for each protocol, and the [`registry`] finds them by name;
-//! * [`report`] makes a verdict of what the course has observed;
-//! * `systems` finds a system by its name, file or URL, and checks a plan against it;
-//! * [`execute`](mod@execute) joins these parts, and [`heal()`] undoes what a killed run has left.
+//! * `settings` holds the configuration of a run, [`folder`] manages its files, and `logs` handles the nodes' output.
+//! * [`cluster`] starts, kills and connects nodes, and is the target of faults. It also defines the interfaces for a
+//!   [`system`] and a [`protocol`]. A protocol's client sends each operation once, and records `fail` only for a
+//!   fixed list of errors.
+//! * `execution` runs the phases of a test. [`drive`] hands operations to clients, [`recorder`] writes the history,
+//!   and [`play`] injects the faults. Code that is generic over the workload is confined to `ops.rs` and
+//!   `open_op.rs`, because it is compiled once per workload.
+//! * `clients` implements each protocol, and the [`registry`] finds clients by name.
+//! * [`report`] turns the observations of a run into a verdict.
+//! * `systems` finds a system by its name, file or URL, and validates a plan against it.
+//! * [`execute`](mod@execute) ties these parts together, and [`heal()`] cleans up after a run that was killed.
 //!
-//! Three kinds of error are kept apart. What a system does wrong is in the history, and the checkers find it.
-//! Wrong input of the user, and failures of the harness or the machine, are an [`Error`], which ends the run
-//! without a verdict.
+//! Misbehavior of the system under test is not an error of this crate. It is recorded in the history, where the
+//! checkers find it. Invalid user input and failures of the harness or the machine return an [`Error`], which ends
+//! the run without a verdict.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "bench")]

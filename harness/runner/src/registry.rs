@@ -1,7 +1,9 @@
-//! The three parts that a run combines, by name: a workload, a client, and a place for the nodes.
+//! Looks up the three components of a run by name: a workload, a client, and a place for the nodes to run.
 //!
-//! They know nothing of each other. `harness list`, `--help`, system files and the messages about unknown names all
-//! read these lists. To add a client, write its folder and a line here. Workloads have their line in
+//! The components are independent of each other. `harness list`, `--help`, system files and the error messages for
+//! unknown names all use these lists, so a new entry appears everywhere.
+//!
+//! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered in
 //! [`workload::registry`], and places in `cluster/places`.
 
 use std::sync::Arc;
@@ -23,22 +25,24 @@ use crate::cluster::programs::Programs;
 
 static CLIENTS: &[ClientEntry] = &[etcd::CLIENT, redis::CLIENT, kurrent::CLIENT, sql::POSTGRES, sql::MYSQL];
 
-/// The built-in clients. A system file can also have a client program.
+/// Returns the built-in clients. A system file can supply its own client program instead.
 pub fn clients() -> &'static [ClientEntry] {
     CLIENTS
 }
 
-/// The client with this name.
+/// Returns the client with this name.
 pub fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
-/// The client that sends the requests of a system file. `primary` is the node that is assumed to lead.
+/// Creates a client that sends the HTTP requests defined in a system file. `primary` is the node that is assumed to
+/// be the leader.
 pub(crate) fn http_client(service: HttpService, primary: NodeId, options: OptionsOf) -> Box<dyn Protocol> {
     Box::new(Http { service: Arc::new(service), primary, options })
 }
 
-/// The client that runs a program of the user. If the system file has ops of its own, the program knows no others.
+/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom operations,
+/// in which case the program supports only those.
 pub(crate) fn program_client(
     launch: LaunchClient,
     programs: Programs,
@@ -49,17 +53,17 @@ pub(crate) fn program_client(
     Box::new(Command::new(launch, programs, primary, start_timeout, has_own_ops))
 }
 
-/// Our own servers. The systems of others are in the [catalogue](crate::system::catalogue).
+/// Returns the built-in servers. Third-party systems are in the [catalog](crate::system::catalogue).
 pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }
 
-/// The places where nodes can run.
+/// Returns the places that `--network` can select.
 pub fn places() -> &'static [PlaceEntry] {
     NETWORKS
 }
 
-/// The place with this name.
+/// Returns the place with this name.
 pub fn place(name: &str) -> Option<&'static PlaceEntry> {
     NETWORKS.iter().find(|entry| entry.name() == name)
 }

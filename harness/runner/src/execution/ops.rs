@@ -1,5 +1,12 @@
-//! The ops of a run's workload. Each workload has its own types of ops and results, and code that knows them is
-//! compiled once for each. So there is little of it: [`Ops`] hides the types from the rest of the run.
+//! Generates, records and checks the operations of a run's workload.
+//!
+//! Each workload has its own operation and result types, and code that is generic over them is compiled once per
+//! workload. To keep build times down, [`OpsOf`] holds that generic code, and the rest of the runner uses it through
+//! the [`Ops`] trait object.
+//!
+//! The runner gets an operation from [`Ops::next`], has a client execute it, and returns it to [`Ops::end`]. The
+//! invocation is recorded before the client starts, and the outcome after it finishes, so the recorded interval
+//! always contains the real one. At the end of the run, [`Ops::check`] passes the history to the workload's checkers.
 
 use std::any::Any;
 use std::path::PathBuf;
@@ -32,12 +39,12 @@ use crate::settings::overrides::ScriptedOp;
 use crate::settings::plan::Plan;
 use crate::settings::secrets::Secrets;
 
-/// The ops of a workload: which comes next, what has become of them, and whether the results are correct.
+/// A running workload, with its types erased. It generates operations, records their outcomes and checks the history.
 pub(crate) trait Ops: Send {
-    /// Decides what clients do next. An op that it returns is recorded already.
+    /// Decides what the clients do next. If it returns an operation, the invocation has already been recorded.
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error>;
 
-    /// Records the outcome of an op that a client has carried out, or the invalid response to it.
+    /// Records the outcome of an operation that a client executed. `invalid` is set if the response was impossible.
     fn end(
         &mut self,
         process: Process,
@@ -48,44 +55,47 @@ pub(crate) trait Ops: Send {
     /// Asks the generator to invoke these kinds of op soon.
     fn prefer(&mut self, ops: &[String]);
 
-    /// The faults are healed: from now on, only the final reads.
+    /// Switches to the final reads. Called after all faults have been healed.
     fn conclude(&mut self);
 
     /// True if the workload can read a single key. Otherwise there are no unsettled keys, and a round of reads is empty.
     fn can_read_keys(&self) -> bool;
 
-    /// The [keys on which the final reads leave doubts](Writes::unsettled_keys).
+    /// Returns the [keys that must be read again](Writes::unsettled_keys) before a write to them counts as lost.
     fn unsettled_keys(&mut self) -> Vec<(Key, Duration)>;
 
-    /// Suspends the workload for a [`ReadRound`] of these keys. No op may be open.
+    /// Suspends the workload for a [`ReadRound`] of these keys. No operation may be in progress.
     fn begin_read_round(&mut self, keys: &[Key], max_failures: u32);
 
-    /// Returns to the workload after a round of reads.
+    /// Resumes the workload after a round of reads.
     fn end_read_round(&mut self);
 
-    /// How many final reads were never answered.
+    /// Returns the number of final reads that failed on every attempt.
     fn given_up(&self) -> usize;
 
-    /// Whether this client stands still until its next op.
+    /// True if this client should be paused until its next operation.
     fn stands_still(&self, process: Process) -> bool;
 
-    /// What the workload says if clients were paused this many times.
+    /// Returns the workload's remark for the report, given how many times clients were paused.
     fn remark_on_pauses(&self, times: usize) -> Option<Remark>;
 
-    /// The client slots.
+    /// Returns the client slots.
     fn slots(&mut self) -> &mut Slots;
 
-    /// Whether the final reads are repeated after all nodes were killed and started again.
+    /// True if the final reads should be repeated after killing and restarting all nodes.
     fn outlive_all_nodes(&self) -> bool;
 
-    /// Allows a [long history](LongHistory) to leave memory, because it can be read back from this file.
+    /// Allows a [long history](LongHistory) to be evicted from memory, because it can be read back from this file.
     fn rely_on_file(&mut self, history: PathBuf);
 
-    /// Also checks all that is recorded from now on at once.
+    /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can fail
+    /// early.
     fn check_online(&mut self, online: &mut OnlineCheck);
 
-    /// Checks the whole history. From the line `may_lose_from` on, the system may lose data. From `agreed_from` on,
-    /// there are only final reads, at nodes that agree.
+    /// Checks the whole history.
+    ///
+    /// `may_lose_from` is the first line from which the system is allowed to lose data. `agreed_from` is the line
+    /// after which the nodes hold the same data and only final reads remain.
     fn check(
         self: Box<Self>,
         online: OnlineCheck,
@@ -94,42 +104,42 @@ pub(crate) trait Ops: Send {
     ) -> Checked;
 }
 
-/// An op that a client carries out. It returns to the [`Ops`] that it is from.
+/// An operation for a client to execute. It must be returned to the [`Ops`] that created it.
 pub(crate) trait AnyOp: PendingOp + Any {
-    /// Whether it is carried out by [ending the client](Workload::ends_client).
+    /// True if the operation [terminates the client](Workload::ends_client) instead of sending a request.
     fn ends_client(&self) -> bool;
 }
 
-/// What the whole history shows.
+/// The results of checking a whole history.
 pub(crate) struct Checked {
     /// The verdict of each checker.
     pub(crate) checks: Vec<Check>,
-    /// Whether the system may have lost data, and nothing was wrong before.
+    /// True if the system was allowed to lose data from some point on, and no violation was found before that point.
     pub(crate) is_excused: bool,
-    /// How long they took.
+    /// The time that the checkers took.
     pub(crate) took: Duration,
-    /// The violation that was found while the run went on.
+    /// The violation that was found during the run, if any.
     pub(crate) found_online: Option<String>,
-    /// Why the history could not have shown a violation, if so.
+    /// The reason why the history could not have revealed a violation, if there is one.
     pub(crate) unproven: Option<String>,
-    /// Why a checker could not check some of the results, if so.
+    /// The reason why a checker skipped some of the results, if one did.
     pub(crate) caveat: Option<String>,
     /// The result of each invariant of the system file.
     pub(crate) invariants: Vec<Finding>,
-    /// How many messages came again, if the workload has any.
+    /// The number of messages that were delivered again, if the workload uses messages.
     pub(crate) redeliveries: Option<u64>,
-    /// For the report, which measures, explains and draws it.
+    /// The history, which the report uses for its statistics, explanations and diagrams.
     pub(crate) history: Box<dyn AnyHistory>,
-    /// The figures of the whole history, if `history` has only some of its keys.
+    /// Statistics for the whole history. Set only if `history` holds just a subset of the keys.
     pub(crate) totals: Option<Totals>,
-    /// What became of the writes, if only a checker can tell.
+    /// The fate of the writes, such as how many were lost. Set if only a checker can determine it.
     pub(crate) fates: Option<Fates>,
-    /// The anomaly of isolation that each of the `checks` has found, if any.
+    /// The isolation anomaly that each entry of `checks` found, if any.
     pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
 }
 
 impl Checked {
-    /// Adds the results for the keys of a long history that were checked before.
+    /// Merges in the results for the keys of a long history that were checked separately.
     fn including(mut self, omitted: Option<Omitted>) -> Checked {
         let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
         self.totals = Some(totals);
@@ -142,7 +152,7 @@ impl Checked {
         self
     }
 
-    /// Returns what the check with this index has found.
+    /// Returns the full result of the check at this index.
     pub(crate) fn assessment(&self, index: usize) -> Assessment {
         let mut assessment = Assessment::new(self.checks[index].verdict.clone(), Vec::new());
         assessment.fates.clone_from(&self.fates);
@@ -163,7 +173,7 @@ impl<O: Operation> AnyHistory for History<O, O::Ret> {
     }
 }
 
-/// The ops of a run with these settings.
+/// Creates the [`Ops`] for the workload that these settings select.
 pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Result<Box<dyn Ops + 'a>, Error> {
     let Settings { plan, layout, overrides, workload: choice, .. } = settings;
     let secrets = (!layout.ops.is_empty()).then(|| Arc::clone(&layout.secrets));
@@ -171,6 +181,7 @@ pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Result<
     choice.entry().visit(Start { choice, plan, script, timeout: layout.timeouts.for_op(), secrets, recorder })
 }
 
+/// A visitor that builds the [`Ops`] once the concrete type of the workload is known.
 struct Start<'p, 'a> {
     choice: &'p Choice,
     plan: &'p Plan,
@@ -185,6 +196,7 @@ impl<'a> Visitor for Start<'_, 'a> {
 
     fn visit<W: Workload>(self, definition: Definition<W>) -> Self::Out {
         let Plan { rate, seed, nodes, isolation, .. } = *self.plan;
+        // Adapt the workload to the faults and the isolation level of this run.
         let mut workload = definition.build(self.choice);
         if self.plan.faults().as_slice().contains(&nemesis::Kind::Pause) {
             workload = workload.with_pauses();
@@ -195,11 +207,13 @@ impl<'a> Visitor for Start<'_, 'a> {
 
         let translations = definition.translations();
         let sql = translations.table(&workload).map(|table| Terms { table, isolation, stays_open: 0 });
+        // A script replays a fixed list of operations. Otherwise, operations are generated from the seed.
         let generator: Box<dyn Generator<Op = W::Op, Ret = W::Ret>> = match self.script {
             Some(ops) => Box::new(Script::new(ops, self.plan.concurrency())?),
             None => Box::new(workload::stagger(rate, seed, workload.generator(seed))),
         };
-        let (nodes, concurrency) = (nemesis::cluster(nodes), self.plan.concurrency());
+        let nodes = nemesis::cluster(nodes);
+        let concurrency = self.plan.concurrency();
         let ops = OpsOf::new(workload, translations, self.recorder, nodes, concurrency, generator);
         let other_checker = Some((definition.other_checker(), self.choice.clone()));
         let clients = ops.clients.persistent();
@@ -217,7 +231,7 @@ impl<'a> Visitor for Start<'_, 'a> {
 /// A generator of this workload's ops.
 type BoxedGenerator<'a, W> = Box<dyn Generator<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret> + 'a>;
 
-/// The ops of this workload.
+/// The implementation of [`Ops`] for the workload `W`.
 pub(crate) struct OpsOf<'a, W: Workload> {
     workload: Arc<W>,
     translations: Translations<W>,
@@ -225,24 +239,26 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     clients: ClientSlots<BoxedGenerator<'a, W>>,
     /// The number of nodes that clients talk to.
     nodes: usize,
-    /// The workload's generator during a round of reads.
+    /// The workload's own generator, which is stored here during a round of reads.
     suspended: Option<BoxedGenerator<'a, W>>,
-    /// The lines that are in memory.
+    /// The part of the history that is in memory.
     pub(super) history: Pairing<W::Op, W::Ret>,
-    /// Present if ops may leave memory.
+    /// Set if old operations may be evicted from memory.
     long: Option<LongHistory<W::Op>>,
-    /// Checkers that get every line at once. Without its type, since a queue is much code.
+    /// The channels to the checkers that run during the test. Lines are sent as `Any`, so that the channel code isn't
+    /// compiled again for each workload.
     online: Vec<SyncSender<Box<dyn Any + Send>>>,
     sql: Option<Terms>,
-    /// How long clients wait for the outcome of an op.
+    /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// The flags of the run, which may ask for another checker than the workload's.
+    /// A lookup function and the flags to pass to it. The flags may select a different checker from the workload's
+    /// own.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
 impl<'a, W: Workload> OpsOf<'a, W> {
-    /// The ops of this generator, for so many clients at a time.
+    /// Creates the state for `concurrency` clients that execute the operations from `generator`.
     pub(crate) fn new(
         workload: W,
         translations: Translations<W>,
@@ -282,13 +298,13 @@ impl<'a, W: Workload> OpsOf<'a, W> {
         self.push(Line::Client(seen));
     }
 
-    /// Nothing depends on the order of these lines and those of clients.
+    /// Adds the pending nemesis lines to the history. Their order relative to client lines doesn't matter.
     fn push_nemesis(&mut self) {
         self.recorder.take_nemesis().into_iter().for_each(|op| self.push(Line::Nemesis(op)));
     }
 
     fn push(&mut self, line: Line<W::Op, W::Ret>) {
-        // A checker that has found a violation receives no more.
+        // A checker closes its channel when it finds a violation, so drop the channels that are closed.
         self.online.retain(|checker| checker.send(Box::new(line.clone())).is_ok());
         match &mut self.long {
             Some(long) => long.push(line, &mut self.history),
@@ -323,17 +339,23 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let op: Box<dyn Any> = op;
         let Open { op, outcome, since, cause, .. } =
             *op.downcast::<Open<W>>().expect("an op returns to its workload");
+
+        // An invalid response is quoted in the history, so remove any secrets from it.
         let invalid = invalid.map(|response| match &self.secrets {
             Some(secrets) => InvalidResponse(secrets.concealed(&response.0)),
             None => response,
         });
+
+        // An invalid response leaves the outcome unknown. Otherwise, the workload may reinterpret the client's
+        // outcome.
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
-        // A workload may take a failure for an unknown outcome. Then the process is gone.
+        // The workload may have turned `fail` into `info`, which retires the process. The cause of the failure then
+        // no longer applies.
         let has_failed = matches!(outcome, Outcome::Fail(_));
         let is_conflict = has_failed && cause == Some(Cause::Conflict);
         let is_refused = match &outcome {
@@ -345,6 +367,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
+        // Record the outcome, and then tell the client slots about anything that affects the process's next
+        // operation.
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
@@ -445,10 +469,13 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         agreed_from: Option<u64>,
     ) -> Checked {
         self.push_nemesis();
-        self.online.clear(); // there are no more lines
+        // Closing the channels tells the online checkers that the history is complete.
+        self.online.clear();
         let checkers = self.checkers();
         let OpsOf { workload, history, long, recorder, .. } = *self;
         let found_online = online.conclude();
+
+        // If part of the history was evicted from memory, its keys are checked separately and merged in at the end.
         let mut history = history.finish();
         let mut omitted = None;
         if let Some(long) = long.filter(LongHistory::has_dropped_ops) {
@@ -457,6 +484,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             omitted = Some(others);
         }
         let unproven = if omitted.is_some() { None } else { unproven(&history.untyped()) };
+
+        // Run each checker within a budget that is based on the number of operations.
         let budget = check_budget(recorder.tally().invoked);
         let began = Instant::now();
         let mut is_excused = may_lose_from.is_some();
@@ -469,6 +498,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 checker.assess(&history, &budget);
             first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
             all_fates = all_fates.or(fates);
+            // A violation after `may_lose_from` may be due to permitted data loss. Check the history before that
+            // point separately, because a violation there is a real bug.
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
                 let before = checker.assess(&history.before(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
@@ -481,7 +512,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             checks.push(Check { name: checker.name(), verdict, remarks });
         }
 
-        // A lost commit is worse than any anomaly of isolation, so it comes first.
+        // A lost commit is worse than any isolation anomaly, so report it first.
         let lost =
             agreed_from.filter(|_| may_lose_from.is_none()).and_then(|from| workload.lost(&history, from));
         if let Some(witness) = lost {
@@ -513,7 +544,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 }
 
-/// Explains why the history could not have shown a violation, if so.
+/// Explains why the history could not have revealed a violation. Returns `None` if it could have.
 fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
     let why = proof::unproven(history)?;
     Some(match history.attempts.first().map(|first| &first.outcome) {
@@ -526,7 +557,7 @@ fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
     })
 }
 
-/// What the history has in place of an invalid response.
+/// Returns the `info` outcome that the history records for an invalid response.
 pub(crate) fn invalid_outcome<Ret>(response: &InvalidResponse) -> Outcome<Ret> {
     Outcome::Info(format!("invalid response: {response}"))
 }

@@ -1,6 +1,9 @@
-//! The systems of others that are built into the program as files. They use nothing that a user's file could not.
+//! The catalog of third-party and example systems, such as etcd and Redis.
 //!
-//! To add one, write a folder in `harness/runner/catalogue` and a line here.
+//! Each entry is an ordinary system file with its scripts, embedded in the binary. Entries use no special features,
+//! so a user can unpack one and adapt it. The servers themselves must be installed separately.
+//!
+//! To add a system, create a directory in `harness/runner/catalogue`, and add a line to `ENTRIES`.
 
 use std::path::Path;
 use std::{fs, io};
@@ -10,25 +13,25 @@ use system_file::{Description, Files};
 use super::load;
 use crate::registry::bundled;
 
-/// A folder of files, one of which is `system.toml`.
+/// A system in the catalog: its `system.toml`, and the files that go with it.
 #[derive(Debug)]
 pub struct Entry {
     name: &'static str,
-    /// The name and the text of each file.
+    /// The name and the contents of each file.
     files: &'static [(&'static str, &'static str)],
 }
 
-/// An entry whose files are in this folder, relative to the crate.
+/// Creates an entry that embeds files from a directory. The path is relative to the crate root.
 macro_rules! entry {
-    ($name:literal in $folder:literal: $($file:literal),+) => {
+    ($name:literal in $directory:literal: $($file:literal),+) => {
         Entry {
             name: $name,
-            files: &[$(($file, include_str!(concat!("../../", $folder, "/", $file)))),+],
+            files: &[$(($file, include_str!(concat!("../../", $directory, "/", $file)))),+],
         }
     };
 }
 
-/// Files of the Python package, with their paths from the folder that contains it.
+/// Embeds files of the Python package. Each path starts with the package's directory, `distributed_harness/`.
 macro_rules! python_files {
     ($($file:literal),+) => {
         &[$((
@@ -38,7 +41,7 @@ macro_rules! python_files {
     };
 }
 
-/// The path and the text of each file of the Python package `distributed_harness`.
+/// The path and the contents of each file in the Python package `distributed_harness`.
 pub const PYTHON_PACKAGE: &[(&str, &str)] = python_files!(
     "__init__.py",
     "commands.py",
@@ -72,41 +75,41 @@ static ENTRIES: &[Entry] = &[
     entry!("example" in "../../docs/examples/own-system": "system.toml", "server.py", "client.py"),
 ];
 
-/// All entries.
+/// Returns all entries.
 pub fn entries() -> &'static [Entry] {
     ENTRIES
 }
 
-/// The entry with this name.
+/// Returns the entry with this name.
 pub fn find(name: &str) -> Option<&'static Entry> {
     ENTRIES.iter().find(|entry| entry.name == name)
 }
 
-/// The names of all systems that need no file of the user.
+/// Returns the names of the built-in servers and of all catalog entries.
 pub fn names() -> Vec<String> {
     let ours = bundled().map(|system| system.name().to_owned());
     ours.into_iter().chain(ENTRIES.iter().map(|entry| entry.name.to_owned())).collect()
 }
 
 impl Entry {
-    /// Its name for `--system`.
+    /// Returns the name to pass to `--system`.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// The names of the files and folders that [`Entry::unpack`] writes.
+    /// Returns the names of the files and directories that [`Entry::unpack`] writes.
     pub fn file_names(&self) -> impl Iterator<Item = &'static str> {
         let package = self.imports_python_package().then_some("distributed_harness/");
         self.files.iter().map(|(name, _)| *name).chain(package)
     }
 
-    /// Its options: the name, the default, and what each does.
+    /// Returns the name, default value and description of each option of the system.
     pub fn options(&'static self) -> Vec<(String, String, String)> {
         let options = self.description().options.into_iter();
         options.map(|(name, option)| (name, option.default, option.about)).collect()
     }
 
-    /// Its system file.
+    /// Parses the entry's system file.
     pub(super) fn description(&self) -> Description {
         let files = self.files();
         let text = files.read("system.toml").expect("each entry has a system file");
@@ -117,16 +120,17 @@ impl Entry {
         Files::BuiltIn { name: self.name, texts: self.files }
     }
 
-    /// Writes its files into a folder, which is created if necessary.
-    pub fn unpack(&self, folder: &Path) -> io::Result<()> {
-        fs::create_dir_all(folder)?;
+    /// Writes the entry's files to a directory, and creates the directory if necessary.
+    pub fn unpack(&self, directory: &Path) -> io::Result<()> {
+        fs::create_dir_all(directory)?;
         let mut files = self.files.to_vec();
-        // Python looks beside a script first, so the package need not be installed, and always fits the script.
+        // Python searches a script's own directory first. With a copy of the package there, the user doesn't have to
+        // install it, and its version always matches the script.
         if self.imports_python_package() {
-            fs::create_dir_all(folder.join("distributed_harness"))?;
+            fs::create_dir_all(directory.join("distributed_harness"))?;
             files.extend(PYTHON_PACKAGE);
         }
-        files.iter().try_for_each(|(name, text)| fs::write(folder.join(name), text))
+        files.iter().try_for_each(|(name, text)| fs::write(directory.join(name), text))
     }
 
     fn imports_python_package(&self) -> bool {

@@ -1,7 +1,13 @@
-//! The interface for a protocol: clients, probes, and changes of membership.
+//! The interface between the runner and a client protocol, such as etcd's API or SQL.
 //!
-//! A system names its protocol, so one implementation serves every system that speaks it. [`PendingOp`] stands
-//! between the clients and the typed ops of a workload: a client is compiled once, not once for each workload.
+//! Each system names the [`Protocol`] that it speaks, so one implementation serves every system with that protocol. A
+//! protocol provides a [`Client`], which executes operations, and a [`Probe`], which queries the state of a node.
+//!
+//! A client sends each operation exactly once. It records `fail` only if the operation definitely didn't happen, and
+//! `info` if it can't tell. A hidden retry or a wrong `fail` could make a correct system look broken.
+//!
+//! [`PendingOp`] hides the operation types of each workload, so a client is compiled once instead of once per
+//! workload.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,70 +32,72 @@ use crate::cluster::membership::DefaultMembership as _;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
-/// A protocol of clients.
+/// A protocol that clients use to talk to a system.
 pub trait Protocol: Send + Sync {
-    /// A client of this node. It connects when it gets its first op.
+    /// Creates a client for this node. The client connects when it receives its first operation.
     fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn Client>;
 
-    /// Whether its clients can carry out this workload.
+    /// True if this protocol's clients can run the workload.
     fn serves(&self, workload: &Entry) -> bool {
         self.workloads().iter().any(|name| name.as_str() == workload.name())
     }
 
-    /// Why it does not serve this workload, if there is more to say than that.
+    /// Explains why the workload is not supported, if there is a specific reason.
     fn objection_to(&self, _workload: &Entry) -> Option<&'static str> {
         None
     }
 
-    /// The workloads that it serves and that have a [`Name`](workload::Name). The first one is the default.
+    /// Returns the supported workloads that have a [`Name`](workload::Name). The first one is the default.
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
     }
 
-    /// The ports at which its servers usually listen.
+    /// Returns the ports on which servers for this protocol usually listen.
     fn ports(&self) -> Ports {
         Ports::starting_at(7000)
     }
 
-    /// Whether clients can read a node's own state, which may be old.
+    /// True if clients can read a node's local state, which may be stale.
     fn reads_locally(&self) -> bool {
         true
     }
 
-    /// Whether this node reports that its own files are damaged, although it keeps running.
+    /// True if the node is still running but reports that its files are corrupted.
     fn reports_damage(&self, _address: SocketAddr) -> BoxFuture<'_, bool> {
         ready(false).boxed()
     }
 
-    /// Says which requests the operations of a workload become, for a bug report.
+    /// Describes the requests that a client sends for each operation of the workload. Bug reports include this text.
     fn requests(&self, _workload: &Entry) -> Option<&'static str> {
         None
     }
 
-    /// Whether clients can ask for an isolation level.
+    /// True if clients can request an isolation level.
     fn isolates(&self) -> bool {
         false
     }
 
-    /// Whether a client is a program, which needs time to start. Faults and the time limit wait for its first answer.
+    /// True if each client is a separate program that takes time to start. The run then waits for the first response
+    /// before it starts the faults and the time limit.
     fn starts_programs(&self) -> bool {
         false
     }
 
-    /// The feature of this crate that it needs and that this build lacks.
+    /// Returns the Cargo feature that this protocol needs, if the current build lacks it.
     fn missing_feature(&self) -> Option<&'static str> {
         None
     }
 
-    /// A probe of this node.
+    /// Creates a probe for this node.
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe>;
 
-    /// Creates what clients need, such as tables, once all nodes serve.
+    /// Creates anything that clients need, such as tables. Called after all nodes have started serving.
     fn prepare<'a>(&'a self, _nodes: &'a BTreeMap<NodeId, SocketAddr>) -> BoxFuture<'a, Result<(), String>> {
         ready(Ok(())).boxed()
     }
 
-    /// Why the prepared nodes cannot be tested with this plan, if so. Then the run ends as with wrong input.
+    /// Explains why the prepared nodes can't be tested with this plan, if they can't. The run then ends with a usage
+    /// error.
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -98,8 +106,8 @@ pub trait Protocol: Send + Sync {
         ready(None).boxed()
     }
 
-    /// Removes what [`prepare`](Protocol::prepare) has created outside the folder of the run, before the nodes stop. The
-    /// error says what is left.
+    /// Removes anything that [`prepare`](Protocol::prepare) created outside the run directory. Called before the
+    /// nodes stop. The error describes what could not be removed.
     fn clean_up<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -108,17 +116,20 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// A remark for a history that is invalid, if the plan checks more than such servers promise.
+    /// Returns a warning to show with an invalid history, if the plan checks a stronger guarantee than these servers
+    /// offer.
     fn caveat(&self, _plan: &Plan) -> Option<String> {
         None
     }
 
-    /// What a client has sent for this op, for people; empty if the op says it all.
+    /// Returns the requests that a client sent for this operation, in readable form. The list is empty if it would
+    /// add nothing to the operation itself.
     fn sent(&self, _op: &WitnessOp, _plan: &Plan) -> Vec<String> {
         Vec::new()
     }
 
-    /// Whether the nodes agree at the moment, for systems whose copies catch up later. The final reads wait for it.
+    /// Checks that the nodes currently hold the same data. In a system with asynchronous replication, the final reads
+    /// wait for this check to pass.
     fn agreement<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -126,8 +137,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Compares the nodes' data at the end of a run, and describes the first difference, or what they have lost.
-    /// Only for systems whose nodes must hold the same data by then.
+    /// Compares the nodes' data at the end of a run, and describes the first difference or any lost data. Implement
+    /// this only if all nodes must hold the same data by then.
     fn disagreement<'a>(
         &'a self,
         _addresses: &'a BTreeMap<NodeId, SocketAddr>,
@@ -135,150 +146,154 @@ pub trait Protocol: Send + Sync {
         ready(None).boxed()
     }
 
-    /// Makes all nodes write to their disks, without an effect on clients. Only for systems that may not do so for
-    /// minutes: a fault of their disks would have no effect.
+    /// Makes every node write to its disk, without affecting clients. Implement this for systems that can go minutes
+    /// without writing, because a disk fault would otherwise have no effect.
     fn use_disks(&self, cluster: &Cluster) {
         if let Some(members) = cluster.default_membership() {
             members.use_disks(cluster);
         }
     }
 
-    /// As [`Target::remove`](nemesis::Target::remove). Only for systems that support the fault `membership`.
+    /// Implements [`Target::remove`](nemesis::Target::remove) for systems that support the `membership` fault.
     fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
         cluster.remove_member(members, node)
     }
 
-    /// As [`Target::join`](nemesis::Target::join). Only for systems that support the fault `membership`.
+    /// Implements [`Target::join`](nemesis::Target::join) for systems that support the `membership` fault.
     fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
         let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
         members.join(cluster, node)
     }
 }
 
-/// Why the nodes are not known to agree.
+/// The reason why [`Protocol::agreement`] could not confirm that the nodes hold the same data.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NoAgreement {
-    /// They differ in this.
+    /// The nodes hold different data. The string describes the difference.
     Difference(String),
-    /// This node could not be read, for this reason.
+    /// The node could not be read. The string explains why.
     Unreadable(NodeId, String),
 }
 
-/// A client of one node, for one process, with a connection of its own.
+/// A client that executes the operations of one process on one node, over its own connection.
 pub trait Client: Send {
-    /// Sends the op once, without any retry, and records its outcome in it.
+    /// Sends the operation once, without retrying, and records the outcome in `pending`.
     ///
     /// # Errors
-    /// The response is not a possible outcome of the op.
+    /// Returns an error if the response is impossible for this operation, or if a client program violates its
+    /// protocol.
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
 
-    /// Does nothing until the next op, not even in the background.
+    /// Pauses the client until its next operation. This includes background work, such as renewing a lease.
     fn stand_still(&mut self) {}
 }
 
-/// Why a client has no outcome for an op.
+/// The reason why a client could not record an outcome for an operation.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The node's response contains data that no client wrote: a violation.
+    /// The node's response contains data that no client wrote. This is a violation.
     #[error(transparent)]
     InvalidResponse(#[from] InvalidResponse),
-    /// The user's client program does not keep to the protocol. That says nothing about the node.
+    /// The user's client program violated the client protocol. This says nothing about the node.
     #[error("{0}")]
     Program(String),
 }
 
-/// An op of any workload that is being carried out, in the terms of each protocol. A client uses those of its
-/// own.
+/// An operation in progress, from any workload. The trait can express the operation in each protocol, and a client
+/// calls only the methods for its own protocol.
 pub trait PendingOp: Send {
-    /// The key and the op as the history records them.
+    /// Returns the key and the operation as they appear in the history.
     fn asked(&self) -> (Option<&Key>, Asked);
 
-    /// It happened, with this result, in the terms of the history. If that is no answer to the op, the error says
-    /// whose mistake it is.
+    /// Records `ok` with this result, which is in the history's format. If the result doesn't fit the operation, the
+    /// error says whether the node or the client program is at fault.
     fn answered(&mut self, answer: &Answered) -> Result<(), ClientError>;
 
-    /// It certainly did not happen.
+    /// Records `fail`: the operation definitely didn't happen.
     fn failed(&mut self, why: String);
 
-    /// It did not happen, since it conflicted with ops of other clients. The node is fine.
+    /// Records `fail` because the operation conflicted with another client's operation. The node is healthy.
     fn conflicted(&mut self, why: String) {
         self.failed(why);
     }
 
-    /// It did not happen because of the data, as when a seat is taken. The system works.
+    /// Records `fail` because the application rejected the operation, for example when a seat is already booked. The
+    /// system is healthy.
     fn refused(&mut self, why: String) {
         self.failed(why);
     }
 
-    /// It did not happen, since the system no longer accepts the client's login.
+    /// Records `fail` because the system no longer accepts the client's login.
     fn logged_out(&mut self, why: String) {
         self.failed(why);
     }
 
-    /// It may have happened, or may still happen.
+    /// Records `info`: the operation may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 
-    /// Its outcome is unknown because a check in the client has failed. So the run cannot be valid.
+    /// Records `info` because a check inside the client failed. The run can then no longer be valid.
     fn doubted(&mut self, why: String) {
         self.unknown(why);
     }
 
-    /// How long the client waits for its outcome.
+    /// Returns how long the client waits for the outcome.
     fn timeout(&self) -> Duration {
         PATIENCE
     }
 
-    /// The first call to a [store](workload::store).
+    /// Returns the first request to send to a [store](workload::store).
     fn request(&mut self) -> Request;
 
-    /// Takes the store's reply to the last call. Returns the next call, unless the op has ended.
+    /// Handles the store's reply to the last request. Returns the next request, or `None` if the operation is
+    /// complete.
     fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
 
-    /// The same, but the next call may be of any kind.
+    /// Handles a reply like [`replied`](PendingOp::replied), but can return any kind of [`Call`].
     fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
         Ok(self.replied(reply)?.map(Call::from))
     }
 
-    /// The command for [Redis](workload::redis), or for a server with the same protocol.
+    /// Returns the command to send to [Redis](workload::redis), or to a server with the same protocol.
     fn command(&self, dialect: Dialect) -> Command;
 
-    /// Takes the reply to that command.
+    /// Handles the reply to the Redis command.
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
 
-    /// If that command is `WATCH`: the commands between `MULTI` and `EXEC`, for these values of the watched keys.
+    /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Used only if
+    /// the Redis command is `WATCH`.
     fn transaction(&self, _watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
         Ok(Vec::new())
     }
 
-    /// How a SQL database carries it out, if the workload has tables.
+    /// Returns the table and transaction settings for a SQL database, if the workload supports SQL.
     fn sql(&self) -> Option<Terms> {
         None
     }
 
-    /// Whether the client keeps the values that it has read, until the server says that these are outdated.
+    /// True if the client caches the values that it reads until the server invalidates them.
     fn keeps_values(&self) -> bool {
         false
     }
 }
 
 impl dyn PendingOp + '_ {
-    /// There was no answer to a call. `changes` tells whether it could change something; if not, the op did
-    /// nothing.
+    /// Records that a call got no response. The outcome is `info` if the call could have changed state (`changes`),
+    /// and `fail` otherwise.
     pub fn unanswered(&mut self, changes: bool, why: String) {
         if changes { self.unknown(why) } else { self.failed(why) }
     }
 }
 
-/// Asks one node for its state.
+/// Queries the state of one node.
 pub trait Probe: Send + Sync {
-    /// The node's status, if it answers.
+    /// Returns the node's status, or `None` if the node doesn't respond.
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>>;
 
-    /// Whether it serves clients, as it should when no fault is active.
+    /// True if the node is serving clients, as it should be when no fault is active.
     fn serves(&self) -> BoxFuture<'_, bool>;
 
-    /// Why it does not serve clients, if it says so.
+    /// Returns the reason that the node gives for not serving clients, if it gives one.
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
         ready(None).boxed()
     }
@@ -287,12 +302,12 @@ pub trait Probe: Send + Sync {
 /// The status that a node reports.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// Its member id in the protocol.
+    /// The node's member ID in the protocol.
     pub member: u64,
-    /// Its term, or another number that is higher for later leaders.
+    /// The node's current term, or any other number that increases with each new leader.
     pub term: u64,
-    /// The member id of the leader that it follows, or its own; 0 for none.
+    /// The member ID of the leader according to this node, or 0 if it knows of no leader.
     pub leader: u64,
-    /// The version of its program.
+    /// The version of the node's software.
     pub version: String,
 }

@@ -1,4 +1,10 @@
-//! The interface for a system: how its nodes are started, and what it supports.
+//! The interface between the runner and a system under test.
+//!
+//! A [`System`] only describes: it says how to launch a node, which protocol clients use, and which faults apply. The
+//! runner starts, kills and connects the nodes itself, with the same code for every system. Most methods have a
+//! default, so an implementation overrides only what is unusual about its system.
+//!
+//! Talking to a running node is the job of the [`Protocol`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -23,240 +29,245 @@ use crate::folder::Folder;
 use crate::settings::layout::{Layout, Ports};
 use crate::settings::plan::{Disk, Plan};
 
-/// How many clients there are for transactions: with few, hardly any overlap.
+/// The default number of clients for a database with transactions. With fewer clients, transactions rarely overlap.
 const TRANSACTION_CLIENTS: usize = 12;
 
-/// A system under test: data about its nodes. The same code starts, stops, kills and connects all systems.
+/// A description of a system under test. The runner uses it to start, stop and connect the nodes.
 pub trait System: Send + Sync {
-    /// Its name on the command line.
+    /// Returns the system's name on the command line.
     fn name(&self) -> &str;
 
-    /// A description in one line.
+    /// Returns a one-line description.
     fn description(&self) -> &str;
 
-    /// The name of earlier releases.
+    /// The name that earlier releases used for `description`.
     #[doc(hidden)]
     fn story(&self) -> &str {
         self.description()
     }
 
-    /// The protocol of its clients.
+    /// Returns the protocol that clients use.
     fn protocol(&self) -> &dyn Protocol;
 
-    /// The faults that `all` stands for.
+    /// Returns the faults that `--nemesis all` selects.
     fn faults(&self) -> &[Kind];
 
-    /// The faults that it also supports if they are chosen by name. The harness causes those of disks, which any system
-    /// that survives a kill can have.
+    /// Returns the additional faults that are supported only when requested by name. By default these are the disk
+    /// faults, which the harness can inject into any system that supports `kill`.
     fn faults_by_name(&self) -> Vec<Kind> {
         let own = self.faults();
         DISK_FAULTS.iter().copied().filter(|kind| own.contains(&Kind::Kill) && !own.contains(kind)).collect()
     }
 
-    /// All faults that it supports.
+    /// Returns every fault that the system supports.
     fn allowed_faults(&self) -> Vec<Kind> {
         self.faults().iter().copied().chain(self.faults_by_name()).unique().collect()
     }
 
-    /// Whether the value of this setting must not be recorded.
+    /// True if the value of this setting is a secret that must not be recorded.
     fn is_secret_setting(&self, _name: &str) -> bool {
         false
     }
 
-    /// Why it does not support this fault, if there is more to say than that.
+    /// Explains why this fault is not supported, if there is a specific reason.
     fn obstacle(&self, _fault: Kind) -> Option<String> {
         None
     }
 
-    /// Whether it is one of the servers in this program.
+    /// True if the system is one of the servers that are built into this binary.
     fn is_bundled(&self) -> bool {
         false
     }
 
-    /// Whether its nodes carry out faults themselves, as files in [`Endpoints::faults`] say.
+    /// True if the nodes inject faults into themselves, as instructed by the files in [`Endpoints::faults`].
     fn reads_fault_dir(&self) -> bool {
         self.is_bundled()
     }
 
-    /// A probe of this node.
+    /// Creates a probe for this node.
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
         self.protocol().probe(node, endpoints)
     }
 
-    /// Whether the user described it in a file. Then it is wrong input if it does not start.
+    /// True if the system comes from a user's system file. A failure to start is then reported as a usage error.
     fn is_user_defined(&self) -> bool {
         false
     }
 
-    /// The feature of this crate that it needs and that this build lacks.
+    /// Returns the Cargo feature that this system needs, if the current build lacks it.
     fn missing_feature(&self) -> Option<&'static str> {
         self.protocol().missing_feature()
     }
 
-    /// Whether some of its nodes already run. No private network can reach these.
+    /// True if some nodes belong to an external cluster. A private network can't reach such nodes.
     fn has_running_nodes(&self) -> bool {
         false
     }
 
-    /// Whether each node needs an address of its own.
+    /// True if each node needs its own IP address, which requires a private network.
     fn needs_private_network(&self) -> bool {
         false
     }
 
-    /// Whether it runs behind proxies and in a private network alike, so that a run can choose by its faults.
+    /// True if the system works both behind proxies and in a private network. A run can then choose the network that
+    /// suits its faults.
     fn accepts_any_network(&self) -> bool {
         !self.is_user_defined()
     }
 
-    /// The ports of its nodes in a private network.
+    /// Returns the ports that the nodes use in a private network.
     fn ports(&self) -> Ports {
         self.protocol().ports()
     }
 
-    /// Whether nodes use the same port for clients and for each other.
+    /// True if a node uses the same port for clients and for peers.
     fn one_port(&self) -> bool {
         false
     }
 
-    /// Whether nodes also connect to each other's [`Endpoints::metrics`] port. Then all nodes must use the same
-    /// address for it.
+    /// True if nodes also connect to each other's [`Endpoints::metrics`] port. All nodes must then use the same
+    /// address to reach that port.
     fn has_second_port(&self, _plan: &Plan) -> bool {
         false
     }
 
-    /// Whether a node loses its data when its process ends. Then faults end one node at a time, and the next
-    /// only when all nodes serve again: a node may have the last copy.
+    /// True if a node loses its data when its process exits. Faults then stop only one node at a time, and wait until
+    /// all nodes are serving again. Otherwise they could destroy the last copy of the data.
     fn loses_data(&self) -> bool {
         false
     }
 
-    /// Whether a node that is killed leaves shared memory behind. Then it gets shared memory of its own, which ends with
-    /// it, if the machine allows user namespaces.
+    /// True if a killed node leaks shared memory. If the machine allows user namespaces, each node then gets private
+    /// shared memory, which is freed when the node exits.
     fn leaves_shared_memory(&self) -> bool {
         false
     }
 
-    /// How long it takes to replace a member, if that is longer than other faults last.
+    /// Returns the time needed to replace a member, if that takes longer than an ordinary fault.
     fn replacement(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// How long a cluster may take to start.
+    /// Returns the timeout for starting a cluster.
     fn start_time(&self) -> Duration {
         Timeouts::default().for_start()
     }
 
-    /// A command that runs once, when all nodes accept connections.
+    /// Returns a command to run once, after all nodes have started accepting connections.
     fn setup(&self, _map: &ClusterMap) -> Option<Launch> {
         None
     }
 
-    /// The number of nodes without `--nodes`.
+    /// Returns the default for `--nodes`.
     fn usual_nodes(&self) -> u16 {
         3
     }
 
-    /// The number of clients without `--concurrency`, if not twice the number of nodes.
+    /// Returns the default for `--concurrency`. `None` means twice the number of nodes.
     fn usual_clients(&self) -> Option<usize> {
         self.protocol().isolates().then_some(TRANSACTION_CLIENTS)
     }
 
-    /// How nodes address each other.
+    /// Returns the addressing scheme that nodes use to reach each other.
     fn links(&self) -> Links {
         Links::PerPair
     }
 
-    /// Whether nodes report the version of their program, and not that of the API that they implement.
+    /// True if nodes report the version of their own software, rather than the version of the API that they
+    /// implement.
     fn reports_own_version(&self) -> bool {
         !self.is_bundled()
     }
 
-    /// Settings for tests, where the system's own defaults do not fit. Those of the plan take precedence.
+    /// Returns settings that suit testing better than the system's own defaults. The plan's settings take precedence.
     fn settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
 
-    /// The settings that a search varies, to make rare paths of the system common.
+    /// Returns the settings that a search varies, so that rarely used code paths run more often.
     fn variations(&self) -> Vec<Variation> {
         Vec::new()
     }
 
-    /// Refuses a plan that this system does not support, or a system that is not installed.
+    /// Returns an error if the system doesn't support this plan or is not installed.
     fn check(&self, _plan: &Plan) -> Result<(), Error> {
         Ok(())
     }
 
-    /// The roles of a cluster with these settings, in which clients use this many nodes, or else the usual number.
+    /// Returns the roles and nodes of a cluster with these settings. `nodes` is the number of nodes that clients
+    /// connect to, or `None` for the default.
     fn layout(&self, nodes: Option<u16>, _settings: &BTreeMap<String, String>) -> Result<Layout, Error> {
         let count = nodes.unwrap_or(self.usual_nodes());
         Ok(Layout::of_one_role(count, ports_of(self), self.start_time()))
     }
 
-    /// Writes the files that the nodes need, and returns the steps that start them. It is called once for each cluster,
-    /// before its probes and clients are created.
+    /// Writes the files that the nodes need, and returns the steps that start the cluster. Called once per cluster,
+    /// before any probe or client is created.
     fn commands(&self, map: &ClusterMap, _plan: &Plan) -> Result<Commands, Error> {
         let stage =
             Stage { nodes: map.nodes.keys().copied().collect(), setup: self.setup(map), ..Stage::default() };
         Ok(Commands { stages: vec![stage], ..Commands::default() })
     }
 
-    /// How to start this node. The cluster adds the files for its output.
+    /// Returns the command that starts this node. The cluster adds the files that capture its output.
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch;
 
-    /// The program under test in such a command. It differs if a script starts it.
+    /// Returns the path of the program under test. This differs from the program in `launch` if a script starts the
+    /// server.
     fn program(&self, launch: &Launch) -> PathBuf {
         launch.program.clone()
     }
 
-    /// The URL at which the other members reach this node.
+    /// Returns the URL at which the other members reach this node.
     fn peer_url(&self, node: NodeId, map: &ClusterMap) -> String {
         url(map.nodes[&node].peer)
     }
 
-    /// How to start a new member in the place of the one with this command, in a cluster that runs already and
-    /// has the same other members.
+    /// Adapts the start command of a removed member, so that its replacement joins the running cluster. The other
+    /// members stay the same.
     fn joining(&self, mut launch: Launch) -> Launch {
         launch.arguments.extend(["--initial-cluster-state", "existing"].map(OsString::from));
         launch
     }
 }
 
-/// The commands of a cluster, other than those of its nodes.
+/// The commands that set up and inspect a cluster. The commands that start nodes come from [`System::launch`].
 #[derive(Debug, Default)]
 pub struct Commands {
-    /// Each stage begins when the nodes of the previous one serve.
+    /// The startup stages. Each stage begins when the nodes of the previous stage are serving.
     pub(crate) stages: Vec<Stage>,
-    /// Exits with 0 if the nodes hold the same data.
+    /// A command that exits with 0 if the nodes hold the same data.
     pub(crate) agree: Option<Launch>,
-    /// Prints the version of the system.
+    /// A command that prints the version of the system.
     pub(crate) version: Option<Launch>,
-    /// Those of an application.
+    /// The invariants of the application under test.
     pub(crate) invariants: Vec<Invariant>,
-    /// Those of a system file, by name.
+    /// The custom faults that the system file defines, by name.
     pub(crate) own_faults: BTreeMap<String, OwnFault>,
-    /// What the clients will create in a system that belongs to others.
+    /// The tables or keys that clients will create in an external cluster.
     pub(crate) foreign_data: Option<ForeignData>,
 }
 
-/// Nodes that start together.
+/// A group of nodes that start together.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
     pub(crate) nodes: Nodes,
-    /// Runs on each node before its first start.
+    /// The command to run on each node before its first start.
     pub(crate) prepare: BTreeMap<NodeId, Launch>,
-    /// Runs on the first node, when all accept connections.
+    /// A command to run on the first node, after all nodes of the stage have started accepting connections.
     pub(crate) setup: Option<Launch>,
 }
 
 impl Plan {
-    /// The plan with what the system decides: its own settings, and the isolation level.
+    /// Completes the plan with the values that depend on the system: its default settings and the isolation level to
+    /// check.
     #[must_use]
     pub fn settled(self, system: &dyn System) -> Plan {
         let workload = self.workload.entry();
         self.settled_for(system, workload)
     }
 
-    /// The same for any workload of the registry.
+    /// Completes the plan like [`Plan::settled`], but for any workload in the registry.
     pub(crate) fn settled_for(mut self, system: &dyn System, workload: &Entry) -> Plan {
         let mut settings = system.settings();
         settings.append(&mut self.settings);
@@ -267,26 +278,26 @@ impl Plan {
         Plan { expect, stay_open, settings, ..self }
     }
 
-    /// The roles of this plan's cluster.
+    /// Returns the roles and nodes of the cluster for this plan.
     pub fn layout(&self, system: &dyn System) -> Result<Layout, Error> {
         system.layout(Some(self.nodes), &self.settings)
     }
 }
 
 impl Folder {
-    /// Creates a new folder for this plan, and links `latest` to it.
+    /// Creates a new run directory for this plan, and points the `latest` symlink at it.
     pub fn create(plan: &Plan, system: &dyn System, started: SystemTime) -> Result<Folder, Error> {
         Folder::create_for(plan, system.name(), plan.workload.entry(), &plan.faults().to_string(), started)
     }
 }
 
-/// The ports of a system's nodes in a private network.
+/// Returns the ports that a system's nodes use in a private network.
 pub(crate) fn ports_of(system: &(impl System + ?Sized)) -> Ports {
     let ports = system.ports();
     if system.one_port() { Ports { peer: ports.client, ..ports } } else { ports }
 }
 
-/// Refuses what only the systems in this program support.
+/// Rejects a plan that uses `--bug` or a lossy disk, because only the built-in servers support those.
 pub(crate) fn refuses_bugs_and_lossy_disks(system: &dyn System, plan: &Plan) -> Result<(), Error> {
     let name = system.name();
     if let Some(bug) = plan.bugs.first() {

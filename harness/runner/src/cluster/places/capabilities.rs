@@ -1,15 +1,16 @@
-//! The capabilities of a place. Other code queries these instead of checking which place it has.
+//! The capabilities of a place, which is the environment in which nodes run. Other code queries these capabilities
+//! instead of checking for a specific place.
 
 use nemesis::Kind;
 
 use super::traced;
 use crate::settings::overrides::Overrides;
 
-/// The properties of the place where the nodes of a run live.
+/// The properties of the place where the nodes run.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct Capabilities {
-    /// The only faults that it supports, if it has such a limit.
+    /// The faults that the place supports, or `None` if it has no restriction.
     pub(super) faults: Option<&'static [Kind]>,
     pub(super) default_rate: Option<f64>,
     pub(super) repeats_exactly: bool,
@@ -39,28 +40,28 @@ impl Capabilities {
         self.faults.is_none_or(|faults| faults.contains(&fault))
     }
 
-    /// The operations per second without `--rate`, if the place can't run at full speed.
+    /// Returns the default for `--rate` in operations per second, if the place is too slow for the usual default.
     pub fn default_rate(self) -> Option<f64> {
         self.default_rate
     }
 
-    /// True if a case gives the same history every time.
+    /// True if a case produces the same history every time.
     pub fn repeats_exactly(self) -> bool {
         self.repeats_exactly
     }
 
-    /// True if time stands still while a node computes or waits for a core. A run then never idles, and a busy machine
+    /// True if the clock stops while a node computes or waits for a core. A run then never idles, and a busy host
     /// can't cause a timeout.
     pub fn has_own_clock(self) -> bool {
         self.has_own_clock
     }
 
-    /// True if the whole run must execute inside a machine, which has its own file system.
+    /// True if the whole run must execute inside the virtual-time machine, which has its own view of the file system.
     pub fn has_own_machine(self) -> bool {
         self.has_own_machine
     }
 
-    /// True if the place connects the nodes itself, so that `--network` has no choice to make.
+    /// True if the place provides its own network, so `--network` doesn't apply.
     pub(crate) fn has_own_network(self) -> bool {
         self.has_own_network
     }

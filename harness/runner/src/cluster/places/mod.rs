@@ -1,5 +1,12 @@
-//! The interface for a place where nodes run: behind [`proxies`] on loopback, in a [`private`] network, on hosts
-//! where they are [`running`] already, or [`traced`] in virtual time.
+//! The interface for a *place*, which is the environment in which the nodes of a cluster run.
+//!
+//! A place starts node processes, assigns their addresses and injects network faults. The rest of the runner uses the
+//! [`Place`] trait, and so works the same way in all four places:
+//!
+//! - [`proxies`]: nodes run on the loopback interface, and their traffic passes through proxies.
+//! - [`private`]: nodes run in a private network, where each has its own address.
+//! - [`running`]: nodes belong to an external cluster, which the harness didn't start.
+//! - [`traced`]: nodes run under a tracer in virtual time.
 
 mod capabilities;
 mod private;
@@ -25,13 +32,13 @@ use crate::folder::Folder;
 use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
 
-/// The places that `--network` can choose.
+/// The places that `--network` can select.
 pub(crate) static NETWORKS: &[PlaceEntry] = &[private::ENTRY, proxies::ENTRY];
 
 /// Opens a place, and writes the addresses of all nodes to the map.
 type Open = for<'a> fn(Opening<'a>, &'a mut ClusterMap) -> BoxFuture<'a, Result<Box<dyn Place>, Error>>;
 
-/// A place where nodes run, for `--network` and the key `network` of a system file.
+/// The registry entry for a place. `--network` and the `network` key of a system file select an entry by name.
 #[derive(Debug)]
 pub struct PlaceEntry {
     name: &'static str,
@@ -40,51 +47,52 @@ pub struct PlaceEntry {
 }
 
 impl PlaceEntry {
-    /// Its name.
+    /// Returns the name of the place.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// A description in one line.
+    /// Returns a one-line description.
     pub fn description(&self) -> &'static str {
         self.description
     }
 }
 
-/// Starts and connects the nodes, and carries out the faults of links. Those calls block.
+/// Starts and connects the nodes, and injects network faults. The methods that inject faults are blocking.
 pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
 
-    /// Whether the harness starts and ends the process of this node. If not, it only waits until the node serves.
+    /// True if the harness starts and stops this node's process. Otherwise it only waits until the node is serving.
     fn controls(&self, _node: NodeId) -> bool {
         true
     }
 
-    /// The least time from one question to this node to the next.
+    /// Returns the minimum time between two probes of this node.
     fn min_poll_interval(&self, _node: NodeId) -> Duration {
         Duration::ZERO
     }
 
-    /// Whether the addresses of the nodes mean the same after the run. Only then may `harness heal` repeat a command.
+    /// True if the node addresses remain valid after the run. Only then is it safe for `harness heal` to rerun a
+    /// command.
     fn addresses_outlive_run(&self) -> bool {
         true
     }
 
-    /// The node as the user knows it.
+    /// Returns the name to show to the user for this node.
     fn name(&self, node: NodeId) -> String {
         node.to_string()
     }
 
-    /// Why this node does not start or serve, with the remedy if the place knows one.
+    /// Explains why this node doesn't start or serve clients, and suggests a fix if the place knows one.
     fn explain(&self, _node: NodeId, refusal: &str) -> String {
         refusal.to_owned()
     }
 
-    /// This process is the node from now on.
+    /// Tells the place that this node now runs as the process `pid`.
     fn announce(&self, _node: NodeId, _pid: u32) {}
 
-    /// The addresses at which a node accepts connections, as far as they are known.
+    /// Returns the addresses on which a node is known to accept connections.
     fn listening(&self, _node: NodeId) -> BTreeSet<SocketAddr> {
         BTreeSet::new()
     }
@@ -92,32 +100,33 @@ pub(crate) trait Place: Send + Sync {
     /// Cuts these links.
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
 
-    /// Restores these links, and returns what each kept from arriving.
+    /// Restores these links, and returns how much traffic was blocked on each.
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
 
-    /// Applies these conditions to these links.
+    /// Applies network conditions, such as delay or packet loss, to these links.
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()>;
 
-    /// What the conditions have done to single packets, if the network sees them.
+    /// Returns the number of packets that the conditions affected on each link. Empty if the place can't see packets.
     fn packets(&self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         Ok(BTreeMap::new())
     }
 
-    /// Ends the conditions of these links, and returns what they did to connections.
+    /// Removes the conditions from these links, and returns their effect on connections.
     fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>>;
 
-    /// Adds a line to the record of the traffic, if there is one.
+    /// Adds a comment to the packet capture, if there is one.
     fn comment(&self, _line: &str) {}
 
-    /// Why faults of links are not carried out any more, if so.
+    /// Returns the reason why the place can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// What a node has needed that this place does not have, if anything. Then nothing that it did is a finding.
+    /// Describes a feature that a node needed and this place lacks, if any. The node's behavior is then not reported
+    /// as a finding.
     fn obstacle(&self) -> Option<String> {
         None
     }
 
-    /// Called when all nodes have stopped. Returns notes for the report.
+    /// Closes the place after all nodes have stopped. Returns notes for the report.
     fn close(&mut self) -> Vec<String>;
 }
 
@@ -145,7 +154,7 @@ fn choose(run: Opening<'_>) -> &'static PlaceEntry {
     if traced::is_selected(&run.settings.overrides) {
         return &traced::ENTRY;
     }
-    // The system decides on this place, and no flag does.
+    // An external cluster always uses this place, regardless of `--network`.
     if run.settings.layout.has_running_nodes() {
         return &running::ENTRY;
     }
@@ -154,8 +163,8 @@ fn choose(run: Opening<'_>) -> &'static PlaceEntry {
     NETWORKS.iter().find(|entry| entry.name == network.as_str()).expect("every network has a place")
 }
 
-/// The cluster's name. It differs in every run on this machine, so a node that connects to another run is
-/// refused.
+/// Returns the cluster's name. It is unique among the runs on this machine, so a node that accidentally connects to a
+/// different run is rejected.
 fn token(folder: &Folder) -> String {
     let mut parts = folder.path().components().rev().map(|part| part.as_os_str().to_string_lossy());
     let (run, group) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
