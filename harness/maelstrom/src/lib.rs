@@ -1,10 +1,13 @@
-//! The subcommands `harness maelstrom` and `harness challenge`: they test node programs that were written for
-//! Maelstrom. The course of a run and its rules are in the crate `maelstrom-core`, which does no I/O.
+//! `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written for Maelstrom. The
+//! phases of a run and its checks are in the `maelstrom-core` crate, which does no I/O.
 //!
-//! - `args`: Maelstrom's command line. `challenges`: those of Gossip Glomers, by name.
-//! - `test` runs the `program` on `pipes`, while `live` follows it and writes the logs of the nodes.
-//! - `seeds` runs it in virtual time instead, for many seeds. `course` grades the steps of the course that way.
-//! - `finding` explains a broken rule. `report` has the summary and the files of a run, which `serve` shows in a browser.
+//! - `args` parses Maelstrom's command line. `challenges` defines the Gossip Glomers challenges.
+//! - `test` runs the node `program` in real time, connected through `pipes`. `live` shows progress and writes the
+//!   node logs.
+//! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the steps of the
+//!   course.
+//! - `finding` explains a violation. `report` writes the summary and the files of a run, and `serve` shows them in a
+//!   browser.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

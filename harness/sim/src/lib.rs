@@ -1,21 +1,23 @@
-//! A deterministic simulator: whole clusters in one thread, with a virtual clock, network and disks.
+//! A deterministic simulator that runs a whole cluster in one thread, with a virtual clock, network and disks.
 //!
-//! Tests with real processes are slow and never repeat exactly. Here nodes are values, messages are entries of an event
-//! queue, and a minute of virtual time takes about a tenth of a second. All random choices come from a seed, so a
-//! failure can be repeated to the byte, on any machine.
+//! Tests with real processes are slow and don't repeat exactly. In the simulator, a node is a value and a message is
+//! an entry in an event queue, so a minute of virtual time takes about a tenth of a second. Every random choice comes
+//! from a seed, so a failure can be reproduced exactly on any machine.
 //!
-//! The nodes run the code that ships: `replica` with `raft`, `wal`, recovery, sessions and pending calls, and `kv` or
-//! `events` on top. Only sockets and the event loop of `node` are replaced.
+//! The nodes run the production code: `replica` with `raft`, `wal`, recovery, sessions and pending calls, and `kv` or
+//! `events` on top. Only the sockets and the event loop of `node` are replaced.
 //!
-//! * [`mod@run`]: one run: clients and faults, healing, progress, checks;
-//! * `cluster`: nodes, links, [disks](disk), clocks, the faults that act on them, and the operator who changes members;
-//! * `clients`: how ops become calls, and what the replies mean;
-//! * `checks`: invariants after every step, the outcome of a run, and what it covered;
-//! * [`mod@sweep`]: many seeds; `shrink`: minimizing a failure; [`bug_search`]: does the simulator find known bugs?
+//! * [`mod@run`] executes one run. It drives clients and faults, heals the faults, and checks progress and
+//!   correctness.
+//! * `cluster` simulates nodes, links, [disks](disk) and clocks, along with their faults and membership changes.
+//! * `clients` turns operations into calls, and interprets the replies.
+//! * `checks` verifies invariants after every step, and determines the outcome and coverage of a run.
+//! * [`mod@sweep`] runs many seeds, and `shrink` reduces a failure.
+//! * [`bug_search`] verifies that the simulator finds known bugs.
 //!
-//! # What it does not cover
-//! Real disks and sockets, the event loop of `node`, threads, exhausted memory, and any behaviour of the environment
-//! that is not simulated.
+//! # Limits
+//! The simulator doesn't test real disks and sockets, the event loop of `node`, threads or running out of memory. It
+//! can only find bugs that are triggered by behavior that it simulates.
 #![forbid(unsafe_code)]
 
 pub mod bug_search;

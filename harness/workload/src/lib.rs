@@ -1,20 +1,19 @@
-//! What clients do, and which checker checks it: ops, generators, and the calls that carry ops out. No I/O.
+//! Workloads, which define the operations that clients perform and the checkers that verify the results.
 //!
-//! A workload is a [`Generator`], which decides the next op, and the checkers for the history that results. It
-//! knows no processes, sockets or clocks, so the runner (real nodes) and the simulator use the same one.
+//! A workload consists of a [`Generator`], which chooses the next operation, and the checkers for the resulting
+//! history. It does no I/O and has no clock, so the runner and the simulator can share the same workloads. The
+//! [`registry`] finds a workload by name.
 //!
-//! The [`registry`] finds workloads by name.
+//! Generators are composed from smaller generators. Most start with [`per_key`], which invokes the operations of a
+//! [`Subject`] on a rotating set of [`Keys`]. [`FinalReads`] reads everything at the end of a run. Combinators wrap
+//! other generators: [`stagger`] sets the rate, [`until`] sets the end time, and [`mix`], [`phases`] and [`reserve`]
+//! combine several generators. Each combinator documents its guarantee.
 //!
-//! Generators are built from small ones. Most begin with [`per_key`], which invokes the ops of a [`Subject`] on
-//! [`Keys`] that rotate; [`FinalReads`] read everything at the end of a run. Combinators wrap them: [`stagger`]
-//! sets the rate, [`until`] the end, and [`mix`], [`phases`] and [`reserve`] join several generators. Each
-//! states the rule that it keeps.
-//!
-//! [`store`] and [`redis`] say which calls of a server carry an op out, in values that the runner and the
+//! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner and the
 //! simulator translate into their own messages.
 //!
-//! [`ClientSlots`] hold the client processes of a run: which of them is free, which node it talks to, how long it
-//! backs off, and which process replaces it.
+//! [`ClientSlots`] tracks the client processes of a run: which are free, which node each one uses, how long it backs
+//! off, and which process replaces it.
 #![forbid(unsafe_code)]
 
 pub mod application;

@@ -1,7 +1,13 @@
-//! The course's last example: our Raft core as a node program for the workload `lin-kv`.
+//! The last example of the course: our Raft core as a Maelstrom node for the `lin-kv` workload.
 //!
-//! The core has no I/O. This file is all that it takes to run it: lines become [`Input`]s, and an [`Output`] becomes
-//! lines. The disk is left out, so a node does not survive the fault `kill`. Snapshots and sessions are left out too.
+//! The core does no I/O, and this file is all the code that is needed to run it. Each line on standard input and each
+//! expired timer becomes an [`Input`]. The core returns an [`Output`], which lists the messages to send, the timers
+//! to set and the log entries to apply.
+//!
+//! Writes and compare-and-set operations go through the Raft log. A read doesn't. Instead, the core returns a log
+//! index, and the node responds once it has applied the log up to that index.
+//!
+//! The node has no disk, so it doesn't survive the `kill` fault. Snapshots and client sessions are also out of scope.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -26,21 +32,24 @@ struct Node {
     names: Vec<String>,
     started: Instant,
     timers: BTreeMap<Timer, Instant>,
-    /// The requests of this node's clients, until they are answered.
+    /// The client requests that this node has received but not yet responded to.
     requests: BTreeMap<RequestId, Value>,
     request_count: u64,
-    /// The reads that wait until an index is applied.
+    /// Pending reads, each with the log index that must be applied before it can be served.
     reads: Vec<(Index, RequestId)>,
     values: BTreeMap<String, Value>,
 }
 
-/// Runs a node until its input ends.
+/// Runs a node until standard input is closed.
 pub(crate) fn run(bugs: Bugs) -> io::Result<()> {
+    // Read on a separate thread, so that the main loop can wait for input with a timeout.
     let (sender, lines) = mpsc::sync_channel(100);
     thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.send(line)));
+    // Maelstrom always sends `init` first.
     let Ok(first) = lines.recv() else { return Ok(()) };
     let mut node = Node::start(&serde_json::from_str(&first?)?, bugs)?;
     loop {
+        // Wait for a message or for the earliest timer, whichever comes first.
         let next = node.timers.iter().map(|(timer, due)| (*due, *timer)).min();
         let (due, timer) = next.expect("the election timer always runs");
         match lines.recv_timeout(due.saturating_duration_since(Instant::now())) {
@@ -55,6 +64,7 @@ pub(crate) fn run(bugs: Bugs) -> io::Result<()> {
 }
 
 impl Node {
+    /// Creates a node with an empty log, and responds to Maelstrom's `init` message.
     fn start(init: &Value, bugs: Bugs) -> io::Result<Node> {
         let names: Vec<String> = serde_json::from_value(init["body"]["node_ids"].clone())?;
         let ids = || (1..).map(NodeId).zip(&names);
@@ -69,18 +79,22 @@ impl Node {
         let started = Instant::now();
         let mut node =
             Node { raft, config, names, started, timers, requests, request_count: 0, reads, values };
-        node.carry_out(output)?;
+        node.execute(output)?;
         reply(init, json!({ "type": "init_ok" }))?;
         Ok(node)
     }
 
+    /// Passes a message from another node, or a request from a client, to the core.
     fn receive(&mut self, message: Value) -> io::Result<()> {
         let body = &message["body"];
+        // Only messages from other nodes have a `wire` field.
         if let Some(wire) = body["wire"].as_str() {
             let bytes = BASE64_STANDARD.decode(wire).map_err(io::Error::other)?;
             return self
                 .step(Input::Receive(codec::decode_envelope(bytes.into()).map_err(io::Error::other)?));
         }
+
+        // Give the client request a unique ID, so that its result can be matched to it later.
         self.request_count += 1;
         let id = RequestId { session: SessionId(self.raft.id().0.into()), seq: self.request_count };
         let input = if body["type"] == "read" {
@@ -99,21 +113,26 @@ impl Node {
         let mut output = Output::default();
         self.raft.step(now, input, &mut output);
 
-        // Only with a bug does the core meet a contradiction. A server would stop for good. This node starts again from
-        // its log, so that it is up to the clients to notice.
+        // The core halts if it detects a broken invariant, which only happens when a bug is enabled. A real server
+        // would stop permanently. This node restarts from its log instead, so that the checker has to find the bug in
+        // the clients' history.
         if output.halt.is_some() {
             let restored = Restored { hard: self.raft.hard(), log: self.raft.log().clone() };
             output = Output::default();
             self.raft = Raft::restart(self.config.clone(), restored, now, &mut output);
             self.values.clear();
         }
-        self.carry_out(output)
+        self.execute(output)
     }
 
-    fn carry_out(&mut self, output: Output) -> io::Result<()> {
+    /// Performs the actions that the core requested.
+    fn execute(&mut self, output: Output) -> io::Result<()> {
+        // `send_after` normally waits until the state is on disk. This node has no disk, so it sends everything now.
         for envelope in output.send_now.iter().chain(&output.send_after) {
             self.send(envelope)?;
         }
+
+        // Election timeouts are random, so that nodes rarely become candidates at the same time and split the vote.
         for timer in output.arm {
             let delay = match timer {
                 Timer::Heartbeat => HEARTBEAT_MS,
@@ -121,19 +140,25 @@ impl Node {
             };
             self.timers.insert(timer, Instant::now() + Duration::from_millis(delay));
         }
+
+        // Every node applies each committed command, but only the node that received the request responds to it.
         for entry in output.apply {
             if let (Payload::Command(command), Some(request)) = (entry.payload, entry.request) {
                 let result = self.apply(&serde_json::from_slice(&command)?);
-                self.answer(request.id, result)?;
+                self.respond(request.id, result)?;
             }
         }
+
+        // Error 11 (temporarily unavailable) tells the client that a rejected request definitely had no effect.
         for answer in output.answer {
             match answer {
                 Answer::ReadAt { id, index } => self.reads.push((index, id)),
-                Answer::Refused { id, why } => self.answer(id, error(11, &why.to_string()))?,
+                Answer::Refused { id, why } => self.respond(id, error(11, &why.to_string()))?,
                 Answer::Accepted { .. } | Answer::Forwarded { .. } | Answer::Transferred { .. } => {}
             }
         }
+
+        // A read must wait until its index has been applied, or it could return a stale value.
         for (index, id) in mem::take(&mut self.reads) {
             if index > self.raft.applied() {
                 self.reads.push((index, id));
@@ -141,11 +166,11 @@ impl Node {
                 reply(&read, self.apply(&read["body"]))?;
             }
         }
-        // Without a disk, every write is done at once.
+        // Without a disk, every write completes immediately.
         output.persist.last().map_or(Ok(()), |write| self.step(Input::Persisted(write.id)))
     }
 
-    /// Carries out a `read`, `write` or `cas`, and returns the body of the reply.
+    /// Executes a `read`, `write` or `cas`, and returns the body of the reply.
     fn apply(&mut self, request: &Value) -> Value {
         let key = request["key"].to_string();
         let (new, kind) = match (request["type"].as_str(), self.values.get(&key)) {
@@ -160,12 +185,12 @@ impl Node {
         json!({ "type": kind })
     }
 
-    /// Answers a request, if it came to this node.
-    fn answer(&mut self, id: RequestId, body: Value) -> io::Result<()> {
+    /// Responds to a client request, if this node received it.
+    fn respond(&mut self, id: RequestId, body: Value) -> io::Result<()> {
         self.requests.remove(&id).map_or(Ok(()), |request| reply(&request, body))
     }
 
-    /// The receiver reads only `wire`. The other fields are for the page of the run.
+    /// Sends a Raft message. The receiver reads only the `wire` field. The other fields are shown in the HTML report.
     fn send(&self, envelope: &Envelope) -> io::Result<()> {
         let name = |id: NodeId| &self.names[usize::from(id.0) - 1];
         let text = envelope.message.to_string();

@@ -1,7 +1,12 @@
-//! The ops of a workload and their history, behind interfaces without their types.
+//! Generates, records and checks the operations of a simulated workload.
 //!
-//! Each workload has its own types of ops and results. Only this module and the workload itself know them, so that the
-//! rest of the simulator is compiled once for each system, and not again for each workload.
+//! Each workload has its own operation and result types. This module hides them behind two traits, so that the rest
+//! of the simulator is compiled once per system instead of once per workload:
+//!
+//! - [`Ops`] turns each operation into one or more calls to a node, and interprets the replies.
+//! - [`ClientHistory`] records the invocations and outcomes, and checks them at the end of the run.
+//!
+//! Delivering the calls and their replies is the job of the rest of the simulator.
 
 use std::convert::Infallible;
 use std::fmt::{Debug, Write as _};
@@ -21,25 +26,26 @@ use crate::clients::Counts;
 use crate::shrink::recorded_ops::{ReplayOp, record};
 use crate::system::{Machine, Next, QueryOf, ReplyOf, Responder, Simulated};
 
-/// The most steps of the history checker per run: half a minute on a laptop, and the same limit on any machine.
+/// The step limit for checking one history, which is about half a minute on a laptop. Unlike a time limit, it gives
+/// the same result on any machine.
 const CHECK_STEPS: u64 = 50_000_000;
-/// The most memory it may use, in bytes. There may be as many checkers as cores.
+/// The memory limit for checking one history, in bytes. It is low because every core may be running a checker.
 const CHECK_MEMORY: usize = 256 << 20;
 
 const WELL_FORMED: &str = "a recorded history is well formed";
 
-/// The generator of ops of this type.
+/// A generator of operations of type `O`.
 pub(crate) type OpSource<O> = Box<dyn Generator<Op = O, Ret = <O as Operation>::Ret>>;
 
-/// The ops of all clients of a system. Each process has at most one open op.
+/// The operations of all clients of a system. Each process has at most one operation in progress.
 pub(crate) trait Ops<M: Machine> {
-    /// What the clients do next. An op is recorded as invoked, and returned as its first call.
+    /// Decides what the clients do next. For a new operation, records the invocation and returns its first call.
     fn next(&mut self, time: u64) -> Turn<Call<M::Query>>;
 
-    /// The last op of a process.
+    /// Returns the most recent operation of a process.
     fn op(&self, process: Process) -> &dyn Debug;
 
-    /// Interprets the outcome of a call, which [could change something](Machine::changes) or not.
+    /// Interprets the outcome of a call. `changes` is true if the call [could have changed state](Machine::changes).
     fn answered(
         &mut self,
         time: u64,
@@ -49,74 +55,74 @@ pub(crate) trait Ops<M: Machine> {
         responder: Option<Responder<'_, M>>,
     ) -> Result<Then<M::Query>, InvalidResponse>;
 
-    /// The [situations](Machine::situations) in which they were.
+    /// Returns the [situations](Machine::situations) that the clients encountered, for the coverage report.
     fn situations(&self) -> Vec<&'static str>;
 
-    /// Their history so far.
+    /// Returns the history so far.
     fn history(&self) -> &dyn ClientHistory;
     fn history_mut(&mut self) -> &mut dyn ClientHistory;
     fn into_history(self: Box<Self>) -> Box<dyn ClientHistory>;
 }
 
-/// What follows a call.
+/// The next step of an operation after one of its calls has completed.
 pub(crate) enum Then<Q> {
-    /// The op has ended, and its outcome is recorded.
+    /// The operation is complete, and its outcome has been recorded.
     Over,
-    /// Another call, to the same node or to that of this member.
+    /// The operation needs another call. It goes to the given member, or to the same node if the member is `None`.
     Call(Call<Q>, Option<raft::NodeId>),
 }
 
 /// The history of a run.
 pub(crate) trait ClientHistory {
-    /// Adds a line of the nemesis.
+    /// Records a nemesis event.
     fn nemesis(&mut self, time: u64, f: &str, value: serde_json::Value);
 
-    /// Records that the open op of a process has ended without a result.
+    /// Records that the current operation of a process ended with `fail` or `info`.
     fn end(&mut self, time: u64, process: Process, outcome: Outcome<Infallible>);
 
-    /// What the last line says, and whether it leaves the outcome of its op unknown.
+    /// Returns the last event for display, and true if that event is an `info` outcome.
     fn last(&self) -> (&dyn Debug, bool);
 
-    /// From now on there are only final reads, from these nodes.
+    /// Switches to the final reads, which go to these nodes.
     fn conclude(&mut self, nodes: Vec<history::NodeId>);
 
-    /// How many final reads have failed for good.
+    /// Returns the number of final reads that failed on every attempt.
     fn given_up(&self) -> usize;
 
-    /// Whether no op is open.
+    /// True if no operation is in progress.
     fn idle(&self) -> bool;
 
-    /// How many ops ended in each way so far.
+    /// Returns the number of `ok`, `fail` and `info` outcomes so far.
     fn counts(&self) -> Counts;
 
-    /// Checks the history. Also returns why it could not have shown a violation, if that is so.
+    /// Checks the history. If the history could not have revealed a violation, also returns the reason.
     fn check(&self) -> (RunOutcome, Option<String>);
 
     /// Adds all lines to a digest.
     fn digest(&self, digest: &mut Digest);
 
-    /// The ops, to be repeated in another run.
+    /// Returns the operations in a form that another run can replay.
     fn ops(&self, concurrency: usize) -> Vec<ReplayOp>;
 
-    /// The history in JSON lines.
+    /// Serializes the history as JSON Lines.
     fn to_json(&self) -> Vec<u8>;
 }
 
-/// An op, its key, and what its client remembers.
+/// An operation, its key, and the state that its client keeps between calls.
 type OpenOp<W> = (<W as Workload>::Op, Option<Key>, <W as Simulated>::Open);
 
-/// The ops of a workload.
+/// The implementation of [`Ops`] for the workload `W`.
 pub(crate) struct OpsOf<W: Simulated> {
     workload: W,
-    /// The bugs of the servers.
+    /// The bugs that are enabled in the servers.
     bugs: Bugs,
-    /// The last op of each client.
+    /// The most recent operation of each client.
     last: Vec<Option<OpenOp<W>>>,
     history: HistoryOf<W::Op>,
 }
 
 impl<W: Simulated> OpsOf<W> {
-    /// The ops of this many clients, who talk to nodes 1 to `nodes`.
+    /// Creates the state for `concurrency` clients, which connect to nodes 1 to `nodes`.
     pub(crate) fn new(
         workload: W,
         bugs: Bugs,
@@ -194,18 +200,18 @@ impl<W: Simulated> Ops<W::Machine> for OpsOf<W> {
     }
 }
 
-/// A history, and what decides the next op from it.
+/// A history, together with the client slots that generate its operations and the checkers that check it.
 struct HistoryOf<O: Operation> {
     slots: ClientSlots<OpSource<O>>,
     checkers: Vec<Box<dyn Checker<O, O::Ret>>>,
     lines: Vec<Line<O, O::Ret>>,
     counts: Counts,
-    /// There are only final reads from this line on.
+    /// The index of the line at which the final reads begin, or `usize::MAX` until then.
     final_reads_from: usize,
 }
 
 impl<O: Operation> HistoryOf<O> {
-    /// Adds a line, and shows it to the generator.
+    /// Appends a client event to the history, and reports it to the generator.
     fn record(&mut self, time: u64, process: Process, key: Option<Key>, kind: Kind<O, O::Ret>) {
         match kind {
             Kind::Invoke(_) => {}
@@ -213,13 +219,14 @@ impl<O: Operation> HistoryOf<O> {
             Kind::Fail(_) => self.counts.fail += 1,
             Kind::Info(_) => self.counts.info += 1,
         }
-        let (index, node) = (self.lines.len() as u64, Some(self.slots.node_of(process)));
+        let index = self.lines.len() as u64;
+        let node = Some(self.slots.node_of(process));
         let seen = Observation { index, time, process, node, key, kind };
         self.slots.observe(&seen);
         self.lines.push(Line::Client(seen));
     }
 
-    /// The last op of this process before a line.
+    /// Returns the last operation that this process invoked before the given line.
     fn op_before(&self, line: usize, process: Process) -> &O {
         let invoked = self.lines[..line].iter().rev().find_map(|line| match line {
             Line::Client(Observation { process: of, kind: Kind::Invoke(op), .. }) if *of == process => {
@@ -311,6 +318,7 @@ impl<O: Operation<Ret: Debug> + Debug + 'static> ClientHistory for HistoryOf<O> 
                     writer.invoke(time, process, node, key.clone(), Plain(op.ask())).expect(WELL_FORMED);
                     continue;
                 }
+                // The serialized form of a result depends on its operation, so look up the invocation.
                 Kind::Ok(ret) => Outcome::Ok(self.op_before(place, process).answer(ret)),
                 Kind::Fail(why) => Outcome::Fail(why.clone()),
                 Kind::Info(why) => Outcome::Info(why.clone()),

@@ -1,11 +1,13 @@
-//! Locks: clients acquire a lock, use it for a while, and release it.
+//! The lock workload: each client acquires a lock, holds it for a while, and releases it. The checker verifies that
+//! no two clients hold the same lock at the same time.
 //!
-//! Locks of many systems expire, so that a client that ends does not keep them for ever. A client that stands still for longer,
-//! as in a long garbage collection, then goes on as if it held the lock, while another one has got it. With the fault `pause`,
-//! clients do that now and then.
+//! In many systems a lock expires, so that a crashed client can't hold it forever. This creates a hazard. A client
+//! that pauses for longer than the expiry time, for example during garbage collection, still believes that it holds
+//! the lock after another client has acquired it. The `pause` fault makes clients pause like this occasionally.
 //!
-//! With fencing, each holder gets a greater number than those before it, and writes with this number to a register that refuses
-//! smaller ones.
+//! Fencing tokens are the standard solution. Each holder receives a higher token than all previous holders, and sends
+//! it with its writes to a register that rejects lower tokens. With `--fencing`, holders may overlap. The checker
+//! instead verifies that tokens increase, and that no write with an old token succeeds.
 
 mod redis;
 mod store;
@@ -42,16 +44,16 @@ pub(crate) fn definition() -> Definition<Locks> {
         .for_sql(|locks| Table::Locks { expiry_ms: locks.expiry_ms, fencing: locks.fencing })
 }
 
-/// A workload of locks.
+/// The parameters of the lock workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Locks {
-    /// How many locks there are.
+    /// The number of locks.
     pub locks: u64,
-    /// After how many milliseconds a lock expires, in systems with such locks.
+    /// The time after which a lock expires, in milliseconds. Applies only to systems whose locks expire.
     pub expiry_ms: u64,
-    /// Whether clients stand still now and then while they hold a lock.
+    /// True if clients occasionally pause while they hold a lock.
     pub clients_pause: bool,
-    /// Whether each holder gets a greater number, and writes with it.
+    /// True if each holder receives a fencing token, and uses it to write to a register.
     pub fencing: bool,
 }
 
@@ -73,7 +75,7 @@ impl Workload for Locks {
             open: BTreeMap::new(),
             held: BTreeMap::new(),
             idle_until: BTreeMap::new(),
-            left: Vec::new(),
+            abandoned: Vec::new(),
             has_had_holder: false,
             concluded: false,
         })
@@ -90,13 +92,15 @@ impl Workload for Locks {
                     "with --fencing, `acquire` must return the number of the holder in `result`".to_owned()
                 );
             }
-            // A lock expires so long after the server has given it, which may have been right after the request.
+            // The expiry timer starts when the server grants the lock, which may have been right after the request
+            // was sent. If half of that time has already passed, the client can't rely on holding the lock.
             (Op::Acquire(_), Outcome::Ok(Ret::Done | Ret::Token(_)))
                 if 2 * took > Duration::from_millis(self.expiry_ms) =>
             {
                 Outcome::Info("the response arrived so late that the lock may have expired".to_owned())
             }
-            // The client does not use the lock any more, whether it is free or not.
+            // The client stops using the lock even if the release failed, so the checker must not treat it as the
+            // holder.
             (Op::Release(_), Outcome::Fail(why)) => Outcome::Info(why),
             (_, outcome) => outcome,
         })
@@ -123,46 +127,50 @@ impl Workload for Locks {
     }
 }
 
-/// How long a client uses a lock, in nanoseconds; and how long it stands still meanwhile, once in so many times.
-const USE: Range<u64> = 1_000_000..20_000_000;
-const PAUSE: Range<u64> = 500_000_000..2_000_000_000;
-const PAUSES: u32 = 20;
-/// How long a client waits before it asks for a lock again, in nanoseconds.
-const REST: Range<u64> = 1_000_000..50_000_000;
+/// The time for which a client normally holds a lock, in nanoseconds.
+const HOLD_TIME: Range<u64> = 1_000_000..20_000_000;
+/// The time for which a paused client holds a lock, in nanoseconds.
+const PAUSE_TIME: Range<u64> = 500_000_000..2_000_000_000;
+/// With the `pause` fault, one in this many lock holders pauses, on average.
+const PAUSE_ONE_IN: u32 = 20;
+/// The time that a client waits before it requests a lock again, in nanoseconds.
+const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
 
-/// A lock and the number of its hold.
+/// The key of a lock, and a number that identifies one acquisition of it.
 type Hold = (Key, u64);
 
-/// What a client does with a lock that it has.
+/// The state of a client that holds a lock.
 struct Holder {
     lock: Hold,
-    /// Until when it only thinks.
+    /// The time at which the client sends its next operation, which is a write or the release.
     until: u64,
+    /// True if the client is paused until then.
     stands_still: bool,
-    /// The number with which it has yet to write.
+    /// The fencing token, if the client has not yet written with it.
     token: Option<u64>,
 }
 
-/// What the clients do.
+/// The generator for the lock workload, which tracks the state of every client.
 struct Clients {
     locks: Locks,
     rng: ChaCha8Rng,
-    /// The number of the last hold.
+    /// The number of the most recent `acquire` operation.
     last: u64,
     open: BTreeMap<Process, (Key, Op)>,
-    /// The clients that have a lock.
+    /// The clients that currently hold a lock.
     held: BTreeMap<Process, Holder>,
     idle_until: BTreeMap<Process, u64>,
-    /// Locks that may be held although the answer was lost. Any client releases them.
-    left: Vec<Hold>,
+    /// Locks that may still be held, because an operation on them had an unknown outcome. Any idle client releases
+    /// them.
+    abandoned: Vec<Hold>,
     has_had_holder: bool,
     concluded: bool,
 }
 
 impl Clients {
-    /// When these clients are done with their locks.
-    fn ends(&self, are_among: impl Fn(Process) -> bool) -> impl Iterator<Item = (u64, Process)> {
-        let holders = self.held.iter().filter(move |(process, _)| are_among(**process));
+    /// Returns the time at which each selected lock holder is due to send its next operation.
+    fn ends(&self, is_selected: impl Fn(Process) -> bool) -> impl Iterator<Item = (u64, Process)> {
+        let holders = self.held.iter().filter(move |(process, _)| is_selected(**process));
         holders.map(|(process, holder)| (if self.concluded { 0 } else { holder.until }, *process))
     }
 }
@@ -172,19 +180,22 @@ impl Generator for Clients {
     type Ret = Ret;
 
     fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        // Clients that have a lock come first: it may expire.
+        // Serve lock holders first, because their locks may expire.
         let end = self.ends(|process| now.free.contains(&process)).min();
         if let Some((_, process)) = end.filter(|(at, _)| *at <= now.time) {
             let Holder { lock: (key, number), token, .. } = &self.held[&process];
             let op = token.map_or(Op::Release(*number), Op::Write);
             return Next::Invoke { process, key: Some(key.clone()), op };
         }
+
+        // An idle client first cleans up an abandoned lock, which could block everyone else. Otherwise it acquires a
+        // lock.
         let mut until = end.map(|(at, _)| at);
         for process in now.free.iter().copied().filter(|process| !self.held.contains_key(process)) {
             let at = self.idle_until.get(&process).copied().unwrap_or(0);
             if at > now.time && !self.concluded {
                 until = Some(until.map_or(at, |until| until.min(at)));
-            } else if let Some((key, number)) = self.left.pop() {
+            } else if let Some((key, number)) = self.abandoned.pop() {
                 return Next::Invoke { process, key: Some(key), op: Op::Release(number) };
             } else if !self.concluded {
                 self.last += 1;
@@ -200,7 +211,9 @@ impl Generator for Clients {
     }
 
     fn observe(&mut self, seen: &Observation<Op, Ret>) {
-        let (process, time) = (seen.process, seen.time);
+        let process = seen.process;
+        let time = seen.time;
+        // A completion doesn't repeat its operation or key, so remember them from the invocation.
         if let Kind::Invoke(op) = seen.kind {
             self.open.extend(seen.key.clone().map(|key| (process, (key, op))));
             return;
@@ -212,33 +225,36 @@ impl Generator for Clients {
                     Ret::Token(token) if self.locks.fencing => Some(*token),
                     _ => None,
                 };
-                // The first holder always pauses, so that a short run tests a pause, too.
+                // The first holder always pauses, so that even a short run tests a pause.
                 let is_first = !std::mem::replace(&mut self.has_had_holder, true);
-                let pauses = self.locks.clients_pause && (self.rng.random_ratio(1, PAUSES) || is_first);
-                let uses = self.rng.random_range(if pauses { PAUSE } else { USE });
+                let pauses = self.locks.clients_pause && (self.rng.random_ratio(1, PAUSE_ONE_IN) || is_first);
+                let hold_time = self.rng.random_range(if pauses { PAUSE_TIME } else { HOLD_TIME });
                 self.held.insert(
                     process,
-                    Holder { lock: (key, number), until: time + uses, stands_still: pauses, token },
+                    Holder { lock: (key, number), until: time + hold_time, stands_still: pauses, token },
                 );
             }
-            // The client is gone, and its lock remains.
+            // An `info` outcome retires the process, so another client has to release its lock.
             (Op::Write(_), Kind::Info(_)) => {
-                self.left.extend(self.held.remove(&process).map(|holder| holder.lock));
+                self.abandoned.extend(self.held.remove(&process).map(|holder| holder.lock));
             }
+            // After its write, the holder only has to release the lock.
             (Op::Write(_), _) => {
                 self.held
                     .entry(process)
                     .and_modify(|holder| (holder.token, holder.stands_still) = (None, false));
             }
-            (Op::Acquire(number), Kind::Info(_)) => self.left.push((key, number)),
+            // The lock may have been granted, so make sure that it gets released.
+            (Op::Acquire(number), Kind::Info(_)) => self.abandoned.push((key, number)),
             (Op::Acquire(_), _) => {}
             (Op::Release(number), end) => {
                 self.held.remove(&process);
+                // Retry a release with an unknown outcome, unless the run is ending.
                 let is_unknown = matches!(end, Kind::Info(_)) && !self.concluded;
-                self.left.extend(is_unknown.then_some((key, number)));
+                self.abandoned.extend(is_unknown.then_some((key, number)));
             }
         }
-        let rest = self.rng.random_range(REST);
+        let rest = self.rng.random_range(IDLE_TIME);
         self.idle_until.insert(process, time + rest);
     }
 
@@ -251,7 +267,7 @@ impl Generator for Clients {
     }
 }
 
-/// The key of the register that this lock protects.
+/// Returns the key of the register that this lock protects.
 fn register(lock: &str) -> String {
     format!("{lock}-register")
 }

@@ -1,7 +1,10 @@
-//! All workloads, by name. To add one, write a folder with its [`Definition`], and a line in [`register_all`].
+//! The registry of all workloads, which finds a workload by name.
 //!
-//! Each workload has its own types of ops and results, so a name cannot become a value. Code that needs the types is
-//! a [`Visitor`], which [`Entry::visit`] runs for the workload of that entry.
+//! Each workload has its own operation and result types, so a lookup by name can't return the workload itself. It
+//! returns an [`Entry`], which has no type parameters. Code that needs the concrete types implements [`Visitor`], and
+//! [`Entry::visit`] calls it with the definition of that entry's workload.
+//!
+//! To add a workload, create a directory with its [`Definition`], and add a line to [`register_all`].
 
 mod choice;
 mod definition;
@@ -44,7 +47,7 @@ fn register_all(registry: &mut impl Registry) {
     registry.add(application::definition());
 }
 
-/// All workloads.
+/// Returns all workloads.
 pub fn entries() -> &'static [Entry] {
     static ENTRIES: LazyLock<Vec<Entry>> = LazyLock::new(|| {
         let mut entries = Vec::new();
@@ -54,12 +57,12 @@ pub fn entries() -> &'static [Entry] {
     &ENTRIES
 }
 
-/// The workload with this name.
+/// Returns the workload with this name.
 pub fn find(name: &str) -> Option<&'static Entry> {
     entries().iter().find(|entry| entry.name() == name)
 }
 
-/// The flags of all workloads.
+/// Returns the flags of all workloads, sorted by name and without duplicates.
 pub fn flags() -> Vec<Flag> {
     let mut flags: Vec<Flag> = entries().iter().flat_map(Entry::flags).copied().collect();
     flags.sort_by_key(|flag| flag.name());
@@ -67,17 +70,17 @@ pub fn flags() -> Vec<Flag> {
     flags
 }
 
-/// Code that is generic over the workload.
+/// A callback that is generic over the workload type. A closure can't be generic, so this is a trait.
 pub trait Visitor {
-    /// What the visitor returns.
+    /// The result of the visitor.
     type Out;
 
-    /// Runs for this workload.
+    /// Runs the visitor with the definition of the selected workload.
     fn visit<W: Workload>(self, definition: Definition<W>) -> Self::Out;
 }
 
 impl Entry {
-    /// Runs the visitor for this workload.
+    /// Calls the visitor with the definition of this entry's workload.
     pub fn visit<V: Visitor>(&self, visitor: V) -> V::Out {
         let mut search = Search { name: self.name(), visitor: Some(visitor), out: None };
         register_all(&mut search);
