@@ -1,10 +1,10 @@
-//! Connects clients to nodes: logins, name lookup, TLS, and calls of gRPC.
+//! Connects clients to nodes. This covers credentials, name resolution, TLS and gRPC calls.
 //!
-//! A built-in client gets a [`Login`], whose [`Transport`] opens its connections. For nodes that the harness has started,
-//! that is plain TCP to an address on this machine. A [`Remote`] is a system that already runs: its transport also knows
-//! the names of the hosts, their certificates, and the proxies that stand in front of them.
+//! Each built-in client receives a [`Login`], and opens connections through its [`Transport`]. For nodes that the
+//! harness started, the transport is plain TCP to an address on this machine. A [`Remote`] represents an external
+//! cluster. Its transport also handles host names, certificates and any proxies in front of the hosts.
 //!
-//! Not here: reading URLs, which the crate `system-url` does, and the protocols of clients.
+//! Parsing URLs is the job of the `system-url` crate. The client protocols are also out of scope.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

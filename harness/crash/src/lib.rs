@@ -1,16 +1,18 @@
-//! The subcommand `harness crash`: checks the states in which a power failure can leave the files of one program.
-//! Which states are possible is decided by the crate `faulty-disk`; power failures in clusters belong to `runner`.
+//! `harness crash`: checks the states in which a power failure can leave a program's files.
 //!
-//! The program runs on a disk that records its ops. The verdict comes from replays of that one recording:
+//! The program runs on a disk that records every operation. Crash states are then built by replaying that recording:
 //!
-//! 1. `record` runs the program, and `states` chooses the states to check: all of them, or a sample that
-//!    covers each group of similar `moments`.
-//! 2. `explore` has `check` run the user's command on each state, and groups the failures by their message.
-//! 3. `shrink` reduces an example of each group to the least loss, and `remedy` finds the syncs that prevent it.
-//! 4. `report` turns that into the verdict, the summary, the HTML report and the run directory.
-//! 5. After a failure, `variations` runs the program a few more times, to measure the failure rate for `harness recheck`.
+//! 1. `record` runs the program, and `states` chooses the states to check. It takes all of them if possible, and
+//!    otherwise a sample that covers each group of similar crash points (see `moments`).
+//! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
+//! 3. `shrink` reduces one example from each group, so that it loses as little data as possible. `remedy` then finds
+//!    the syncs that would prevent the failure.
+//! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
+//! 5. After a failure, `variations` runs the program a few more times to measure the failure rate for
+//!    `harness recheck`.
 //!
-//! Left out: a second power failure during recovery, and other orders of the ops of concurrent threads.
+//! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
+//! crate doesn't test a second power failure during recovery, or other interleavings of the program's threads.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,4 +1,8 @@
-//! Finds the few items of a list that a failure needs. What the items are, and how a list is tried, is the caller's.
+//! Delta debugging: reduces a list to a small subset that still causes a failure.
+//!
+//! The algorithm tries to remove large chunks first, and halves the chunk size until it reaches single items. The
+//! caller decides what the items are and how to test a list. The result is small, but not necessarily the smallest
+//! possible.
 #![forbid(unsafe_code)]
 
 /// Leaves out as many items as `fails` allows: chunks first, then single ones (delta debugging, Zeller 1999). `fails`

@@ -1,17 +1,18 @@
-//! The course of a test of Maelstrom's node programs, as a function of a seed and of what the nodes write. Processes,
-//! files and the command line are in the crate `maelstrom`.
+//! The logic of a test for Maelstrom node programs. A run is a pure function of its seed and of the nodes' output.
+//! Processes, files and the command line are in the `maelstrom` crate.
 //!
-//! A node is any program that reads messages on its standard input and writes messages on its standard output, one
-//! JSON object per line. [`run`] connects the nodes, which are at some [`Place`], to each other, to clients and to
-//! services. It has no clock of its own, so the same code runs in real and in virtual time. [`check`] then gives the
-//! verdict on the [`Record`].
+//! A node is any program that reads messages from standard input and writes messages to standard output, one JSON
+//! object per line. [`run`] connects the nodes to each other, to clients and to services. It gets both the nodes and
+//! the clock from a [`Place`], so the same code works in real time and in virtual time. [`check`] then computes the
+//! verdict from the resulting [`Record`].
 //!
-//! - `settings` and `script`: what a run is made from. The ops and faults of a record can be edited and played again.
-//! - `schedule` draws the faults, `variation` the settings, and `workloads` the ops. Each has a random stream of its own.
-//! - `activity` tells from the messages where and when a fault should strike.
-//! - `message` parses what nodes write, `router` delays and drops it, and `journal` records it.
-//! - `clients` and `services`: the other ends of the network.
-//! - `run`: the phases of a run. `check`: Maelstrom's rules, and the stricter ones.
+//! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and replayed.
+//! - `schedule` generates the faults, `variation` the settings, and `workloads` the operations. Each uses its own
+//!   random stream.
+//! - `activity` watches the messages to decide where and when to inject a fault.
+//! - `message` parses the nodes' messages, `router` delays or drops them, and `journal` records them.
+//! - `clients` and `services` implement the other participants in the network.
+//! - `run` drives the phases of a run. `check` applies Maelstrom's rules and our stricter ones.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

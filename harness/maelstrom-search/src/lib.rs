@@ -1,8 +1,9 @@
-//! Runs Maelstrom's node programs in virtual time, and minimizes a failed run. Flags and reports are in `maelstrom`.
+//! Runs Maelstrom node programs in virtual time, and reduces failing runs. Flags and reports are in `maelstrom`.
 //!
-//! `maelstrom-core` is a function of a seed and of what the nodes write. `virtual-time` makes what a node writes a
-//! function of a seed and of what it reads. `place` joins the two, so that a whole [`Run`] follows from its [`Case`].
-//! That lets [`shrink`] find out which of a case's ops and faults a failure needs.
+//! Reducing a failure works best if runs are repeatable. In `maelstrom-core`, a run depends only on its seed and on
+//! the nodes' output. Under `virtual-time`, a node's output depends only on a seed and on its input. The `place`
+//! module connects the two, so a [`Case`] fully determines its [`Run`]. [`shrink`] can therefore find out which
+//! operations and faults a failure needs.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,19 +1,22 @@
-//! Model checking of the protocol cores: every order of events, within printed bounds.
+//! A model checker for the protocol cores. It explores every order of events, up to bounds that it prints with the
+//! result.
 //!
-//! A test covers the orders of events that its author thought of, the simulator those that its random streams
-//! produce. The model checker tries *every* order in which messages arrive, timers fire, disk writes finish
-//! and nodes crash, with a limit on how often each may happen. It runs the code that ships: there is one
-//! adapter for each core, and no second copy of a protocol.
+//! A test covers the event orders that its author thought of, and the simulator covers a random sample. The model
+//! checker tries *every* order in which messages arrive, timers fire, disk writes finish and nodes crash, with a
+//! limit on how often each may happen. It runs the production code through an adapter, so there is no separate
+//! specification that could diverge from the implementation.
 //!
-//! Start with [`Profile`] (the bounds) and `raft_model/mod.rs` (the adapter, which implements
-//! `stateright::Model`). `raft_model/node.rs` is one node with its disk; `search.rs` is the search, and says
-//! why it is not one of `stateright`'s; `intern.rs` keeps states small; `raft_model/stale_messages.rs`
-//! removes messages that no node reacts to, and checks afterwards that this was sound.
-//! `docs/learning/model-checker.md` is the manual page.
+//! Start reading at [`Profile`], which defines the bounds, and then continue with these files:
 //!
-//! Not covered: more of anything than the bounds allow; the passage of time, except in the profiles for
-//! leases; crashes inside a step of the core; and the layers above the core: sessions, replies, the log on
-//! disk.
+//! - `raft_model/mod.rs` is the adapter, which implements `stateright::Model`.
+//! - `raft_model/node.rs` models one node and its disk.
+//! - `search.rs` is the search, and explains why we don't use a search from `stateright`.
+//! - `intern.rs` keeps states small.
+//! - `raft_model/stale_messages.rs` removes messages that no node reacts to, and later verifies that this was sound.
+//!
+//! The model doesn't cover behavior beyond the bounds, crashes in the middle of a step, or the layers above the core
+//! (sessions, replies and the on-disk log). Only the lease profiles model the passage of time. See
+//! `docs/learning/model-checker.md` for the guide.
 #![forbid(unsafe_code)]
 
 pub mod cache_model;

@@ -1,4 +1,5 @@
-//! Only for programs that were written against an earlier release. The harness itself uses `frontend::series`.
+//! A compatibility crate for programs that were written against an earlier release. New code should use
+//! `frontend::series`, as the harness itself does.
 #![forbid(unsafe_code)]
 
 mod released;

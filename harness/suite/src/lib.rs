@@ -1,9 +1,11 @@
-//! `harness suite`: searches for known bugs, to test the tests.
+//! `harness suite`: tests the testing tools by checking that they find known bugs.
 //!
-//! `bugs-raft` searches for every bug that can be switched on in `raft`: with the model checker, the simulator or real
-//! processes. A control runs the code without a bug, in the same way and for longer. The results can be kept as a table
-//! of which method finds which bug. `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same
-//! for the event store and the cache, in the simulator.
+//! `bugs-raft` searches for each switchable bug in `raft`, using the model checker, the simulator or real processes.
+//! As a control, it also runs a longer search with no bug enabled, which must find nothing. The results can be saved
+//! as a table that shows which method finds which bug.
+//!
+//! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. They cover watches and leases, the
+//! event store and the cache, respectively.
 #![forbid(unsafe_code)]
 
 mod model_checker;

@@ -1,14 +1,14 @@
-//! Reads and checks system files. `docs/testing/system-files.md` describes the format.
+//! Parses and validates system files. `docs/testing/system-files.md` describes the format.
 //!
 //! ```text
 //! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
 //! ```
 //!
-//! [`parse()`] refuses all that cannot work in any run, and names the line. The crate knows no client and no network: the
-//! caller lists those that exist in a [`ParseContext`]. Beside the text, it reads only the templates that the file names,
-//! and what a URL in the file leads to.
+//! [`parse()`] rejects anything that could not work in any run, and reports the line number. This crate doesn't know
+//! which clients and networks exist, so the caller lists them in a [`ParseContext`]. The only other files that it
+//! reads are the templates that the system file names, and the files needed to resolve its URLs.
 //!
-//! Not here: finding a system by name, including other files, and starting anything. The crate `runner` does that.
+//! The `runner` crate finds a system by name, handles includes and starts the nodes.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,13 +1,15 @@
-//! The URL of a system that already runs: `SCHEME://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?NAME=VALUE`.
+//! Parses the URL of an external cluster: `SCHEME://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?NAME=VALUE`.
 //!
-//! A URL must lead to the same server, database and user as in the system's own client, or be refused. So it is read in
-//! two steps. [`WrittenUrl`] is its text. [`WrittenUrl::resolve`] adds the variables, files and defaults of
-//! [that client](clients), and returns a [`Url`], which leaves nothing open.
+//! A URL must select the same server, database and user as it would in the system's own client. Otherwise it is
+//! rejected. Parsing therefore has two steps. [`WrittenUrl`] holds the URL as the user wrote it.
+//! [`WrittenUrl::resolve`] then applies the environment variables, configuration files and defaults of
+//! [the system's client](clients), and returns a fully specified [`Url`].
 //!
-//! In a URL that cannot be read, the password can be anywhere. So no error repeats a part of the text.
+//! In a malformed URL, the password could be anywhere. For that reason, error messages never quote any part of the
+//! URL.
 //!
-//! The only files that are read are those that the URL or the caller's [`Environment`] leads to. Not here: looking up
-//! hosts and connecting to them, which the crate `connection` does.
+//! This crate reads only the files that the URL or the caller's [`Environment`] refers to. The `connection` crate
+//! resolves host names and connects to the hosts.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

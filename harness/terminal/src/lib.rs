@@ -1,5 +1,9 @@
-//! What only some subcommands of `harness` share: reading a history by its flags, the progress of a real run, and the
-//! words for a simulated one. What all engines share is in the crate `frontend`.
+//! Helpers that only some `harness` subcommands need. Code that all engines share is in the `frontend` crate.
+//!
+//! - [`source`] opens a history from a file, a run directory or standard input.
+//! - [`live`] shows the progress of a run with real processes.
+//! - [`memory`] measures the memory and CPU time of a task.
+//! - `simulated` describes simulator runs in text.
 #![forbid(unsafe_code)]
 
 pub mod live;
