@@ -1,4 +1,4 @@
 //! The integration tests of `sim` and `model`. The library is empty.
 //!
-//! Cargo compiles the tests of a package with that package's settings. `sim` and `model` are optimized even in test builds,
-//! so their tests live in this unoptimized package, where they compile several times faster.
+//! Cargo compiles a package's tests with that package's optimization settings. `sim` and `model` are optimized even
+//! in test builds, so their tests live in this unoptimized package, where they compile several times faster.
