@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that the file of save.py is readable, and at least as new as the last acknowledged version.
 
-Usage: check.py FOLDER OUTPUT
+Usage: check.py DIRECTORY OUTPUT
 """
 
 import json
