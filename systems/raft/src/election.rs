@@ -1,24 +1,23 @@
-//! Elections (§5.2, §5.4.1), with pre-votes and check-quorum.
+//! Leader election (§5.2, §5.4.1), with pre-vote and check-quorum.
 //!
-//! Two rules make elections safe. A node votes once per term, so a term has at most one leader. And it votes
-//! only for a candidate whose log is at least as up to date as its own, so a leader has all committed
-//! entries. A vote is sent after it is on disk, and so is a vote request, since a candidate votes for itself.
+//! Two rules make elections safe. A node votes once per term, so a term has at most one leader. It only votes for a
+//! candidate whose log is at least as up to date as its own, so a leader has all committed entries. Votes are
+//! persisted before they are sent. Vote requests wait for the disk too, because a candidate votes for itself.
 //!
-//! Three rules protect a working leader:
-//! - *Pre-vote* (dissertation §9.6): a node first asks whether it would win, and changes nothing by asking.
-//!   Otherwise a node behind a partition would increment its term with every timeout, and depose the leader
-//!   when it returns.
-//! - A node that hears from a leader ignores pre-vote and vote requests (dissertation §4.2.3); see
+//! Three more rules keep other nodes from disrupting a working leader:
+//! - *Pre-vote* (dissertation §9.6): before it increments its term, a node asks its peers whether it would win.
+//!   Otherwise a partitioned node would increment its term on every timeout, and depose the leader when it
+//!   reconnects.
+//! - A node that has recently heard from a leader ignores pre-vote and vote requests (dissertation §4.2.3). See
 //!   `Raft::must_ignore`.
-//! - Only voters start elections. A learner or removed node waits for a leader's message. But a node that is
-//!   removed by an *uncommitted* entry still runs: it may be the only one with that entry, and then no other
-//!   node can win.
+//! - Only voters start elections. The exception is a node whose removal is still *uncommitted*. It may be the only
+//!   node that has that entry, in which case no other node can win.
 //!
-//! *Check-quorum* (dissertation §6.2) ends a leadership without followers: a leader that has not heard from a
-//! quorum for an election timeout steps down. It can commit nothing, and if its heartbeats still arrive, no
-//! other node would run.
+//! *Check-quorum* (dissertation §6.2) makes a leader step down if it hasn't heard from a quorum for an election
+//! timeout. Such a leader can't commit anything, but its heartbeats could still keep other nodes from starting an
+//! election.
 //!
-//! A node votes even if its own log says that it is no voter: the candidate may know a newer membership
+//! A node votes even if its own log says that it isn't a voter, because the candidate may know a newer membership
 //! (dissertation §4.1).
 
 use std::collections::BTreeSet;
@@ -49,12 +48,12 @@ impl Raft {
         }
     }
 
-    /// Whether this node is a voter, or was one until a membership change that is not known to be committed.
-    /// In the second case others may need its uncommitted entry, and cannot get it from another node
+    /// True if this node is a voter, or was a voter until a membership change that may still be uncommitted. In the
+    /// second case, the cluster may need this node as leader, because no other node may have that entry
     /// (dissertation §4.2.2).
     ///
-    /// The membership before that change counts, not the one at the commit index: a node that has just
-    /// restarted does not know the commit index, and may have joined after it.
+    /// This checks the membership just before the change, not the membership at the commit index. A node that has
+    /// just restarted has an outdated commit index, which may predate the entry that added the node.
     fn may_run_for_election(&self) -> bool {
         let own = self.config.id;
         let since = self.log.membership_since();
@@ -62,7 +61,7 @@ impl Raft {
         self.membership.votes(own) || before.is_some_and(|before| before.membership.votes(own))
     }
 
-    /// Steps down if no quorum was heard from since the last check.
+    /// Steps down if this leader hasn't heard from a quorum since the last check.
     fn check_quorum(&mut self, out: &mut Output) {
         let own = self.config.id;
         let Standing::Leader(leader) = &mut self.standing else { return };
@@ -76,8 +75,9 @@ impl Raft {
         }
     }
 
-    /// The leader transfers leadership to this node. There is no pre-vote, as the others still hear from the
-    /// leader; the vote requests say that the leader wants this election.
+    /// Starts an election because the leader is transferring leadership to this node. The pre-vote is skipped,
+    /// since peers that still hear from the leader would ignore it. The vote requests are flagged as part of a
+    /// transfer.
     pub(crate) fn on_timeout_now(&mut self, from: NodeId, out: &mut Output) {
         if self.may_run_for_election() && self.leader() == Some(from) {
             self.start_election(true, out);
@@ -94,7 +94,7 @@ impl Raft {
         self.count_pre_votes(out);
     }
 
-    /// No promise: this node may still vote for another one.
+    /// Responds to a pre-vote request. A pre-vote isn't binding, so this node may still vote for another candidate.
     pub(crate) fn on_request_pre_vote(&mut self, from: NodeId, last: EntryId, out: &mut Output) {
         let granted = self.rules().up_to_date(last, self.log.last());
         self.send_in_term(from, Message::PreVote { granted }, out);
@@ -115,7 +115,7 @@ impl Raft {
         }
     }
 
-    /// Starts an election: increments the term, votes for itself and asks the others (§5.2).
+    /// Starts an election: increments the term, votes for this node and requests votes from its peers (§5.2).
     fn become_candidate(&mut self, called: bool, out: &mut Output) {
         self.hard = HardState { term: self.hard.term.next(), vote: Some(self.config.id) };
         self.standing = Standing::Candidate { granted: BTreeSet::new(), own: self.this_write() };
@@ -131,9 +131,9 @@ impl Raft {
         membership.nodes().into_iter().filter(move |node| *node != own && membership.votes(*node))
     }
 
-    /// Grants the vote if this node has not voted for another candidate in this term, and the candidate's log
-    /// is at least as up to date as its own (§5.2, §5.4.1). The first condition allows one leader per term;
-    /// the second gives every later leader all committed entries.
+    /// Grants the vote if this node has not voted for another candidate in this term, and the candidate's log is at
+    /// least as up to date as its own (§5.2, §5.4.1). The first condition allows only one leader per term. The
+    /// second ensures that the new leader has all committed entries.
     pub(crate) fn on_request_vote(&mut self, candidate: NodeId, last: EntryId, out: &mut Output) {
         let rules = self.rules();
         let granted =
@@ -160,8 +160,8 @@ impl Raft {
         }
     }
 
-    /// Becomes leader. It appends an entry of the new term at once: older entries can only be committed
-    /// together with one of the current term (§5.4.2). That append also announces the new leader.
+    /// Becomes leader and immediately appends a no-op entry, because older entries can only be committed together
+    /// with an entry from the current term (§5.4.2). That append also announces the new leader to its peers.
     fn become_leader(&mut self, out: &mut Output) {
         let first = self.log.last().index.next();
         self.finish_transfer(self.config.id, out);
@@ -175,7 +175,7 @@ impl Raft {
         self.append_noop(out);
     }
 
-    /// The nodes that voted for this leader count as heard from.
+    /// Marks the nodes that voted for this leader as recently heard from, for check-quorum.
     fn mark_voters_present(&mut self, voters: &BTreeSet<NodeId>) {
         let Some(leader) = self.leader_state() else { return };
         for voter in voters {

@@ -1,29 +1,34 @@
-//! Followers: copying the leader's log (§5.3).
+//! The follower's side of log replication (§5.3).
 //!
-//! An append names the entry before its first one. If the follower has that entry, both logs are equal up to
-//! there; it deletes its own entries that conflict with the new ones and adds what it lacks. If not, it
-//! rejects the append and names its last entry that the leader may have too.
+//! Each append identifies the entry that precedes its new entries. If the follower has that entry, the two logs
+//! match up to that point. The follower then deletes any conflicting entries and adds the missing entries.
+//! Otherwise it rejects the append, and tells the leader the last entry at which the logs could match.
 //!
-//! Two things never happen. An old or repeated append does not shorten the log: only *conflicting* entries
-//! are deleted, not those that the message does not contain. And committed entries are never deleted: if a
-//! leader asks for it, one of the two has lost data, and this node stops.
+//! A delayed or duplicated append never truncates the log, because only *conflicting* entries are deleted.
+//! Committed entries are never deleted either. If a leader tries to overwrite a committed entry, some node has lost
+//! data, and this node halts.
 //!
-//! # A disk that lost acknowledged entries
+//! # Detecting lost entries
 //!
-//! An older copy of a disk may be restored, or a disk may report a sync that it did not do. The leader has
-//! counted the lost entries, so this node must not go on, and above all not vote. A heartbeat shows the loss:
-//! its commit index is at most what this follower acknowledged, so a log that ends before it has lost
-//! entries, and the node stops. A rejected append proves nothing, since it may be older than the
-//! acknowledgement; a late heartbeat only has a lower commit index.
+//! A node can lose entries that it has acknowledged, for example if its disk is restored from a backup or ignores
+//! an fsync. The leader has counted those entries toward a quorum, so the node must stop, and in particular must
+//! not vote. Heartbeats reveal the loss. Their commit index never exceeds the index that this follower
+//! acknowledged, so a shorter log must have lost entries. A delayed heartbeat is harmless, because it only has a
+//! lower commit index. The leader can't detect the loss from a rejected append, since the rejection may predate the
+//! acknowledgment.
 //!
-//! - *In time?* Mostly. After a restart, or after hearing from a leader, a node grants no votes for the
-//!   shortest election timeout, and heartbeats come more often. It is too late if the leader needs longer to
-//!   reach the node, or has lost its quorum.
-//! - *Not detected:* lost entries that are not committed, until they are. A different entry in the place of a
-//!   lost one; it may be applied before the next append conflicts with it and stops the node. And anything
-//!   acknowledged to an earlier leader, as later ones do not know of it. If a node that lost entries helps to
-//!   elect a leader, a committed entry can be lost; a node that still has it then stops instead of deleting
-//!   it.
+//! The loss is usually detected before the node votes. After it restarts or hears from a leader, a node grants no
+//! votes for the minimum election timeout, and heartbeats are more frequent than that. Detection can come too late
+//! if the leader takes longer to reach the node, or has lost its quorum.
+//!
+//! Heartbeats don't detect these cases:
+//! - The lost entries are uncommitted. The loss only shows once they are committed.
+//! - The log has a different entry at the index of a lost entry. The node may apply the wrong entry before the next
+//!   append conflicts with it and halts the node.
+//! - The entries were acknowledged to an earlier leader, so the current leader doesn't know that the node had them.
+//!
+//! If a node that lost entries helps elect a leader, a committed entry can be lost. A node that knows that the
+//! entry was committed then halts instead of deleting it.
 
 use crate::entry::Suffix;
 use crate::ids::{EntryId, Index, NodeId, Wall};
@@ -33,7 +38,7 @@ use crate::raft::{Raft, Standing};
 use crate::rules;
 
 impl Raft {
-    /// Accepts `from` as the leader of this term. If the term already has another leader, reports it and
+    /// Accepts `from` as the leader of this term. If the term already has a different leader, halts the node and
     /// returns false.
     pub(crate) fn accept_leader(&mut self, from: NodeId, out: &mut Output) -> bool {
         let known = match &self.standing {
@@ -54,22 +59,27 @@ impl Raft {
         true
     }
 
+    /// Handles an append from the leader (`AppendEntries` in Figure 2).
     pub(crate) fn on_append(&mut self, from: NodeId, suffix: Suffix, commit: Index, out: &mut Output) {
         if !self.is_possible(&suffix) || !self.accept_leader(from, out) {
             return;
         }
         let Some(suffix) = self.skip_compacted(from, suffix, out) else { return };
         let after = suffix.after();
+        // The new entries only fit if both logs have the same preceding entry (§5.3).
         if !self.rules().logs_match(self.log.term_at(after.index), after.term) {
+            // Every leader has all committed entries, so a mismatch there means that data was lost.
             if after.index <= self.commit {
                 self.fence(from, after.index, out);
                 return;
             }
+            // Tell the leader where the logs could match, so that it needn't back up one entry at a time.
             let before = EntryId { index: after.index.previous(), term: after.term };
             let probe = self.log.agree(before);
             self.send_in_term(from, Message::Diverged { after, probe }, out);
             return;
         }
+        // Skip the entries that this log already has, so that a delayed append can't truncate it.
         let last = suffix.last().index;
         let first_new = self.log.first_new(&suffix);
         if let Some(index) = self.rules().replaces_from(first_new, last, &self.log, self.commit) {
@@ -79,12 +89,16 @@ impl Raft {
             }
             self.write(self.tail_from(suffix, index));
         }
+        // Entries after `last` haven't been compared with the leader's log, so they can't be committed yet.
         self.commit_upto(rules::follower_commit(commit, last));
         self.acknowledge(from, last, out);
     }
 
-    /// The part of `suffix` after the start of this log. What was compacted is applied, so the leader has the
-    /// same entries there; if it does not, one of the two has lost data.
+    /// Drops the entries of `suffix` that this node has already compacted. Returns `None` if the append needs no
+    /// further handling.
+    ///
+    /// Compacted entries are committed, so the leader must have the same entries. If they differ, some node has
+    /// lost data, and this node halts.
     fn skip_compacted(&self, from: NodeId, suffix: Suffix, out: &mut Output) -> Option<Suffix> {
         let base = self.log.base().id;
         if suffix.after().index >= base.index {
@@ -102,9 +116,9 @@ impl Raft {
         Some(rest)
     }
 
-    /// Whether a leader of this term can have sent such entries: none of a later term, and none with a stamp
-    /// before that of its predecessor. Such entries would break the order of this log, and of the next
-    /// leader's.
+    /// True if a correct leader of this term could have sent these entries. No entry may come from a later term, or
+    /// have an earlier timestamp than its predecessor. Such entries would break the ordering of this log, and of
+    /// the next leader's log.
     fn is_possible(&self, suffix: &Suffix) -> bool {
         let before = self.log.stamp_at(suffix.after().index).unwrap_or(Wall(0));
         let first = suffix.entries().first();
@@ -112,20 +126,22 @@ impl Raft {
         suffix.last().term <= self.hard.term && joins
     }
 
-    /// The part of `suffix` from `index` on.
+    /// Returns the part of `suffix` that starts at `index`.
     fn tail_from(&self, suffix: Suffix, index: Index) -> Suffix {
         let after = self.log.id_at(index.previous()).expect("all entries before the first new one are here");
         let rest = suffix.into_entries().into_iter().filter(|entry| entry.id.index >= index).collect();
         Suffix::new(after, rest).expect("the end of a suffix is a suffix")
     }
 
+    /// Halts this node because `leader` contradicts the committed entry at `index`.
     fn fence(&self, leader: NodeId, index: Index, out: &mut Output) {
         Raft::halt(Diverged::CommittedOverwritten { leader, index, commit: self.commit }, out);
     }
 
-    /// The commit index of a heartbeat is at most what this node acknowledged to this leader in this term.
-    /// Acknowledged entries are on disk, and no append of this term deletes them. If they are missing, the
-    /// disk has lost them.
+    /// Handles a heartbeat, and halts this node if its disk has lost entries.
+    ///
+    /// A heartbeat's commit index never exceeds the index that this node acknowledged to the leader. Acknowledged
+    /// entries are durable, and no append in this term deletes them. If they are missing, the disk has lost them.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, round: u64, commit: Index, out: &mut Output) {
         if !self.accept_leader(from, out) {
             return;

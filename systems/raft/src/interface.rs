@@ -1,9 +1,11 @@
-//! The interface of the core: inputs and outputs.
+//! The inputs and outputs of the Raft core.
 //!
-//! One function drives the core, `Raft::step`. Its caller owns disk, network, clock and random numbers.
-//! Committed entries are only safe if some messages are sent after certain writes are on disk. So an
-//! [`Output`] separates the two: `send_now` needs no disk, and `send_after` waits for every `persist` up to
-//! it.
+//! The core does no I/O. The caller owns the disk, network, clock and random number generator. It passes each event
+//! to `Raft::step` as an [`Input`], and then performs the actions in the [`Output`].
+//!
+//! Raft is only safe if some messages wait for the disk. For example, a node that sent a vote before persisting it
+//! could crash and then vote again in the same term. An [`Output`] therefore has two lists of messages. The caller
+//! can send `send_now` immediately, but must hold `send_after` until every write requested so far is durable.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,66 +21,64 @@ use crate::message::Envelope;
 pub struct HardState {
     /// The latest term the node has seen.
     pub term: Term,
-    /// The candidate it voted for in that term.
+    /// The candidate that the node voted for in that term.
     pub vote: Option<NodeId>,
 }
 
-/// Identifies a write. Writes are requested, and reported done, in order.
+/// Identifies a disk write. Writes complete in the order in which they were requested.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PersistId(pub u64);
 
-/// One write: first `base` if present, then `hard`, then `suffix`.
+/// A disk write. The caller must write the parts that are present in this order: `base`, `hard`, `suffix`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Persist {
     /// [`Input::Persisted`] reports this ID when the write is on disk.
     pub id: PersistId,
-    /// Discard the log and continue it after this checkpoint, whose snapshot is on disk.
+    /// A checkpoint that replaces the whole log. Its snapshot is already on disk, and new entries follow it.
     pub base: Option<Checkpoint>,
     /// The new term and vote, if they changed.
     pub hard: Option<HardState>,
-    /// Entries to write after `suffix.after()`; everything the log holds after that point is discarded.
+    /// The entries to write after `suffix.after()`. They replace all existing entries after that point.
     pub suffix: Option<Suffix>,
 }
 
-/// A timer. Starting one that runs replaces its deadline.
+/// A timer that the caller runs for the core. Starting a running timer resets its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// On a follower or candidate: no leader was heard from, so start an election. On a leader: check whether
-    /// a quorum still answers. The caller draws each duration at random from the configured range (§5.2).
+    /// The election timeout. When it fires, a follower or candidate starts an election, and a leader checks that a
+    /// quorum still responds. The caller picks each duration at random from the configured range (§5.2).
     Election,
-    /// Time for the leader to send heartbeats.
+    /// The interval between the leader's heartbeats.
     Heartbeat,
-    /// A leadership transfer has taken too long. Runs for the shortest election timeout.
+    /// The deadline of a leadership transfer. Its duration is the minimum election timeout.
     Transfer,
 }
 
 /// The timers to start or restart.
 pub type Timers = BTreeSet<Timer>;
 
-/// An event.
+/// An event for the core to process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
     /// A message arrived.
     Receive(Envelope),
     /// A timer fired.
     Timeout(Timer),
-    /// This write and all earlier ones are on disk. Reported in order.
+    /// This write and all earlier writes are durable. The caller must report writes in order.
     Persisted(PersistId),
-    /// Proposals of this node's clients. They are written as one batch, and sent in one append to each
-    /// follower.
+    /// Proposals from this node's clients. The leader writes and replicates them as a batch.
     Propose(Vec<Proposal>),
-    /// Reads of this node's clients, which must see everything committed before now. One round of heartbeats
-    /// serves them all.
+    /// Reads from this node's clients, which must observe everything committed so far. A single heartbeat round
+    /// confirms all of them.
     Read(Vec<RequestId>),
     /// A request to transfer leadership (dissertation §3.10).
     Transfer {
-        /// The ID that the answer names.
+        /// The request ID, which the result refers to.
         id: RequestId,
-        /// The new leader; `None` for the voter with the longest log.
+        /// The new leader, or `None` to pick the voter with the longest log.
         to: Option<NodeId>,
     },
-    /// A snapshot of the state machine, with everything up to this index applied, is on disk: the log need
-    /// not keep those entries (§7).
+    /// A snapshot of the state machine at this index is on disk, so the log can be compacted up to the index (§7).
     Snapshotted(Index),
     /// The snapshot that [`Output::fetch`] asked for is on disk.
     Fetched(Checkpoint),
@@ -87,66 +87,67 @@ pub enum Input {
 /// A snapshot that the leader offers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Offer {
-    /// The node that has it.
+    /// The node that has the snapshot.
     pub from: NodeId,
-    /// What it covers.
+    /// The log position at which the snapshot was taken.
     pub checkpoint: Checkpoint,
 }
 
-/// What the caller has to do now.
+/// The actions that the caller must perform after a step.
 #[must_use = "an output not performed is a promise broken"]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Output {
-    /// Messages that need no disk: a leader's appends, heartbeats.
+    /// Messages that can be sent without waiting for the disk, such as a leader's appends and heartbeats.
     pub send_now: Vec<Envelope>,
-    /// Writes to sync; reported by [`Input::Persisted`]. Several steps into one output give several writes,
-    /// in order, and the caller may complete them with one sync.
+    /// Writes to make durable, in order. The caller reports their completion with [`Input::Persisted`]. If several
+    /// steps share an output, a single sync can cover all of their writes.
     pub persist: Vec<Persist>,
-    /// Messages to send once every `persist` of this and earlier outputs is on disk: votes, replies to
-    /// appends, vote requests.
+    /// Messages to send once every write in this output and in earlier outputs is durable. These are votes, vote
+    /// requests and append acknowledgments.
     pub send_after: Vec<Envelope>,
-    /// Replace the state of the state machine by the snapshot at this checkpoint, before applying anything.
+    /// The checkpoint of a snapshot to load into the state machine. The caller must load it before applying
+    /// entries.
     pub install: Option<Checkpoint>,
-    /// Committed entries for the state machine, in order, each once.
+    /// Committed entries to apply to the state machine, in order. Each entry is output once.
     pub apply: Vec<Entry>,
-    /// A snapshot to fetch, store and report by [`Input::Fetched`]. A later offer replaces an earlier one; if
-    /// fetching fails, the leader offers again.
+    /// A snapshot to download, store and then report with [`Input::Fetched`]. A new offer replaces the previous
+    /// offer. If the download fails, the leader repeats its offer.
     pub fetch: Option<Offer>,
-    /// Answers to this node's clients.
+    /// Results for this node's clients.
     pub answer: Vec<Answer>,
     /// Timers to start or restart.
     pub arm: Timers,
-    /// A contradiction that no correct cluster produces. Fence this node: stop it and do not restart it
-    /// automatically, since it would only run into the same contradiction again.
+    /// An inconsistency that can't occur in a correct cluster. The caller must stop the node. It must not restart
+    /// the node automatically, since the same inconsistency would occur again.
     pub halt: Option<Diverged>,
 }
 
-/// The answer to a proposal, read or transfer of this node's clients.
+/// The result of a proposal, read or leadership transfer from one of this node's clients.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Answer {
-    /// This node is the leader and has appended the entry. If it is committed, it comes out in `apply`.
+    /// This node is the leader and has appended the entry. If the entry is committed, it appears in `apply`.
     Accepted {
         /// The request.
         id: RequestId,
-        /// Its entry.
+        /// The log entry that holds the request.
         entry: EntryId,
     },
-    /// Forwarded to the leader, once. If it is committed, it comes out in `apply`; if the message is lost,
-    /// nothing reports it.
+    /// The request was forwarded to the leader, and won't be retried. If a proposal is committed, it appears in
+    /// `apply`. A lost message isn't reported.
     Forwarded {
         /// The request.
         id: RequestId,
-        /// The node it was sent to.
+        /// The node that the request was forwarded to.
         to: NodeId,
     },
-    /// Not accepted. If it was forwarded before, a copy may still be on its way.
+    /// The request was rejected. If it was forwarded earlier, a duplicate message may still be in flight.
     Refused {
         /// The request.
         id: RequestId,
         /// The reason.
         why: Refusal,
     },
-    /// The read may be answered once everything up to `index` is applied.
+    /// The read can be served once the state machine has applied `index`.
     ReadAt {
         /// The request.
         id: RequestId,
@@ -157,41 +158,41 @@ pub enum Answer {
     Transferred {
         /// The transfer request.
         id: RequestId,
-        /// The new leader; not necessarily the one asked for.
+        /// The new leader, which may differ from the requested node.
         to: NodeId,
     },
 }
 
-/// Why a proposal, read or transfer was not accepted.
+/// The reason that a proposal, read or leadership transfer was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Refusal {
-    /// This node knows of no leader.
+    /// This node doesn't know of a leader.
     #[error("no leader")]
     NoLeader,
-    /// The node it was forwarded to is not the leader (any more).
+    /// The node that received the request isn't the leader, or has stepped down.
     #[error("not the leader")]
     NotLeader,
-    /// The leader has reached its limit of uncommitted bytes, or of waiting reads.
+    /// The leader has too many uncommitted bytes or too many pending reads.
     #[error("too many requests are waiting")]
     Full,
-    /// It is larger than an entry may be.
+    /// The proposal exceeds the maximum entry size.
     #[error("too large")]
     TooLarge,
-    /// Leadership is being transferred, and no proposals are accepted meanwhile.
+    /// The leader accepts no proposals during a leadership transfer.
     #[error("the lead is being transferred")]
     Transferring,
     /// The membership change is invalid, or not possible now.
     #[error(transparent)]
     Change(#[from] Unchanged),
-    /// Leadership cannot be transferred to a node that is no voter.
+    /// The target of the leadership transfer isn't a voter.
     #[error("{0} cannot lead")]
     BadTransferee(NodeId),
-    /// No other node became leader in time, and this one leads on.
+    /// The leadership transfer timed out, and this node is still the leader.
     #[error("the lead was not taken over in time")]
     Untransferred,
 }
 
-/// Why a membership change was refused.
+/// The reason that a membership change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Unchanged {
     /// The change itself is invalid.
@@ -206,10 +207,10 @@ pub enum Unchanged {
     /// The learner's log is too far behind to make it a voter.
     #[error("{0} has not caught up with the leader")]
     Behind(NodeId),
-    /// Too few of the new voters have answered lately, so nothing could be committed after the change.
+    /// Too few of the new voters have responded recently, so the cluster couldn't commit anything after the change.
     #[error("{heard} of the voters were heard of, and {needed} would have to decide")]
     NoQuorum {
-        /// How many have, this node included.
+        /// The number of new voters that have responded, counting this node if it is a voter.
         heard: u16,
         /// The size of the quorum.
         needed: u16,
@@ -219,8 +220,8 @@ pub enum Unchanged {
     Outdated,
 }
 
-/// A contradiction that no correct cluster produces: the disk of this node or of a peer has lost data. The
-/// node stops and reports it.
+/// An inconsistency that can't occur in a correct cluster. It means that this node or a peer has lost data from its
+/// disk. The node halts and reports the error.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Diverged {
     /// A leader's append conflicts with an entry that this node knows to be committed.
@@ -233,24 +234,24 @@ pub enum Diverged {
         /// This node's commit index.
         commit: Index,
     },
-    /// Two leaders in one term.
+    /// Two nodes claim to be the leader of the same term.
     #[error("{first} and {second} both claim to lead {term}")]
     TwoLeaders {
         /// The term.
         term: Term,
-        /// The leader known so far.
+        /// The leader that this node already knew of.
         first: NodeId,
-        /// The other one.
+        /// The second node that claims to be the leader.
         second: NodeId,
     },
-    /// A snapshot and this node's log have different entries at an index that is committed here.
+    /// A snapshot conflicts with an entry that this node has committed.
     #[error("the snapshot of leader {leader} ends with {offered}, but {ours} is committed here")]
     OtherSnapshot {
-        /// The leader that offers it.
+        /// The leader that offered the snapshot.
         leader: NodeId,
-        /// The last entry it covers.
+        /// The last entry that the snapshot covers.
         offered: EntryId,
-        /// The entry that is committed here at that index.
+        /// The entry that this node has committed at the same index.
         ours: EntryId,
     },
     /// A follower acknowledged an index beyond the end of the leader's log.
@@ -258,18 +259,18 @@ pub enum Diverged {
     AcknowledgedTooMuch {
         /// The follower.
         peer: NodeId,
-        /// The index it acknowledged.
+        /// The index that the follower acknowledged.
         upto: Index,
         /// The leader's last index.
         last: Index,
     },
-    /// This node acknowledged entries to the leader of this term and no longer has them: an older copy of its
-    /// disk was restored, or the disk lost synced data.
+    /// This node has lost entries that it acknowledged to the current leader. Either its disk was restored from an
+    /// older copy, or the disk lost synced data.
     #[error("{leader} counts on {acknowledged}, which this node acknowledged, but its log ends at {last}")]
     Forgotten {
         /// The leader.
         leader: NodeId,
-        /// The last index that was acknowledged and is committed.
+        /// The highest committed index that this node acknowledged.
         acknowledged: Index,
         /// The last index of this node's log.
         last: Index,
@@ -279,13 +280,13 @@ pub enum Diverged {
 /// The role of a node (§5.1, Figure 4).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Role {
-    /// Follows a leader, or waits for one.
+    /// Replicates the leader's log, or waits for a leader to be elected.
     Follower,
-    /// Asks the others whether it would win an election, before it starts one (dissertation §9.6).
+    /// Asks its peers whether it would win an election before starting it (dissertation §9.6).
     PreCandidate,
-    /// Asks for votes.
+    /// Requests votes to become leader.
     Candidate,
-    /// Leads.
+    /// Accepts proposals and replicates them to the followers.
     Leader,
 }
 

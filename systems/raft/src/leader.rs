@@ -1,11 +1,15 @@
-//! Leaders: appending proposals, replicating them, and advancing the commit index (§5.3, §5.4.2).
+//! The leader's side of log replication: appending proposals, sending them to followers and committing them (§5.3,
+//! §5.4.2).
 //!
-//! A leader sends entries before they are on its own disk, so that its disk and its followers work in
-//! parallel (dissertation §10.2.1). It therefore counts itself like a follower, by what is on disk:
-//! `Raft::durable`.
+//! An entry is committed once a quorum has it on disk. The leader sends entries before they reach its own disk, so
+//! that it writes in parallel with its followers (dissertation §10.2.1). It therefore only counts itself toward the
+//! quorum once its own write is durable. See `Raft::durable`.
 //!
-//! It counts replicas only for entries of its own term (§5.4.2). An older entry can be on a majority and
-//! still be overwritten, as Figure 8 shows; it is committed together with a later entry of the current term.
+//! The leader only counts replicas of entries from its own term (§5.4.2). As Figure 8 shows, an older entry can be
+//! stored on a majority and still be overwritten. Older entries are committed indirectly, along with a later entry
+//! from the current term.
+//!
+//! Flow control for each follower is in `progress.rs`, and reads are in `read.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,29 +27,30 @@ use crate::read::Reads;
 /// The state that only a leader has (Figure 2, "volatile state on leaders").
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
-    /// All nodes that receive the log: the other members, and removed ones that do not know it yet.
+    /// The nodes that receive the log: all other members, and removed nodes that haven't learned of their removal.
     pub(crate) followers: BTreeMap<NodeId, Progress>,
-    /// The index of the first entry of its own term.
+    /// The index of the first entry in this leader's term.
     pub(crate) first_of_term: Index,
     pub(crate) reads: Reads,
     pub(crate) lease: LeaderLease,
-    /// Bytes of appended entries that are not committed.
+    /// The total size of the uncommitted entries that this leader has appended, in bytes.
     uncommitted: usize,
 }
 
 impl Leader {
     pub(crate) fn new(first_of_term: Index) -> Leader {
-        let (reads, lease) = (Reads::default(), LeaderLease::default());
+        let reads = Reads::default();
+        let lease = LeaderLease::default();
         Leader { followers: BTreeMap::new(), first_of_term, reads, lease, uncommitted: 0 }
     }
 
-    /// The followers heard from since the last call.
+    /// Returns the followers that the leader has heard from since the last call.
     pub(crate) fn present_since_last_check(&mut self) -> BTreeSet<NodeId> {
         let heard = self.followers.iter_mut().filter_map(|(node, progress)| progress.look().then_some(*node));
         heard.collect()
     }
 
-    /// Refuses the reads that still wait.
+    /// Rejects all pending reads.
     pub(crate) fn refuse_reads(self, node: &Raft, out: &mut Output) {
         for (origin, ids) in self.reads.into_batches() {
             node.refuse(origin, ids, Refusal::NotLeader, out);
@@ -54,7 +59,7 @@ impl Leader {
 }
 
 impl Raft {
-    /// The leader's state, if this node leads.
+    /// Returns the leader state, or `None` if this node isn't the leader.
     pub(crate) fn leader_state(&mut self) -> Option<&mut Leader> {
         match &mut self.standing {
             Standing::Leader(leader) => Some(leader),
@@ -62,7 +67,8 @@ impl Raft {
         }
     }
 
-    /// Refuses requests: to this node's own clients, or to the node that forwarded them.
+    /// Rejects requests. The rejection goes to the node that forwarded them, or to local clients if `origin` is
+    /// `None`.
     pub(crate) fn refuse(&self, origin: Option<NodeId>, ids: Vec<RequestId>, why: Refusal, out: &mut Output) {
         match origin {
             Some(node) if !ids.is_empty() => self.send_now(node, Message::Refused { ids, why }, out),
@@ -85,8 +91,8 @@ impl Raft {
         }
     }
 
-    /// Appends forwarded proposals if this node leads. They are not forwarded again, so that two nodes with
-    /// outdated information do not send them back and forth.
+    /// Appends forwarded proposals if this node is the leader, and rejects them otherwise. Forwarding them again
+    /// could make them bounce between two nodes that each take the other for the leader.
     pub(crate) fn on_forward(&mut self, from: NodeId, proposals: Vec<Proposal>, out: &mut Output) {
         if self.leader_state().is_some() {
             self.append_proposals(Some(from), proposals, out);
@@ -96,32 +102,40 @@ impl Raft {
         }
     }
 
+    /// Appends the valid proposals as one batch, and rejects the rest.
     fn append_proposals(&mut self, origin: Option<NodeId>, proposals: Vec<Proposal>, out: &mut Output) {
-        let mut refused: BTreeMap<Refusal, Vec<RequestId>> = BTreeMap::new();
-        let mut taken = Vec::new();
-        let mut changes = false;
+        let mut rejected: BTreeMap<Refusal, Vec<RequestId>> = BTreeMap::new();
+        let mut accepted = Vec::new();
+        let mut has_change = false;
+        // Check each proposal separately, so that an invalid proposal doesn't fail the whole batch.
         for Proposal { request, wanted } in proposals {
-            let changed = matches!(wanted, Wanted::Change(_));
-            if changed && self.log.changes_members_for(request.id) {
-                continue; // a repeated message: the answer to the first one counts
+            let is_change = matches!(wanted, Wanted::Change(_));
+            if is_change && self.log.changes_members_for(request.id) {
+                // This is a duplicate of a change that is already in the log.
+                continue;
             }
-            let payload =
-                if changes && changed { Err(Unchanged::Pending.into()) } else { self.payload_for(wanted) };
+            let payload = if has_change && is_change {
+                Err(Unchanged::Pending.into())
+            } else {
+                self.payload_for(wanted)
+            };
             match payload {
                 Ok(payload) => {
-                    changes |= changed;
-                    taken.push((Some(request), payload));
+                    has_change |= is_change;
+                    accepted.push((Some(request), payload));
                 }
-                Err(why) => refused.entry(why).or_default().push(request.id),
+                Err(why) => rejected.entry(why).or_default().push(request.id),
             }
         }
-        for (why, ids) in refused {
+        // Group the rejections, so that each reason takes only one message.
+        for (why, ids) in rejected {
             self.refuse(origin, ids, why, out);
         }
-        if taken.is_empty() {
+        if accepted.is_empty() {
             return;
         }
-        let entries = self.append(taken, out);
+        let entries = self.append(accepted, out);
+        // Tell local clients where their entries are. A forwarding node finds out when it applies them.
         if origin.is_none() {
             out.answer.extend(entries.iter().filter_map(|(entry, request)| {
                 request.map(|request| Answer::Accepted { id: request.id, entry: *entry })
@@ -129,7 +143,7 @@ impl Raft {
         }
     }
 
-    /// The payload for a client's request, if the leader can accept it now.
+    /// Converts a client's request to an entry payload, or returns the reason that the leader can't accept it now.
     fn payload_for(&self, wanted: Wanted) -> Result<Payload, Refusal> {
         let Standing::Leader(leader) = &self.standing else { return Err(Refusal::NotLeader) };
         if self.gives_away() {
@@ -156,7 +170,7 @@ impl Raft {
         self.append(vec![(None, Payload::Membership(Arc::new(membership)))], out);
     }
 
-    /// Appends entries of this term to the log and sends them to all followers with an open window.
+    /// Appends entries in the current term, and sends them to each follower that has room in its send window.
     fn append(
         &mut self,
         wanted: Vec<(Option<Request>, Payload)>,
@@ -164,6 +178,7 @@ impl Raft {
     ) -> Vec<(EntryId, Option<Request>)> {
         let after = self.log.last();
         let term = self.hard.term;
+        // Timestamps in the log must never decrease, even if this node's clock is behind.
         let stamp = self.now.wall.max(self.log.last_stamp());
         let mut index = after.index;
         let entries: Vec<Entry> = wanted
@@ -173,19 +188,21 @@ impl Raft {
                 Entry { id: EntryId { term, index }, stamp, request, payload }
             })
             .collect();
-        let names = entries.iter().map(|entry| (entry.id, entry.request)).collect();
+        let appended = entries.iter().map(|entry| (entry.id, entry.request)).collect();
         let bytes: usize = entries.iter().map(Entry::weight).sum();
         let members = entries.iter().any(|entry| entry.membership().is_some());
         self.write(Suffix::new(after, entries).expect("a leader's new entries are consecutive"));
+        // A new membership takes effect as soon as it is appended, without waiting for the commit (§6).
         if members {
             self.add_followers();
             self.cancel_transfer_to_non_voter(out);
         }
         if let Some(leader) = self.leader_state() {
+            // Count the new entries toward the limit that `payload_for` enforces.
             leader.uncommitted += bytes;
         }
         self.send_appends(out);
-        names
+        appended
     }
 
     /// Sends every follower the entries that fit into its window.
@@ -202,16 +219,18 @@ impl Raft {
         }
     }
 
-    /// Sends appends while the follower's window is open and there are entries for it.
+    /// Sends appends to a follower until its send window is full or there are no more entries.
     pub(crate) fn send_append(&mut self, to: NodeId, out: &mut Output) {
         let Standing::Leader(leader) = &mut self.standing else { return };
         let Some(progress) = leader.followers.get_mut(&to) else { return };
+        // If the entries that the follower needs have been compacted, only a snapshot can catch it up.
         if progress.next.previous() < self.log.base().index() {
             self.offer_snapshot(to, out);
             return;
         }
         let mut messages = Vec::new();
         while progress.open(self.config.window) {
+            // A probe is useful even without entries, because it finds the point where the logs match.
             let probing = !progress.replicates();
             if !probing && progress.next > self.log.last().index {
                 break;
@@ -229,8 +248,8 @@ impl Raft {
         }
     }
 
-    /// Sends an append without entries: it carries the commit index, and is rejected if an earlier append was
-    /// lost.
+    /// Sends an empty append to pass on the commit index. The follower rejects it if an earlier append was lost,
+    /// which makes the leader resend the missing entries.
     pub(crate) fn send_empty_append(&self, to: NodeId, out: &mut Output) {
         let Standing::Leader(leader) = &self.standing else { return };
         let Some(progress) = leader.followers.get(&to) else { return };
@@ -240,11 +259,13 @@ impl Raft {
         self.send_now(to, Message::Append { suffix: nothing, commit: self.commit }, out);
     }
 
+    /// Handles a follower's acknowledgment that its log matches the leader's log through index `upto`.
     pub(crate) fn on_matched(&mut self, from: NodeId, upto: Index, out: &mut Output) {
         let last = self.log.last().index;
         if self.leader_state().is_none() {
             return;
         }
+        // A follower can only acknowledge entries that this leader sent. A higher index means that data was lost.
         if upto > last {
             Raft::halt(Diverged::AcknowledgedTooMuch { peer: from, upto, last }, out);
             return;
@@ -254,17 +275,21 @@ impl Raft {
             return;
         };
         progress.seen();
+        // The acknowledgment may complete a quorum, and it frees up room in the send window.
         progress.matched(upto, base);
         self.advance_commit(out);
         self.send_append(from, out);
+        // A leadership transfer or a removal may have been waiting for this follower to catch up.
         self.send_timeout_now_if_ready(from, out);
         self.notify_removed(from, out);
     }
 
+    /// Handles a rejected append by retrying from an earlier entry. `probe` is the follower's last entry that could
+    /// match the leader's log.
     pub(crate) fn on_diverged(&mut self, from: NodeId, after: EntryId, probe: EntryId, out: &mut Output) {
-        // The entry they may have in common was compacted, so no append can find it.
-        let gone = probe.index < self.log.base().index();
-        let candidate = if gone { probe.index } else { self.log.agree(probe).index };
+        // If the leader has compacted that entry, no append can match, and the follower needs a snapshot.
+        let compacted = probe.index < self.log.base().index();
+        let candidate = if compacted { probe.index } else { self.log.agree(probe).index };
         let Some(progress) = self.leader_state().and_then(|leader| leader.followers.get_mut(&from)) else {
             return;
         };
@@ -276,30 +301,35 @@ impl Raft {
 
     /// Commits up to the last index that a quorum has on disk, if that entry is of the current term (§5.4.2).
     pub(crate) fn advance_commit(&mut self, out: &mut Output) {
-        let (rules, own) = (self.rules(), self.config.id);
+        let rules = self.rules();
+        let own = self.config.id;
         let own_match = rules.own_match(self.durable(), self.log.last().index);
         let Standing::Leader(leader) = &self.standing else { return };
+        // Find the highest index that a quorum has on disk. The leader's own log only counts once it is synced.
         let matched = |voter: NodeId| match leader.followers.get(&voter) {
             Some(progress) => progress.matched,
             None if voter == own => own_match,
             None => Index(0),
         };
         let quorum = rules.replicated(&self.membership, own, matched);
+        // An entry from an earlier term could still be overwritten, even if a quorum has it (Figure 8).
         if quorum <= self.commit || !rules.may_commit(self.log.term_at(quorum), self.hard.term) {
             return;
         }
+        // Committed entries no longer count toward the limit on uncommitted bytes.
         let committed: usize = self.log.between(self.commit, quorum).iter().map(Entry::weight).sum();
         self.commit_upto(quorum);
         if let Some(leader) = self.leader_state() {
             leader.uncommitted = leader.uncommitted.saturating_sub(committed);
         }
+        // Followers, deferred reads and a membership change may all be waiting for this commit.
         self.broadcast_commit(out);
         self.start_early_reads(out);
         self.finish_change(out);
     }
 
-    /// Sends the new commit index at once, as clients of followers wait for it: with the next entries, or in
-    /// an append without entries.
+    /// Sends the new commit index to the followers immediately, because their clients are waiting for it. If there
+    /// are no entries to send with it, sends an empty append.
     fn broadcast_commit(&mut self, out: &mut Output) {
         for follower in self.followers() {
             let before = out.send_now.len();
@@ -321,9 +351,11 @@ impl Raft {
         }
     }
 
-    /// The follower is alive. If it has acknowledged nothing lately, an append may be lost: send another.
+    /// Handles a heartbeat reply. If the follower is behind and hasn't acknowledged any entries since its previous
+    /// reply, an append may have been lost, so the leader sends another.
     pub(crate) fn on_heartbeat_reply(&mut self, from: NodeId, round: u64, out: &mut Output) {
-        let (base, last) = (self.log.base().index(), self.log.last().index);
+        let base = self.log.base().index();
+        let last = self.log.last().index;
         let Some(progress) = self.leader_state().and_then(|leader| leader.followers.get_mut(&from)) else {
             return;
         };
@@ -331,20 +363,22 @@ impl Raft {
         progress.heard = progress.heard.max(round);
         let behind = progress.silent() && progress.matched < last;
         let replicates = progress.replicates();
-        // Its window was full for so long that the next entry for it was compacted.
-        let gone = progress.next.previous() < base;
+        // The send window may have been full for so long that the follower's next entry has been compacted.
+        let compacted = progress.next.previous() < base;
+        // The follower is reachable, so it is worth resending anything that may have been lost.
         progress.retry();
-        if behind && replicates && !gone {
+        if behind && replicates && !compacted {
             self.send_empty_append(from, out);
         } else if behind {
             self.send_append(from, out);
         }
+        // This reply may complete the quorum that pending reads are waiting for.
         self.confirm_reads(out);
     }
 }
 
-/// Splits proposals into batches of at most `bytes`, or of one: one message per batch, as links limit the
-/// size of a message.
+/// Splits proposals into batches of at most `bytes` bytes, because the transport limits the size of a message. A
+/// proposal that exceeds the limit gets its own batch.
 fn batches(proposals: Vec<Proposal>, bytes: usize) -> Vec<Vec<Proposal>> {
     let mut batches: Vec<Vec<Proposal>> = Vec::new();
     let mut room = 0;

@@ -1,16 +1,18 @@
-//! The Raft consensus algorithm as a value: inputs in, outputs out.
+//! The Raft consensus algorithm, as a deterministic state machine without I/O.
 //!
-//! Raft keeps one replicated log on several nodes: an elected leader decides the order of the entries, and
-//! what a majority has stored is committed and never lost. This crate holds that protocol and nothing else.
-//! It has no clock, disk, socket or random numbers: [`Raft::step`] takes one event ([`Input`]) and returns
-//! what its caller has to do for it ([`Output`]). The same code therefore runs in a process, in a simulator
-//! and under a model checker, and equal inputs give equal outputs.
+//! Raft replicates a log across several nodes. An elected leader orders the entries, and commits them once a
+//! majority has stored them. A committed entry is never lost.
+//!
+//! This crate contains only the protocol. It uses no clock, disk, sockets or random numbers. Instead,
+//! [`Raft::step`] takes an event ([`Input`]) and produces the actions that the caller must perform ([`Output`]).
+//! The same inputs always produce the same outputs, so the same code runs in a server, in the simulator and in the
+//! model checker.
 //!
 //! Reading order:
 //!
 //! | File | About |
 //! |---|---|
-//! | `rules.rs` | most rules that safety rests on, a function each |
+//! | `rules.rs` | most of the safety rules, each as a small function |
 //! | [`interface`] | inputs and outputs, and which outputs have to wait for the disk |
 //! | `raft.rs` | the state of a node (Figure 2), and `step`: terms, roles, writes |
 //! | `election.rs` | elections, pre-votes, check-quorum (§5.2, §5.4.1) |
@@ -21,8 +23,9 @@
 //! | [`snapshot`], [`checkpoint`] | log compaction (§7) |
 //! | `transfer.rs` | leadership transfer (dissertation §3.10) |
 //!
-//! [`invariants`] checks the properties that must hold in every cluster (Figure 3); [`bug`] switches on known
-//! bugs that break them. `§5.2` is a section of the Raft paper, extended version; "dissertation" is Ongaro's.
+//! [`invariants`] checks the safety properties of Figure 3, and [`bug`] enables known bugs that violate them.
+//! References such as `§5.2` are to the extended version of the Raft paper. "Dissertation" refers to Diego Ongaro's
+//! PhD dissertation.
 #![forbid(unsafe_code)]
 
 pub mod bug;

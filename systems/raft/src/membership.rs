@@ -1,25 +1,24 @@
-//! Cluster membership, and which changes of it are safe (§6).
+//! Cluster membership, and the rules for changing it safely (§6).
 //!
-//! The membership is a log entry, and a node uses the latest one in its log, committed or not. So two nodes
-//! may use different memberships for a while, and if each could find a majority of its own, there could be
-//! two leaders. Two rules prevent it:
+//! The membership is stored in the log, and each node uses the latest membership in its log, even if it is
+//! uncommitted. Two nodes may therefore disagree for a while. If their majorities didn't overlap, they could elect
+//! two leaders. Two rules prevent this:
 //!
-//! - **One voter at a time, or joint consensus.** If one voter is added or removed, any majority before
-//!   shares a voter with any majority after (dissertation §4.1). If more change at once, the membership
-//!   becomes *joint*: every decision needs a majority of the old voters and one of the new, until the joint
-//!   membership is committed and the leader has appended the new one (dissertation §4.3).
-//! - **One change at a time, by a leader that knows the commit index**: no change while another is
-//!   uncommitted, and none before an entry of the leader's own term is committed. Without the latter, two
-//!   leaders can each change one voter, starting from the same membership, and end with disjoint majorities.
-//!   The dissertation's first print lacked this rule.
+//! - **Change one voter, or use joint consensus.** If a single voter is added or removed, every old majority
+//!   overlaps every new majority (dissertation §4.1). A larger change goes through a *joint* membership, in which
+//!   every decision needs a majority of both the old and the new voters. Once the joint membership is committed,
+//!   the leader appends the final membership (dissertation §4.3).
+//! - **Make one change at a time.** A leader rejects a change while another change is uncommitted, and until it has
+//!   committed an entry in its own term. Without the second condition, two successive leaders could each change one
+//!   voter of the same membership, and end up with disjoint majorities. The original dissertation missed this
+//!   condition.
 //!
-//! A *learner* receives the log and has no vote. New voters should start as learners: with its empty log, a
-//! new voter would count in majorities, and entries would wait until it has caught up (dissertation §4.2.1).
+//! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty log
+//! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
 //!
-//! An ID belongs to one node for good. A removed node that is to return gets a new ID and an empty disk. So a
-//! node that is not in a membership can tell whether it is not *yet* or no *longer* a member. An ID is
-//! assigned when the change that adds it is committed: before that, the change may be lost and the next new
-//! node get the same ID. So a node must not be started before its ID is committed.
+//! Node IDs are never reused, so a removed node must rejoin with a new ID and an empty disk. This lets a node tell
+//! whether it hasn't been added *yet* or has been *removed*. Don't start a new node until the change that adds it
+//! is committed. Before that, the change could be lost and its ID assigned to another node.
 //!
 //! ```
 //! use raft::{Change, Membership, NodeId};
@@ -39,7 +38,7 @@ use bytes::Bytes;
 use crate::ids::{Index, NodeId};
 use crate::quorum::Voters;
 
-/// The most members of a cluster. The leader sends the log to each of them.
+/// The maximum number of members in a cluster. The leader sends the log to every member.
 pub const MEMBERS: usize = 64;
 
 /// The members of a cluster.
@@ -49,51 +48,51 @@ pub struct Membership {
     /// The old voters, while the membership is joint.
     before: Option<Voters>,
     learners: BTreeSet<NodeId>,
-    /// What other nodes have to know of a member, such as its address. Opaque here.
+    /// Application data about each member, such as its address. Raft doesn't interpret this data.
     contexts: BTreeMap<NodeId, Bytes>,
     /// The greatest ID ever assigned.
     last: NodeId,
 }
 
-/// A membership change. Several can be made in one step.
+/// A membership change. Several changes can be applied atomically.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Change {
     /// Adds a voter, with the next free ID.
     AddVoter {
-        /// Its address, or whatever else others have to know of it.
+        /// Application data about the member, such as its address.
         context: Bytes,
     },
     /// Adds a learner, with the next free ID.
     AddLearner {
-        /// Its address, or whatever else others have to know of it.
+        /// Application data about the member, such as its address.
         context: Bytes,
     },
     /// Makes a learner a voter.
     Promote(NodeId),
     /// Makes a voter a learner.
     Demote(NodeId),
-    /// Removes a member, for good.
+    /// Removes a member permanently.
     Remove(NodeId),
     /// Replaces the context of a member.
     Describe {
         /// The member.
         node: NodeId,
-        /// Its address, or whatever else others have to know of it.
+        /// Application data about the member, such as its address.
         context: Bytes,
     },
-    /// No change but a condition for the others: the current membership must still be the one of the entry at
-    /// this index, or the initial one for 0. A caller that decided by an earlier read of the membership is
-    /// thereby refused if it has changed.
+    /// A precondition for the other changes in the request: the current membership must come from the entry at this
+    /// index, where 0 means the initial membership. This lets a caller read the membership and then change it, like
+    /// a compare-and-swap.
     Since(Index),
 }
 
-/// Why a membership change is invalid.
+/// The reason that a membership change is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Unfit {
     /// The request has no changes.
     #[error("no change is asked for")]
     Nothing,
-    /// The current membership is joint, and has to end first.
+    /// The current membership is joint, so the previous change hasn't finished.
     #[error("another membership change is not finished")]
     Joint,
     /// There is no such member.
@@ -114,14 +113,14 @@ pub enum Unfit {
 }
 
 impl Membership {
-    /// The initial membership of a cluster with these voters, without contexts.
+    /// Creates the initial membership of a cluster with these voters. The members have no contexts.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let voters = Voters::new(voters);
         let last = voters.iter().last().unwrap_or_default();
         Membership { voters, last, ..Membership::default() }
     }
 
-    /// A membership from its parts, as decoded from bytes; `None` if they are inconsistent.
+    /// Builds a membership from decoded parts. Returns `None` if the parts are inconsistent.
     pub fn from_parts(
         voters: Voters,
         before: Option<Voters>,
@@ -130,14 +129,14 @@ impl Membership {
         last: NodeId,
     ) -> Option<Membership> {
         let membership = Membership { voters, before, learners, contexts, last };
-        let apart = membership.learners.iter().all(|node| !membership.voters.contains(*node));
+        let disjoint = membership.learners.iter().all(|node| !membership.voters.contains(*node));
         let known = membership.contexts.keys().all(|node| membership.contains(*node));
-        let given = membership.nodes().iter().all(|node| *node <= last && *node != NodeId(0));
-        let decides = membership.before.as_ref().is_none_or(|before| !before.is_empty());
-        (apart && known && given && decides).then_some(membership)
+        let ids_assigned = membership.nodes().iter().all(|node| *node <= last && *node != NodeId(0));
+        let has_old_voters = membership.before.as_ref().is_none_or(|before| !before.is_empty());
+        (disjoint && known && ids_assigned && has_old_voters).then_some(membership)
     }
 
-    /// The voters; of a joint membership, the new ones.
+    /// Returns the voters. For a joint membership, returns the new voters.
     pub fn voters(&self) -> &Voters {
         &self.voters
     }
@@ -147,32 +146,32 @@ impl Membership {
         self.before.as_ref()
     }
 
-    /// The learners. A joint membership already contains the voters that it demotes.
+    /// Returns the learners. In a joint membership, this includes the voters that are being demoted.
     pub fn learners(&self) -> &BTreeSet<NodeId> {
         &self.learners
     }
 
-    /// Whether decisions need a majority of two sets of voters (§6).
+    /// True if decisions need a majority of both the old and the new voters (§6).
     pub fn is_joint(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Whether the node is a voter, in either set.
+    /// True if the node is a voter. In a joint membership, both old and new voters count.
     pub fn votes(&self, node: NodeId) -> bool {
         self.voters.contains(node) || self.before.as_ref().is_some_and(|before| before.contains(node))
     }
 
-    /// Whether the node is a member, as a voter or a learner.
+    /// True if the node is a voter or a learner.
     pub fn contains(&self, node: NodeId) -> bool {
         self.votes(node) || self.learners.contains(&node)
     }
 
-    /// Whether the node was a member and was removed.
+    /// True if the node used to be a member and has been removed.
     pub fn removed(&self, node: NodeId) -> bool {
         node <= self.last && !self.contains(node)
     }
 
-    /// All members, in order.
+    /// Returns all members, sorted by ID.
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         let before = self.before.iter().flat_map(Voters::iter);
         self.voters.iter().chain(before).chain(self.learners.iter().copied()).collect()
@@ -183,7 +182,7 @@ impl Membership {
         self.contexts.get(&node)
     }
 
-    /// This membership with another context of a member. No effect if the node is no member.
+    /// Replaces a member's context. Has no effect if the node isn't a member.
     #[must_use]
     pub fn described(mut self, node: NodeId, context: Bytes) -> Membership {
         if self.contains(node) {
@@ -197,13 +196,14 @@ impl Membership {
         self.last
     }
 
-    /// Whether these nodes contain a quorum: a majority of the voters and, if joint, one of the old voters
-    /// (§6).
+    /// True if `nodes` contains a majority of the voters. A joint membership also requires a majority of the old
+    /// voters (§6).
     pub fn decide(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.sets().all(|voters| voters.decide(nodes))
     }
 
-    /// The greatest value that a quorum has reached, where `of(voter)` is what each voter has reached.
+    /// Returns the highest value that a quorum has reached, where `of` gives each voter's value. For example, if
+    /// three voters have stored the log up to indexes 9, 7 and 5, the result is 7.
     pub fn reached<T: Ord + Default>(&self, of: impl Fn(NodeId) -> T) -> T {
         self.sets().map(|voters| voters.reached(&of)).min().unwrap_or_default()
     }
@@ -212,11 +212,11 @@ impl Membership {
         std::iter::once(&self.voters).chain(self.before.as_ref())
     }
 
-    /// The membership after these changes, applied in order. It is joint if more than one voter is added or
-    /// removed.
+    /// Returns the membership that results from applying `changes` in order. The result is joint if more than one
+    /// voter is added or removed.
     ///
     /// # Errors
-    /// Why a change is invalid. Then none of them is made.
+    /// Returns an error if any change is invalid. In that case, none of the changes are applied.
     pub fn change(&self, changes: &[Change]) -> Result<Membership, Unfit> {
         if self.is_joint() {
             return Err(Unfit::Joint);
@@ -224,11 +224,13 @@ impl Membership {
         if changes.is_empty() {
             return Err(Unfit::Nothing);
         }
+        // Work on a copy, so that an invalid change has no effect.
         let mut next = self.clone();
         let mut voters: BTreeSet<NodeId> = self.voters.iter().collect();
         for change in changes {
             next.apply(change, &mut voters)?;
         }
+        // Check the limits only at the end, since the intermediate states never take effect.
         if voters.is_empty() {
             return Err(Unfit::LastVoter);
         }
@@ -236,6 +238,7 @@ impl Membership {
         if next.nodes().len() > MEMBERS {
             return Err(Unfit::Full);
         }
+        // If more than one voter changes, the old and new majorities may not overlap, so use joint consensus.
         let moved = self.voters.iter().filter(|node| !next.voters.contains(*node)).count()
             + next.voters.iter().filter(|node| !self.voters.contains(*node)).count();
         next.before = (moved > 1).then(|| self.voters.clone());
@@ -286,14 +289,14 @@ impl Membership {
         if known { otherwise } else { Unfit::Stranger(node) }
     }
 
-    /// The next free ID.
+    /// Allocates the next node ID.
     fn next_id(&mut self) -> Result<NodeId, Unfit> {
         self.last = NodeId(self.last.0.checked_add(1).ok_or(Unfit::Full)?);
         Ok(self.last)
     }
 
-    /// The membership that follows a joint one, in which the new voters decide alone. `None` if this one is
-    /// not joint.
+    /// Returns the membership that ends joint consensus, in which only the new voters count. Returns `None` if this
+    /// membership isn't joint.
     pub fn end(&self) -> Option<Membership> {
         self.before.as_ref()?;
         let mut end = Membership { before: None, ..self.clone() };
@@ -312,7 +315,7 @@ impl Membership {
     }
 }
 
-/// `n1 n2 n3`; with learners and old voters, `n2 n4 learning n5 from n1 n2`.
+/// Formats the voters as `n1 n2 n3`. Learners and old voters follow, as in `n2 n4 learning n5 from n1 n2`.
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |nodes: &mut dyn Iterator<Item = NodeId>| {

@@ -1,20 +1,18 @@
-//! Linearizable reads without writing to the log (ReadIndex, dissertation §6.4).
+//! Linearizable reads that don't write to the log (ReadIndex, dissertation §6.4).
 //!
-//! A deposed leader that answered reads from its own state could return an old value after a newer one was
-//! acknowledged elsewhere. So the leader
-//! 1. records its commit index as the read's index,
-//! 2. gets replies from a quorum to a heartbeat that it sent after the read arrived: it is still the leader,
-//! 3. lets the read be answered once everything up to the read's index is applied.
+//! A deposed leader that served reads from local state could return a stale value. To prevent this, the leader:
+//! 1. Records its commit index as the *read index*.
+//! 2. Confirms that it is still the leader, by sending a heartbeat and waiting for replies from a quorum.
+//! 3. Serves the read once the state machine has applied the read index.
 //!
-//! Each broadcast of heartbeats has a number, its *round*, which is never used twice. A read needs a round
-//! that begins after it arrived. So one round confirms all reads before it, and a late reply to an earlier
-//! round confirms no newer read.
+//! Each heartbeat broadcast has an increasing *round* number. A read is only confirmed by a round that started
+//! after the read arrived. One round therefore confirms all earlier reads, and a delayed reply can't confirm a
+//! newer read.
 //!
-//! A new leader first commits an entry of its own term: until then it does not know the commit index, and
-//! reads wait. A follower forwards its clients' reads once, and answers them itself when it has applied far
-//! enough.
+//! A new leader doesn't know the commit index yet, so reads wait until it has committed an entry in its own term. A
+//! follower asks the leader for the read index, without retrying, and serves the read after applying that index.
 //!
-//! A [lease](crate::lease), if allowed, replaces step 2 by a bound on clock drift.
+//! If [leases](crate::lease) are enabled, they replace step 2 with a bound on clock drift.
 
 use std::collections::BTreeMap;
 
@@ -24,31 +22,31 @@ use crate::message::Message;
 use crate::raft::{Raft, Standing};
 use crate::rules;
 
-/// The reads that wait on a leader.
+/// A leader's pending reads.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Reads {
-    /// The number of the last round.
+    /// The number of the latest heartbeat round.
     round: u64,
     /// Reads that wait for the first commit of this term.
     early: Vec<Batch>,
-    /// Reads that wait for a round, with that round and the read's index, ordered by round.
+    /// Reads that await confirmation, as (required round, read index, reads). Sorted by round.
     waiting: Vec<(u64, Index, Batch)>,
 }
 
-/// Reads that arrived together, and the node that forwarded them; `None` for this node's own clients.
+/// Reads that arrived together, and the node that forwarded them. The node is `None` for local clients.
 type Batch = (Option<NodeId>, Vec<RequestId>);
 
-/// The most reads that may wait on a leader. Without a quorum it would collect them without end.
+/// The maximum number of pending reads. Without a limit, they would pile up on a leader that has lost its quorum.
 const MAX_WAITING: usize = 1 << 16;
 
 impl Reads {
-    /// How many reads wait.
+    /// Returns the number of pending reads.
     fn count(&self) -> usize {
         let early = self.early.iter().map(|(_, ids)| ids.len()).sum::<usize>();
         early + self.waiting.iter().map(|(.., (_, ids))| ids.len()).sum::<usize>()
     }
 
-    /// All waiting reads, to be refused.
+    /// Returns all pending reads, so that a leader can reject them when it steps down.
     pub(crate) fn into_batches(self) -> impl Iterator<Item = Batch> {
         self.early.into_iter().chain(self.waiting.into_iter().map(|(.., batch)| batch))
     }
@@ -80,28 +78,35 @@ impl Raft {
         }
     }
 
-    /// The index was a leader's commit index after the read began. That holds in any later term, so the
-    /// message's term does not matter.
+    /// Handles the leader's response to forwarded reads. `index` was a leader's commit index at some point after
+    /// the reads began. That remains true in later terms, so the message's term doesn't matter.
     pub(crate) fn on_read_at(&mut self, ids: Vec<RequestId>, index: Index, out: &mut Output) {
-        self.answer_reads(None, ids, index, out);
+        self.release_reads(None, ids, index, out);
     }
 
+    /// Starts a batch of reads on the leader. `origin` is the node that forwarded them, if any.
     fn start_read(&mut self, origin: Option<NodeId>, ids: Vec<RequestId>, out: &mut Output) {
-        let (rules, commit, now) = (self.rules(), self.commit, self.now.mono);
+        let rules = self.rules();
+        let commit = self.commit;
+        let now = self.now.mono;
         let Some(leader) = self.leader_state() else { return };
         if leader.reads.count() + ids.len() > MAX_WAITING {
             self.refuse(origin, ids, Refusal::Full, out);
             return;
         }
+        // While the lease is valid, no other node can be leader, so the reads need no confirmation.
         let knows_commit = rules.knows_commit(commit, leader.first_of_term);
         if rules.reads_alone(knows_commit, leader.lease.holds(now)) {
-            self.answer_reads(origin, ids, commit, out);
+            self.release_reads(origin, ids, commit, out);
             return;
         }
+        // A new leader's commit index may be too low until it commits an entry in its own term.
         if !knows_commit {
             leader.reads.early.push((origin, ids));
             return;
         }
+        // Wait for the next heartbeat round. If a round is already in flight for other reads, `confirm_reads`
+        // starts the next round later, so that concurrent reads share it.
         let idle = leader.reads.waiting.is_empty();
         let needs = rules.confirming_round(leader.reads.round, !idle);
         leader.reads.waiting.push((needs, commit, (origin, ids)));
@@ -110,7 +115,7 @@ impl Raft {
         }
     }
 
-    /// Starts the reads that waited for the first commit of this term, if that has happened.
+    /// Starts the deferred reads once this leader has committed an entry in its own term.
     pub(crate) fn start_early_reads(&mut self, out: &mut Output) {
         let commit = self.commit;
         let Some(leader) = self.leader_state() else { return };
@@ -121,7 +126,7 @@ impl Raft {
         }
     }
 
-    /// Sends heartbeats to all followers, as a new round.
+    /// Starts a new round by sending a heartbeat to every follower.
     pub(crate) fn broadcast_heartbeat(&mut self, out: &mut Output) {
         let now = self.now.mono;
         let leased = self.config.lease.is_some();
@@ -139,32 +144,38 @@ impl Raft {
         self.confirm_reads(out);
     }
 
-    /// Answers the reads whose round a quorum has answered. Starts the next round if later reads wait.
+    /// Releases the reads whose round a quorum has acknowledged. Starts another round if newer reads need it.
     pub(crate) fn confirm_reads(&mut self, out: &mut Output) {
-        let (rules, own, now, timeout) =
-            (self.rules(), self.config.id, self.now.mono, self.config.election_min);
+        let rules = self.rules();
+        let own = self.config.id;
+        let now = self.now.mono;
+        let timeout = self.config.election_min;
         let Standing::Leader(leader) = &mut self.standing else { return };
         let round = leader.reads.round;
+        // Find the latest round that a quorum has acknowledged, counting the leader itself.
         let followers = &leader.followers;
         let reached = self.membership.reached(|voter| {
             if voter == own { round } else { followers.get(&voter).map_or(0, |progress| progress.heard) }
         });
+        // The lease runs from the time that round was sent, because no follower can have received it earlier.
         if let Some(lease) = self.config.lease
             && let Some(sent) = leader.lease.answered(reached)
         {
             leader.lease.extend(rules.lease_end(sent, now, timeout, lease));
         }
+        // A round also confirms the reads of all earlier rounds.
         let confirmed = leader.reads.confirmed(reached);
         let more = leader.reads.waiting.first().is_some_and(|(needs, ..)| *needs > round);
         for (index, (origin, ids)) in merge(confirmed) {
-            self.answer_reads(origin, ids, index, out);
+            self.release_reads(origin, ids, index, out);
         }
+        // Reads that arrived after the latest round started need a new round.
         if more {
             self.broadcast_heartbeat(out);
         }
     }
 
-    fn answer_reads(&self, origin: Option<NodeId>, ids: Vec<RequestId>, index: Index, out: &mut Output) {
+    fn release_reads(&self, origin: Option<NodeId>, ids: Vec<RequestId>, index: Index, out: &mut Output) {
         match origin {
             Some(node) => self.send_now(node, Message::ReadAt { ids, index }, out),
             None => out.answer.extend(ids.into_iter().map(|id| Answer::ReadAt { id, index })),
@@ -172,8 +183,8 @@ impl Raft {
     }
 }
 
-/// Joins reads that are confirmed together into one message per origin. The greatest index serves all of
-/// them: a read may see more than it has to.
+/// Merges confirmed reads into one batch per origin. Each batch uses its highest read index, which is safe because
+/// a read may always observe a newer committed state.
 fn merge(confirmed: Vec<(Index, Batch)>) -> Vec<(Index, Batch)> {
     let mut merged: BTreeMap<Option<NodeId>, (Index, Vec<RequestId>)> = BTreeMap::new();
     for (index, (origin, ids)) in confirmed {
