@@ -1,11 +1,14 @@
-//! Runs the Lua scripts of Redis in a sandbox. It knows no key and no connection: commands go to a [`Host`].
+//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this crate doesn't deal with
+//! keys or connections.
 //!
-//! `sandbox.lua` builds all that a script can reach: no files, no system, and nothing that it could change for the next
-//! script. `library` has the functions of `redis` that are written in Rust, `json` those of `cjson`, `bits` those of `bit`, and `values` converts
-//! between Lua and replies. `hook` enforces the time limit; `interruptible.lua`, `strings` and `pattern` replace the
-//! functions of Lua that it could not stop.
+//! `sandbox.lua` builds the environment that a script sees. A script can't access files or the operating system,
+//! and can't leave state behind for the next script. `library` implements the Rust parts of the `redis` table,
+//! `json` implements `cjson`, and `bits` implements `bit`. `values` converts between Lua values and replies.
 //!
-//! Left out: the libraries `cmsgpack` and `struct`, and the debugger.
+//! `hook` enforces the time limit. Some built-in Lua functions can't be interrupted, so `interruptible.lua`,
+//! `strings` and `pattern` replace them.
+//!
+//! The `cmsgpack` and `struct` libraries and the debugger aren't supported.
 
 mod bits;
 mod hook;

@@ -1,12 +1,12 @@
-//! A server for [`cache`] that speaks the protocol of Redis, and the program `cache-server`.
+//! The `cache-server` program, which serves [`cache`] over the Redis protocol.
 //!
-//! [`server`] is an event loop on one thread: it waits for sockets, reads requests, has [`cache`] execute them, and
-//! writes the replies. A process without a cluster needs no configuration and writes no file. When it ends, its data is
-//! gone.
+//! [`server`] is a single-threaded event loop. It polls the sockets, reads requests, executes them with [`cache`]
+//! and writes the replies. A standalone server needs no configuration and writes no files, so its data is lost when
+//! it exits.
 //!
-//! A process of a cluster has a second thread, with a Raft node that replicates the cluster map (`control`). Both
-//! accept connections of the other processes at one port: Raft speaks HTTP/2 there, and replication streams begin with
-//! a greeting of their own. With `tls`, handshakes of clients have a thread, too.
+//! In a cluster, a second thread runs a Raft node that replicates the cluster map (`control`). Raft and data
+//! replication share one peer port. Raft uses HTTP/2, and replication streams identify themselves with a distinct
+//! greeting. With `tls`, client handshakes run on another thread.
 #![forbid(unsafe_code)]
 
 mod admin;

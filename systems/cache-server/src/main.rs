@@ -1,4 +1,4 @@
-//! The program `cache-server`. All of it is in the library, so that `harness` can run it, too.
+//! The `cache-server` program. Its code is in the library, so that `harness` can run it too.
 
 use std::process::ExitCode;
 

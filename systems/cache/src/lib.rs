@@ -1,16 +1,18 @@
-//! An in-memory cache as a pure library: requests in, replies out.
+//! A Redis-compatible in-memory cache, as a deterministic library without I/O.
 //!
-//! There is no clock, socket or thread here. The caller of a [`Store`] passes the time, in milliseconds since 1970,
-//! with every command. So the same commands at the same times have the same results, in a server and in a test.
+//! This crate uses no clocks, sockets or threads. The caller passes the current Unix time in milliseconds to the
+//! [`Store`] with every command. The same commands at the same times therefore produce the same results in a server
+//! and in a test.
 //!
-//! * [`request`] reads client requests from the received bytes (RESP, the protocol of Redis);
-//! * [`command`] has the table of all commands, and refuses invalid requests with the error texts of Redis;
-//! * [`store`] executes commands, and [`reply`] encodes their results;
-//! * [`slots`] says to which shard a key belongs, and [`map`] which nodes hold a shard;
-//! * [`replication`] keeps the copies of a shard equal, and says which replies may be sent;
-//! * [`policy`] decides when shards are copied and primaries replaced, and [`timers`] when it is asked;
-//! * [`tracking`] tells clients which of the values that they keep are outdated, and [`watches`] which transactions must fail;
-//! * [`placement`] computes which nodes should hold which shard after nodes join or leave.
+//! * [`request`] parses client requests in RESP, the Redis protocol.
+//! * [`command`] defines the commands, and rejects invalid requests with the same error messages as Redis.
+//! * [`store`] executes commands, and [`reply`] encodes their results.
+//! * [`slots`] maps keys to shards, and [`map`] maps shards to nodes.
+//! * [`replication`] keeps a shard's copies in sync, and decides when replies can be sent.
+//! * [`policy`] decides when to copy shards and replace primaries, and [`timers`] decides when the policy runs.
+//! * [`tracking`] tells clients when their cached values are stale.
+//! * [`watches`] detects changes to watched keys, which make a transaction fail.
+//! * [`placement`] assigns shards to nodes after nodes join or leave.
 #![forbid(unsafe_code)]
 
 pub mod bug;

@@ -1,30 +1,31 @@
-//! The cluster map: which nodes hold which shard, and which of them is the primary. All nodes agree on it by Raft.
+//! The cluster map, which records the primary and the replicas of each shard. It is replicated with Raft.
 //!
-//! Data is in memory only, so a process that has ended took its copies with it. The map therefore names processes and
-//! not just nodes: each start of a process has a number of its own, its *incarnation*. For every shard the map has the
-//! *members*, which are the nodes that are in sync (every acknowledged write is on all of them), and says which of them
-//! is the primary.
+//! Data is only kept in memory, so a process loses its copies when it exits. The map therefore tracks processes as
+//! well as nodes: each process has a unique *incarnation* number. A shard's *members* are its in-sync nodes, which
+//! have every acknowledged write. One member is the primary.
 //!
-//! Any node may propose a change at any time. A proposal may reach the log late, or twice. So each proposal names the
-//! state on which it is based, and is ignored if that is no longer the current one. The rules:
+//! Any node can propose a change at any time, and proposals may be delayed or duplicated. Each proposal therefore
+//! identifies the state that it was based on, and is ignored if that state has changed. These rules apply:
 //!
-//! * **C1** A change names the current epoch of its shard, and comes from a process that is still registered.
-//! * **C2** The new members contain the primary. They are at least `min_in_sync`, or all old members are among them:
-//!   members that only failed to respond may hold the last copies.
-//! * **C3** The new primary was a member. Only the current primary adds a node, one at a time, and names its
-//!   incarnation: no other node knows that this process has a complete copy.
-//! * **C4** A primary that is replaced by other nodes is no longer a member: it may have executed commands that no
-//!   other node has received.
-//! * **C5** A *forced* change may leave fewer members than C2 allows, but all else holds. So it loses no answered write: the
-//!   members that are left have all of them. It is counted, since a single member that then restarts loses the shard.
-//! * **C6** A change does not leave a single node that is to be removed, except by force.
+//! * **C1** A change must match the shard's current epoch, and come from a process that is still registered.
+//! * **C2** The new members must include the primary. A change may only remove members if at least `min_in_sync`
+//!   remain, because an unresponsive member may hold the last copy.
+//! * **C3** The new primary must already be a member. Only the current primary can add a member, because only it
+//!   knows which process has a complete copy. It adds one node at a time, and gives that node's incarnation.
+//! * **C4** When another node replaces the primary, the old primary loses its membership. It may have executed
+//!   commands that no other node has received.
+//! * **C5** A *forced* change may leave fewer members than C2 allows. It loses no acknowledged writes, since every
+//!   remaining member has them. The map counts forced changes, because the shard is lost if its only member
+//!   restarts.
+//! * **C6** Unless it is forced, a change must not reduce a shard to a single member that is leaving the cluster.
 //!
-//! Nodes come and go: a process with a new number registers at any time, and [`Proposal::Remove`] announces that a node is
-//! to be removed. It is forgotten when no shard has it as a member any more, and cannot return. A node that leaves no
-//! longer counts, so one of the last two that stay may leave only after the others have left: else single copies would be
-//! enough while there are still three nodes. A node that is down can always be removed ([`Proposal::Leave`]).
+//! A new node can register at any time. [`Proposal::Remove`] marks a node as *leaving*. Once it is no longer a
+//! member of any shard, the node is forgotten and can't rejoin. Leaving nodes don't count toward the number of
+//! copies. One of the last two remaining nodes can therefore only start to leave after all other leaving nodes are
+//! gone. Otherwise, the map would accept a single copy while the cluster still has three nodes. This restriction
+//! doesn't apply to a node that is down ([`Proposal::Leave`]).
 //!
-//! Not here: when a node proposes what ([`policy`](crate::policy)). Safety does not depend on that.
+//! [`policy`](crate::policy) decides when to propose changes. Safety doesn't depend on those decisions.
 
 mod async_mode;
 mod machine;
@@ -43,10 +44,10 @@ use crate::placement::{self, NodeSpec, Rebalance, Strategy};
 pub use async_mode::{AsyncMode, Replaced, TermCount};
 pub use machine::{Machine, Reply};
 
-/// The most copies of a shard, in a cluster with enough nodes.
+/// The number of copies of each shard, if the cluster has enough nodes.
 const COPIES: usize = 3;
 
-/// The number of one start of a process, chosen at random.
+/// A random number that identifies a process. A node gets a new incarnation each time it restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 
@@ -59,46 +60,47 @@ impl fmt::Display for Incarnation {
 /// The cluster map.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Map {
-    /// The log entry that changed it last.
+    /// The index of the log entry that last changed the map.
     pub version: Index,
-    /// How many nodes are to hold each shard.
+    /// The target number of copies of each shard.
     pub copies: usize,
-    /// The fewest members that a change may leave, unless it keeps all old ones (C2).
+    /// The minimum number of members that must remain after a change that removes members (C2).
     pub min_in_sync: usize,
-    /// How often a shard started again empty, because the last process that held it had ended.
+    /// The number of times that a shard lost its last copy and was reset to empty.
     pub losses: u64,
-    /// How many nodes have to register before shards are assigned. `None` before the first one registers.
+    /// The number of nodes that must register before shards are assigned. `None` until the first node registers.
     founders: Option<usize>,
     /// The nodes that have registered.
     pub nodes: BTreeMap<NodeId, Registered>,
     /// All shards, by number.
     pub shards: Vec<Shard>,
-    /// How many shards were changed by force (C5).
+    /// The number of forced shard changes (C5).
     pub forced: u64,
-    /// What nodes said about themselves, if they said anything.
+    /// The weight and zone of each node that has reported them.
     pub traits: BTreeMap<NodeId, Traits>,
-    /// The nodes that are to be removed.
+    /// The nodes that are being removed from the cluster.
     pub leaving: BTreeSet<NodeId>,
     /// The nodes that were removed.
     pub forgotten: BTreeSet<NodeId>,
-    /// Where shards belong.
+    /// The target placement of the shards.
     pub placement: Placement,
-    /// What is kept for async mode.
+    /// The state of async mode.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. A snapshot stores it in its version, so that earlier releases reject a ring.
+    /// The placement algorithm. It is encoded in the snapshot's version number, so that older releases reject a
+    /// snapshot that uses the ring.
     #[serde(skip)]
     strategy: Strategy,
-    /// The size of the last change of the homes. It is only reported, and no decision depends on it.
+    /// The size of the latest rebalance. It is only used for reporting.
     #[serde(skip)]
     last_rebalance: Option<Rebalance>,
 }
 
-/// What matters of a node for the placement of shards.
+/// The properties of a node that affect shard placement.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Traits {
-    /// Its share, relative to other nodes.
+    /// The node's share of the shards, relative to other nodes.
     pub weight: u32,
-    /// The zone that may fail as a whole. Empty for none.
+    /// The node's failure domain, such as a rack. Empty if the node has no zone.
     pub zone: String,
 }
 
@@ -115,154 +117,154 @@ impl From<Traits> for NodeSpec {
     }
 }
 
-/// Where shards belong when all nodes are healthy.
+/// The assignment of shards to nodes that the cluster aims for when all nodes are healthy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Placement {
-    /// The log entry with which a node last came, began to leave, or changed its traits.
+    /// The index of the last log entry in which a node joined, started to leave or changed its traits.
     pub changed: Index,
     /// The value of `changed` for which the homes were computed.
     pub of: Index,
-    /// For each shard, its *home* nodes. The first one is the primary.
+    /// The *home* nodes of each shard. The first home node is the preferred primary.
     pub homes: Vec<Vec<NodeId>>,
-    /// Whether shards stay where they are, although they belong elsewhere.
+    /// True if rebalancing is paused, so shards don't move to their home nodes.
     pub is_paused: bool,
-    /// Whether the homes are those of the beginning, when nothing was known of zones and weights.
+    /// True if `homes` is still the initial assignment, which was made before zones and weights were known.
     pub is_first: bool,
 }
 
 /// A node that has registered.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Registered {
-    /// The process that runs on it.
+    /// The node's current process.
     pub incarnation: Incarnation,
-    /// The log entry with which that process registered.
+    /// The index of the log entry that registered the process.
     pub since: Index,
-    /// The address at which it serves clients.
+    /// The address on which the node serves clients.
     pub address: String,
 }
 
 /// The nodes that hold a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Shard {
-    /// The log entry that changed it last.
+    /// The index of the log entry that last changed the shard.
     pub epoch: Index,
-    /// The log entry with which the current primary term began.
+    /// The index of the log entry that started the current primary term.
     pub since: Index,
-    /// The log entry with which the shard last started empty.
+    /// The index of the log entry that created the shard or last reset it to empty.
     pub generation: Index,
-    /// `None` before shards are assigned.
+    /// The primary, or `None` until shards are assigned.
     pub primary: Option<NodeId>,
-    /// The nodes that are in sync, the primary among them.
+    /// The in-sync nodes, including the primary.
     pub members: BTreeSet<NodeId>,
 }
 
-/// A proposal of a node, for the Raft log.
+/// A proposed change to the map, which is replicated through the Raft log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Proposal {
-    /// A process has started.
+    /// Registers a process that has just started.
     Register {
-        /// The node on which it runs.
+        /// The node that the process runs on.
         node: NodeId,
         /// The incarnation of the process.
         incarnation: Incarnation,
-        /// The incarnation that the map had for this node when this was proposed. Without it, a late proposal of a
-        /// process that has ended could replace the running one.
+        /// The node's incarnation in the map at the time of the proposal. This prevents a delayed proposal from a
+        /// dead process from replacing the running process.
         replaces: Option<Incarnation>,
-        /// The address at which it serves clients.
+        /// The address on which the process serves clients.
         address: String,
-        /// How many nodes have to register before shards are assigned.
+        /// The number of nodes that must register before shards are assigned.
         founders: usize,
     },
-    /// Other members, or another primary. The change of each shard is accepted or ignored by itself.
+    /// Changes the members or the primary of some shards. Each shard's change is accepted or ignored independently.
     Change {
-        /// The process that proposes it.
+        /// The proposing process.
         by: Incarnation,
         /// The changes.
         shards: Vec<Change>,
     },
-    /// The same, by force: fewer than `min_in_sync` members may be left (C5).
+    /// Changes shards like `Change`, but may leave fewer than `min_in_sync` members (C5).
     Force {
-        /// The process that proposes it.
+        /// The proposing process.
         by: Incarnation,
         /// The changes.
         shards: Vec<Change>,
     },
-    /// What a process says about its node.
+    /// Sets the weight and zone of the proposer's node.
     Describe {
-        /// The process.
+        /// The proposing process.
         by: Incarnation,
-        /// Its traits.
+        /// The node's new traits.
         traits: Traits,
     },
-    /// A node is to be removed, whatever remains: it is down, or Raft has removed it already.
+    /// Starts to remove a node that is down or that Raft has already removed, even if only one node would remain.
     Leave {
         /// The node.
         node: NodeId,
     },
-    /// A node that is to be removed is a member of no shard any more.
+    /// Finishes removing a node, once it is no longer a member of any shard.
     Forget {
         /// The node.
         node: NodeId,
     },
-    /// Where shards belong now.
+    /// Assigns new home nodes to the shards.
     Place {
-        /// The value of [`Placement::changed`] for which this was computed.
+        /// The value of [`Placement::changed`] that the homes were computed for.
         of: Index,
-        /// For each shard, its home nodes.
+        /// The home nodes of each shard.
         homes: Vec<Vec<NodeId>>,
     },
-    /// Whether shards stay where they are.
+    /// Pauses (`true`) or resumes (`false`) rebalancing.
     Pause(bool),
-    /// All members of these shards are to be removed, and none can be reached. The shards start again empty.
+    /// Resets shards to empty because all of their members are leaving and unreachable.
     Abandon {
         /// The numbers of the shards.
         shards: Vec<usize>,
     },
-    /// A node is to be removed, if shards can keep two copies meanwhile.
+    /// Starts to remove a running node, if [`Map::may_remove`] allows it.
     Remove {
         /// The node.
         node: NodeId,
     },
-    /// Whether a node of a new cluster wants async mode.
+    /// Records a node's async mode setting before the cluster is founded.
     WantAsync {
         /// The node.
         node: NodeId,
-        /// The window, or `None` if all answers are to wait for the replicas.
+        /// The async window, or `None` if every reply must wait for the replicas.
         window: Option<Duration>,
     },
-    /// In async mode: all members of these shards have the records up to these.
+    /// In async mode, reports the last record that all members have after a change of primary.
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
         /// For each shard, the number of the last record.
         shards: Vec<TermCount>,
     },
-    /// In async mode: how many answered writes of a process were lost when it was replaced as the primary.
+    /// In async mode, reports how many acknowledged writes were lost when a primary was replaced.
     Lost {
-        /// The process.
+        /// The process that was replaced.
         by: Incarnation,
         /// For each shard, the number of lost writes.
         shards: Vec<TermCount>,
     },
 }
 
-/// A change of one shard.
+/// A change to the members or the primary of one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// The number of the shard.
     pub shard: usize,
-    /// The epoch of the shard when this was proposed.
+    /// The shard's epoch at the time of the proposal.
     pub epoch: Index,
     /// The primary after the change.
     pub primary: NodeId,
     /// All members after the change.
     pub members: BTreeSet<NodeId>,
-    /// The new one among the members, if any, with the incarnation of the process that has the copy.
+    /// The member that is being added, if any, and the incarnation of the process that received the copy.
     pub added: Option<(NodeId, Incarnation)>,
 }
 
 impl Map {
-    /// The map of a cluster in which no node has registered.
+    /// Creates the map of a cluster in which no node has registered yet.
     pub fn new(shards: usize) -> Map {
         Map {
             version: Index::default(),
@@ -288,7 +290,7 @@ impl Map {
         self.strategy
     }
 
-    /// Returns how much the last change of members, weights or zones moved.
+    /// Returns the size of the rebalance that followed the latest change of nodes, weights or zones.
     pub fn last_rebalance(&self) -> Option<Rebalance> {
         self.last_rebalance
     }
@@ -298,7 +300,7 @@ impl Map {
         self.nodes.get(&node).map(|known| known.incarnation)
     }
 
-    /// The *home* nodes of a shard: those that hold it when all nodes are healthy. The first one is the primary then.
+    /// Returns a shard's *home* nodes, which hold it when all nodes are healthy. The preferred primary comes first.
     pub fn homes(&self, shard: usize) -> impl Iterator<Item = NodeId> {
         self.placement.homes.get(shard).into_iter().flatten().copied()
     }
@@ -311,37 +313,38 @@ impl Map {
             return placement::ring::place(&nodes, self.shards.len(), self.copies, virtual_nodes);
         }
         if self.placement.is_first && !self.traits.is_empty() {
-            // There is hardly any data yet, and zones matter more than moves.
+            // A new cluster has little data to move, so start from scratch to get the best spread across zones.
             return placement::place(&nodes, &vec![Vec::new(); self.shards.len()], self.copies);
         }
         placement::place(&nodes, &self.placement.homes, self.copies)
     }
 
-    /// The nodes that are to hold shards.
+    /// Returns the registered nodes that aren't leaving.
     pub fn staying(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied().filter(|node| !self.leaving.contains(node))
     }
 
-    /// A node that the Raft cluster has removed, and that this map still expects to hold shards. It has to leave.
+    /// Returns a node that has been removed from the Raft cluster, but isn't marked as leaving in this map yet.
     pub fn removed_before(&self, members: &Membership) -> Option<NodeId> {
         self.staying().find(|node| members.removed(*node))
     }
 
-    /// Whether shards were assigned.
+    /// True once the shards have been assigned to their first members.
     pub fn is_founded(&self) -> bool {
         self.shards.iter().any(|shard| shard.primary.is_some())
     }
 
-    /// Applies the proposal of the log entry at `index`, as far as the rules allow. Returns whether it changed
-    /// anything.
+    /// Applies the proposal in the log entry at `index`, ignoring any part that breaks the rules. Returns true if
+    /// the map changed.
     pub fn apply(&mut self, index: Index, proposal: &Proposal) -> bool {
         self.apply_with(index, proposal, Bugs::none())
     }
 
-    /// The same, with these bugs switched on.
+    /// Applies a proposal like [`apply`](Map::apply), with the given bugs enabled.
     pub fn apply_with(&mut self, index: Index, proposal: &Proposal, bugs: Bugs) -> bool {
         let changed = match proposal {
             Proposal::Register { node, incarnation, replaces, address, founders } => {
+                // Compare incarnations, so that a delayed proposal can't replace a newer process.
                 let held = self.nodes.get(node).map(|known| known.incarnation);
                 let is_late = bugs.has(Bug::RegisterLate) && held != Some(*incarnation);
                 (held == *replaces || is_late) && !self.forgotten.contains(node) && {
@@ -358,6 +361,7 @@ impl Map {
             }
             other => self.change_nodes(index, other),
         };
+        // An ignored proposal must leave the map untouched, including its version.
         if changed {
             self.version = index;
             self.count_copies();
@@ -380,7 +384,7 @@ impl Map {
         accepted > 0
     }
 
-    /// The node on which this process runs.
+    /// Returns the node that a process runs on, or `None` if the process isn't registered.
     fn node_of(&self, process: Incarnation) -> Option<NodeId> {
         self.nodes.iter().find(|(_, known)| known.incarnation == process).map(|(node, _)| *node)
     }
@@ -400,6 +404,7 @@ impl Map {
             Proposal::Leave { node } => self.leave(index, *node),
             Proposal::Remove { node } => self.may_remove(*node) && self.leave(index, *node),
             Proposal::Forget { node } => {
+                // A leaving node has to stay in the map until all of its shards have moved.
                 let is_free = self.shards.iter().all(|shard| !shard.members.contains(node));
                 is_free && self.leaving.remove(node) && {
                     if let Some(left) = self.nodes.remove(node) {
@@ -410,6 +415,7 @@ impl Map {
                 }
             }
             Proposal::Place { of, homes } => {
+                // Ignore placements that are outdated, duplicated or malformed.
                 let is_known = |node: &NodeId| self.nodes.contains_key(node);
                 let is_valid = *of == self.placement.changed
                     && *of != self.placement.of
@@ -438,7 +444,7 @@ impl Map {
     }
 
     fn leave(&mut self, index: Index, node: NodeId) -> bool {
-        // The last node cannot leave: nothing would hold its shards.
+        // The last node can't leave, because no other node could take its shards.
         let may_leave = self.staying().any(|other| other != node);
         let leaves = may_leave && self.nodes.contains_key(&node) && self.leaving.insert(node);
         if leaves {
@@ -447,12 +453,14 @@ impl Map {
         leaves
     }
 
-    /// Whether a running node can be removed now. If only one other stays, those that are leaving have to go first.
+    /// True if a running node can start to leave now. If fewer than two nodes would remain, it must wait until all
+    /// other leaving nodes are gone.
     pub fn may_remove(&self, node: NodeId) -> bool {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
 
-    /// Starts a shard again empty, on a node that stays, if all its members are to be removed.
+    /// Resets a shard to empty on a remaining node, if all of its members are leaving. Returns true if it was
+    /// reset.
     fn abandon(&mut self, index: Index, shard: usize) -> bool {
         let next = self.homes(shard).chain(self.staying()).find(|home| !self.leaving.contains(home));
         let (Some(next), Some(known)) = (next, self.shards.get_mut(shard)) else { return false };
@@ -466,7 +474,7 @@ impl Map {
         is_over
     }
 
-    /// This map with other nodes, as a preview.
+    /// Returns a copy of the map with nodes added and removed, to preview a rebalance.
     #[must_use]
     pub fn with_nodes(&self, add: &[Traits], remove: &[NodeId]) -> Map {
         let mut next = self.clone();
@@ -482,13 +490,15 @@ impl Map {
         next
     }
 
-    /// What a node said about itself.
+    /// Returns the traits that a node has reported, or the defaults.
     pub fn traits_of(&self, node: NodeId) -> Traits {
         self.traits.get(&node).cloned().unwrap_or_default()
     }
 
-    /// Adapts the number of copies to the number of nodes. Changes have to leave more members only once all shards have as
-    /// many: otherwise a cluster that grows from one node would refuse writes until everything is copied.
+    /// Adjusts `copies` and `min_in_sync` to the number of nodes.
+    ///
+    /// `min_in_sync` only increases once every shard has enough members. Otherwise, a cluster that grows from one
+    /// node would reject writes until all shards had been copied.
     fn count_copies(&mut self) {
         if !self.is_founded() {
             return;
@@ -502,9 +512,11 @@ impl Map {
 
     fn register(&mut self, index: Index, node: NodeId, known: Registered, founders: usize) {
         let ended = self.nodes.insert(node, known);
+        // A new node affects the placement, but a restarted node doesn't.
         if ended.is_none() {
             self.placement.changed = index;
         }
+        // A restarted node has lost its data, so it no longer counts as a copy of any shard.
         let mut may_lose = false;
         for (number, shard) in self.shards.iter_mut().enumerate() {
             if shard.members.contains(&node) {
@@ -520,6 +532,7 @@ impl Map {
         if let Some(ended) = ended {
             self.async_mode.end(ended.incarnation, may_lose);
         }
+        // The first node to register decides how many nodes the cluster waits for.
         let founders = *self.founders.get_or_insert(founders.max(1));
         if !self.is_founded() && self.nodes.len() >= founders {
             self.found(index);
@@ -543,10 +556,13 @@ impl Map {
         self.async_mode.found(&nodes);
     }
 
+    /// Applies a change that node `by` proposed for one shard. Returns false if the change breaks a rule.
     fn change(&mut self, index: Index, by: NodeId, change: &Change, is_forced: bool, bugs: Bugs) -> bool {
         let Some(shard) = self.shards.get(change.shard) else { return false };
         let Some(old) = shard.primary else { return false };
         let Change { epoch, primary, members, added, .. } = change;
+        // Only the primary can add a member, and only if the process that received the copy is still registered
+        // (C3).
         let new: Vec<&NodeId> = members.difference(&shard.members).collect();
         let is_complete = match (added, new.as_slice()) {
             (None, []) => true,
@@ -556,6 +572,7 @@ impl Map {
             }
             _ => false,
         };
+        // Check the rules that are listed in the module documentation.
         let c1 = *epoch == shard.epoch;
         let c2 = members.contains(primary)
             && (members.len() >= self.min_in_sync
@@ -570,12 +587,15 @@ impl Map {
         if !(c1 && c2 && c3 && c4 && c6) {
             return false;
         }
+        // Advance the epoch, which invalidates all other proposals that were based on the old state.
         let process = self.incarnation(old);
         let shard = &mut self.shards[change.shard];
         shard.epoch = index;
         if *primary != old {
             let term = (change.shard, shard.since);
             (shard.since, shard.primary) = (index, Some(*primary));
+            // In async mode, a failover can lose acknowledged writes. Record the old primary so that they can be
+            // counted.
             if by != old && self.async_mode.replace(change.shard) {
                 let replaced = process.map(|process| (term, Replaced { process, last: None }));
                 self.async_mode.replaced.extend(replaced);
@@ -586,7 +606,7 @@ impl Map {
     }
 }
 
-/// The first homes of all shards: the nodes take turns as primary, and the nodes that follow are the replicas.
+/// Assigns the initial homes round-robin. The nodes take turns as primary, and the next nodes are the replicas.
 fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
     let of =
         |shard: usize| nodes.iter().copied().cycle().skip(shard % nodes.len().max(1)).take(copies).collect();
@@ -594,8 +614,8 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 }
 
 impl Shard {
-    /// Removes a member whose process has ended, and its copy with it. Returns whether that was the last copy: then the
-    /// shard starts again empty, on the same node.
+    /// Removes a member whose process has exited. Returns true if that member had the last copy, in which case the
+    /// shard is reset to empty on the same node.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {
@@ -604,7 +624,7 @@ impl Shard {
         }
         self.members.remove(&node);
         if self.primary == Some(node) {
-            // The next member, in cyclic order.
+            // Promote the member with the next higher ID, wrapping around at the end.
             let next = self.members.range(node..).next().or_else(|| self.members.first());
             (self.primary, self.since) = (next.copied(), index);
         }

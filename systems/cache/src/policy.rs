@@ -1,31 +1,33 @@
-//! Failure detection, failover and balancing: when shards are copied, members removed and primaries replaced. Safety
-//! does not depend on these decisions: the rules of the [map](crate::map) and of the [replication](crate::replication)
-//! hold whatever is proposed, and whenever.
+//! Failure detection, failover and load balancing.
 //!
-//! * **A1** A node *hears* a peer while none of the node's own batches has waited too long for the peer's
-//!   acknowledgement. Otherwise the peer is *silent*. So a peer is also silent if it receives nothing, if its messages
-//!   do not arrive, if it lags behind, or if its map is no longer updated.
-//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a successor
-//!   that it hears, or itself. The successors are chosen so that the load stays even (`primaries.rs`).
-//! * **A3** No node proposes a set of which it hears fewer than `min_in_sync` nodes, itself included. Otherwise a node
-//!   that can send but not receive would make itself the primary, and never learn it. To such a node, its peers become
-//!   silent one after the other. So a node counts only peers that have acknowledged a batch which it sent well after
-//!   the silent peers had stopped acknowledging.
-//! * **A4** A node whose own event loop stood still restarts its timers: the delay was its own, and not that of its
-//!   peers.
-//! * **A5** Shards are copied to their home nodes ([`Map::homes`](crate::map::Map::homes)), or to others while too few
-//!   of those are available. A node that has just registered gets its copies at once. A node that was removed while it
-//!   ran has to wait, longer each time.
-//! * **A6** The first home node of a shard becomes its primary again, so that each node leads its share of the
-//!   shards. While that node is down, its shards are handed over until the survivors are evenly loaded.
-//! * **A7** A node that is asked to stop waits until others have enough copies, and hands over the shards that it
-//!   leads.
-//! * **A8** A member that has heard no other member of a shard for half a minute takes it over by force (C5). The others
-//!   may never return, and Raft still has a quorum, or the change would not be decided. If the others are to be removed, or
-//!   an operator asks for it, this happens earlier.
-//! * **A9** When nodes come or are to leave, the first node that is heard proposes new homes
-//!   ([`placement`](crate::placement)). A shard moves by a copy, a removal and a planned handover. A node moves one shard at
-//!   a time, and rests as long as that took, at most a second.
+//! This module decides when to copy a shard, remove a member or replace a primary. These decisions aren't needed
+//! for safety: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
+//! proposed.
+//!
+//! * **A1** A peer is *silent* if it has left a batch unacknowledged for too long. Otherwise this node *hears* it.
+//!   This one test detects message loss in either direction, a lagging peer, and a peer whose map has stopped
+//!   updating.
+//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a
+//!   successor: either itself or a member that it hears. Successors are chosen to balance the load
+//!   (`primaries.rs`).
+//! * **A3** A node only proposes a member set if it hears at least `min_in_sync` of those members, counting itself.
+//!   Otherwise, a node that can send but not receive could make itself primary and never find out. Such a node sees
+//!   its peers go silent one by one. A peer therefore only counts if it has acknowledged a batch that was sent well
+//!   after the other peers went silent.
+//! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that delay.
+//! * **A5** Shards are copied to their home nodes ([`Map::homes`](crate::map::Map::homes)), or to other nodes if
+//!   too few home nodes are available. A newly registered node gets its copies immediately. A node that was removed
+//!   from a shard without restarting must wait, with exponential backoff.
+//! * **A6** Each shard is handed back to its first home node, so that every node leads its share of the shards.
+//!   While that node is down, its shards are spread evenly over the surviving nodes.
+//! * **A7** During a graceful shutdown, a node waits until other nodes have enough copies, and hands over its
+//!   shards.
+//! * **A8** A member that hasn't heard from any other member of a shard for 30 seconds takes over by force (C5),
+//!   since they may never return. This still requires a Raft quorum. The wait is shorter if the other members are
+//!   leaving the cluster, or if an operator requests the takeover.
+//! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
+//!   ([`placement`](crate::placement)). Moving a shard takes a copy, a removal and a planned handover. A node moves
+//!   one shard at a time. After each copy, it pauses for as long as the copy took, up to one second.
 
 mod primaries;
 
@@ -38,107 +40,115 @@ use crate::map::{Change, Incarnation, Map, Proposal, Shard, TermCount, Traits};
 use crate::placement::{self, Strategy};
 use crate::replication::Node;
 
-/// A peer is silent when a batch has waited longer than this for its acknowledgement (A1).
-const HEARD: Duration = Duration::from_millis(400);
-/// When a batch has waited for this long, the peer may be about to replace this node. It is less than `HEARD`: clients are
-/// told before that happens that their values may be outdated.
-const DOUBT: Duration = Duration::from_millis(300);
-/// If a peer acknowledges a batch that was sent this long after another peer had stopped acknowledging, then this node
-/// can still receive, and the other peer is the cause of its silence (A3).
-const LATER: Duration = Duration::from_millis(200);
-/// When a batch has waited for this long, commands whose replies would need an acknowledgement of the same peer are
-/// refused.
-const STALLED: Duration = Duration::from_secs(1);
-/// After its event loop stood still for longer than this, a node cannot tell which peers are silent (A4).
-const PAUSE: Duration = Duration::from_millis(100);
-/// After how long an undecided proposal is repeated, at first and at most. The time doubles with each repetition, and halves
-/// when the map changes: a slow Raft log must not fill up with repetitions.
-const REPEAT: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
-/// How long a node that was removed while it ran waits for new copies (A5): the first time, and at most.
-const RETURN: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
-/// A node that is not removed again for this long after its wait starts with the shortest wait the next time.
-const TRUSTED: Duration = Duration::from_mins(1);
-/// How long a member must be the preferred primary of a shard before the shard is handed over to it (A6).
-const SETTLED: Duration = Duration::from_secs(5);
-/// How many shards one node copies to others at the same time, at most.
-const COPIES: usize = 32;
-/// How long a member hears no other one before it takes over a shard by force (A8).
-const ALONE: Duration = Duration::from_secs(30);
-/// The same for members that are to be removed. One that is only slow still hands its copies over.
-const GIVEN_UP: Duration = Duration::from_secs(5);
-/// Raft has proved that it decides, and a member is still alone: then this much later it takes over.
-const PROVED: Duration = Duration::from_secs(3);
-/// New homes are computed when no node has come or begun to leave for this long.
-const CALM: Duration = Duration::from_secs(1);
-/// For how long a request of an operator to take over counts.
-const ASKED: Duration = Duration::from_secs(2);
-/// The rest between two moves of shards (A9), at least and at most: a copy can take long because of a fault.
-const REST: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
-/// A node that is asked to stop exits after this long in any case.
-const LEAVING: Duration = Duration::from_secs(10);
+/// A peer is silent once it has left a batch unacknowledged for longer than this (A1).
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
+/// A peer that has left a batch unacknowledged for this long may be about to replace this node. This is shorter
+/// than `SILENCE_TIMEOUT`, so that clients learn that their cached values may be stale before the failover.
+const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The margin for A3. If one peer acknowledges a batch that was sent this long after another peer went silent, this
+/// node can still receive messages, so the silent peer is at fault.
+const SILENCE_MARGIN: Duration = Duration::from_millis(200);
+/// Once a peer has left a batch unacknowledged for this long, new commands that depend on the peer are rejected.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest gap between ticks after which a node still trusts its measurements of its peers (A4).
+const MAX_TICK_GAP: Duration = Duration::from_millis(100);
+/// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
+/// halves when the map changes, so that retries don't flood a slow Raft log.
+const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
+/// The minimum and maximum time before a member that was removed without restarting gets new copies (A5).
+const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
+/// A peer's backoff is reset if it isn't removed again for this long after the backoff ends.
+const BACKOFF_RESET: Duration = Duration::from_mins(1);
+/// The time for which a member must remain a shard's preferred primary before the shard is handed to it (A6).
+const HANDOVER_DELAY: Duration = Duration::from_secs(5);
+/// The maximum number of shards that a node copies to its peers concurrently.
+const MAX_CONCURRENT_COPIES: usize = 32;
+/// The time for which all other members must be silent before a node takes over a shard by force (A8).
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Replaces `TAKEOVER_TIMEOUT` for members that are leaving the cluster. It is long enough for a member that is
+/// merely slow to hand over its copies.
+const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The extra delay before a forced takeover, counted from the moment that Raft is known to be committing (A8).
+const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
+/// New homes are only computed once the nodes and their traits have been stable for this long.
+const REBALANCE_DELAY: Duration = Duration::from_secs(1);
+/// The time for which an operator's takeover request stays in effect.
+const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
+/// The minimum and maximum pause between shard moves (A9). The maximum matters if a fault has slowed down a copy.
+const MOVE_PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+/// The maximum duration of a graceful shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The decisions of one node, and the timers on which they depend.
+/// The failure detector and timers that one node uses to decide what to propose.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// The address at which this node serves clients.
+    /// The address on which this node serves clients.
     address: String,
+    /// The number of nodes that must register before shards are assigned.
     founders: usize,
+    /// The time of the previous tick.
     last: Option<Duration>,
     peers: BTreeMap<NodeId, Sight>,
     /// The epoch and the members of each shard at the last tick.
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
     /// The preferred primary of each shard at this tick.
     preferred: Vec<Option<NodeId>>,
-    /// For each shard that this node should hand over: the preferred primary, and since when it is preferred.
+    /// The target of each upcoming handover, and the time at which it became the shard's preferred primary.
     handovers: BTreeMap<usize, (NodeId, Duration)>,
-    /// The proposals for the current epoch of each shard, by force or not, and when each was last made. There can be several
-    /// at a time, such as a handover that is not decided yet and the proof that Raft decides (A8).
+    /// The changes proposed in each shard's current epoch, and when each was last proposed. The key is the shard
+    /// and a flag for forced changes. A shard can have several changes pending, such as a handover and a no-op
+    /// (A8).
     proposed: BTreeMap<(usize, bool), Vec<(Change, Duration)>>,
+    /// The time at which this node last proposed to register.
     registered: Option<Duration>,
-    /// After how long proposals are repeated now, and the map to which that applies.
+    /// The current retry delay for proposals.
     repeat: Duration,
+    /// The map version at the previous tick.
     version: Index,
     is_repeating: bool,
+    /// The time at which a graceful shutdown began.
     leaving: Option<Duration>,
     traits: Traits,
-    /// The window that this node wants for a new cluster, if it wants async mode.
+    /// The async window that this node requests for a new cluster, or `None` for synchronous replication.
     window: Option<Duration>,
-    /// The placement that this node requires, if any.
+    /// The placement strategy that this node requires, if any.
     strategy: Option<Strategy>,
-    /// What was last reported in async mode, and when.
+    /// The latest async mode reports, and the time at which they were proposed.
     reported: Option<([Vec<TermCount>; 2], Duration)>,
-    /// When nodes and their placement were last the subject of a proposal.
+    /// The time of the last proposal about nodes or shard placement.
     placed: Option<Duration>,
-    /// The last change of the nodes, and when it was seen.
+    /// The log index of the latest change to the nodes, and the time at which this node saw it.
     changed: (Index, Duration),
-    /// For each shard in which this node is alone: the epoch when that was noticed, and when the next one was seen.
+    /// The shards whose other members are all silent. Each has the epoch in which this node noticed the silence,
+    /// and the time at which it first saw a later epoch.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
-    /// Until when it takes over shards of silent members at once.
+    /// The end of the period in which an operator has requested immediate takeovers.
     takes_over: Duration,
-    /// The shard that this node moves, and since when.
+    /// The shard that this node is moving, and the time at which the move began.
     moving: Option<(usize, Duration)>,
-    /// The next move may begin then.
+    /// The earliest time at which the next move can begin.
     next_move: Duration,
 }
 
-/// What this node knows of a peer.
+/// The failure detector's state for one peer.
 #[derive(Clone, Debug)]
 struct Sight {
     incarnation: Incarnation,
-    /// A batch that the peer has not acknowledged, and since when.
+    /// A batch that the peer hasn't acknowledged yet, and the time at which this node started to wait for it.
     waiting: Option<(u64, Duration)>,
-    /// The last batch that had been sent to the peer at the last tick.
+    /// The last batch sent to the peer as of the previous tick.
     sent: u64,
-    /// When the newest batch that the peer has acknowledged was sent, to within a tick.
+    /// The send time of the newest batch that the peer has acknowledged, accurate to one tick.
     answered: Duration,
-    /// The peer gets no copies before this.
+    /// The earliest time at which the peer can receive copies again.
     returns: Duration,
-    /// How long the peer has to wait after its next removal.
+    /// The backoff that applies the next time the peer is removed from a shard.
     penalty: Duration,
 }
 
 impl Policy {
-    /// For a node that serves clients at `address`, in a cluster that starts with `founders` nodes.
+    /// Creates the policy for a node that serves clients on `address`, in a cluster that starts with `founders`
+    /// nodes.
     pub fn new(address: String, founders: usize) -> Policy {
         Policy {
             address,
@@ -150,7 +160,7 @@ impl Policy {
             handovers: BTreeMap::new(),
             proposed: BTreeMap::new(),
             registered: None,
-            repeat: REPEAT[0],
+            repeat: RETRY_BACKOFF[0],
             version: Index::default(),
             is_repeating: false,
             leaving: None,
@@ -167,75 +177,86 @@ impl Policy {
         }
     }
 
-    /// For a node with these traits.
+    /// Sets the node's weight and zone.
     #[must_use]
     pub fn with_traits(self, traits: Traits) -> Policy {
         Policy { traits, ..self }
     }
 
-    /// For a node that wants async mode with this window, if a new cluster begins.
+    /// Sets the async window that this node requests if it founds a new cluster.
     #[must_use]
     pub fn with_window(self, window: Option<Duration>) -> Policy {
         Policy { window, ..self }
     }
 
-    /// Makes the node register only once the map has this placement.
+    /// Makes the node wait until the map uses this placement strategy before it registers.
     ///
-    /// A new cluster waits for all of its founders, so one founder that requires the ring keeps it from starting with
-    /// the default placement. The caller proposes [`Machine::select_ring`](crate::map::Machine::select_ring).
+    /// A new cluster waits for all of its founders. A single founder that requires the ring therefore keeps the
+    /// cluster from starting with the default strategy. The caller must propose
+    /// [`Machine::select_ring`](crate::map::Machine::select_ring).
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
     }
 
-    /// An operator asks to take over the shards whose other members are silent, without waiting (A8).
+    /// Handles an operator's request to immediately take over the shards whose other members are silent (A8).
     pub fn take_over(&mut self, now: Duration) {
-        self.takes_over = now + ASKED;
+        self.takes_over = now + TAKEOVER_REQUEST_TTL;
     }
 
-    /// The node is asked to stop (A7).
+    /// Starts a graceful shutdown (A7).
     pub fn leave(&mut self, now: Duration) {
         self.leaving.get_or_insert(now);
     }
 
-    /// Whether a node that was asked to stop may exit: it is a member of no shard, or it cannot hand over anything, or
-    /// its time is up.
+    /// True if a node that is shutting down can exit now. It can exit once it holds no shards, if it has no peer to
+    /// hand them to, or when the shutdown times out.
     pub fn may_end(&self, node: &Node, now: Duration) -> bool {
         let Some(since) = self.leaving else { return false };
         let holds = node.map().shards.iter().any(|shard| shard.members.contains(&node.id()));
-        !node.is_registered() || !holds || !self.hears_any(now) || now.saturating_sub(since) > LEAVING
+        !node.is_registered()
+            || !holds
+            || !self.hears_any(now)
+            || now.saturating_sub(since) > SHUTDOWN_TIMEOUT
     }
 
-    /// Whether this process hears any other.
+    /// True if this node hears at least one peer.
     pub fn hears_any(&self, now: Duration) -> bool {
         self.peers.keys().any(|peer| self.hears(*peer, now))
     }
 
-    /// Looks at all peers and shards, starts copies and handovers, and returns what has to be proposed now.
+    /// Checks all peers and shards, and starts any copies and handovers that are due. Returns the proposals to
+    /// submit.
     pub fn tick(&mut self, node: &mut Node, now: Duration) -> Vec<Proposal> {
-        self.look(node, now);
+        self.update_peers(node, now);
+        // A new map shows that Raft is making progress, so proposals can be retried sooner.
         if self.version != node.map().version {
             self.version = node.map().version;
-            self.repeat = (self.repeat / 2).max(REPEAT[0]);
+            self.repeat = (self.repeat / 2).max(RETRY_BACKOFF[0]);
         }
+        // The map ignores a process's changes until the process has registered (C1).
         if !node.is_registered() {
             return self.register(node, now).into_iter().collect();
         }
+        // Reject commands that would wait for a stalled peer, instead of letting them pile up.
         let stalled = self.stalled(now);
         node.stall(|peer| stalled.contains(&peer));
         self.end_move(node, now);
         self.preferred = primaries::preferred(node.map(), &self.available(node, now));
-        let (mut changes, mut forced) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut forced = Vec::new();
         let mut copies = (0..node.map().shards.len()).filter(|shard| node.joining(*shard).is_some()).count();
+        // Decide each shard's next step, based on this node's role in the shard.
         for shard in 0..node.map().shards.len() {
             let known = node.map().shards[shard].clone();
             if self.is_alone(node, &known, now) {
-                let (epoch, own) = (known.epoch, node.id());
+                let epoch = known.epoch;
+                let own = node.id();
                 if self.may_force(shard, epoch, now) {
                     let members = [own].into();
                     forced.push(Change { shard, epoch, primary: own, members, added: None });
                 } else if let Some(primary) = known.primary {
-                    // This changes nothing, and shows whether Raft decides.
+                    // Propose a no-op change. If it advances the epoch, Raft is still committing (A8).
                     changes.push(Change { shard, epoch, primary, members: known.members, added: None });
                 }
                 continue;
@@ -247,15 +268,18 @@ impl Policy {
                 changes.extend(self.follow(node, shard, &known, now));
             }
         }
+        // Each tick finds the same changes until they are committed, so only submit those that are new or due for a
+        // retry.
         changes.extend(node.proposals().cloned());
         changes.retain(|change| self.is_due(change, false, now));
         forced.retain(|change| self.is_due(change, true, now));
         if std::mem::take(&mut self.is_repeating) {
-            self.repeated();
+            self.back_off();
         }
+        // Batch the shard changes, so that a failover doesn't need a log entry for each shard.
         let by = node.incarnation();
-        let mut proposals = self.about_nodes(node, now);
-        proposals.extend(self.about_losses(node, now));
+        let mut proposals = self.node_proposals(node, now);
+        proposals.extend(self.async_reports(node, now));
         if !changes.is_empty() {
             proposals.push(Proposal::Change { by, shards: changes });
         }
@@ -275,43 +299,48 @@ impl Policy {
         available
     }
 
-    /// Whether this node is a member, and has heard no other member for so long that it takes over by force (A8).
+    /// True if this node is a member of the shard, and all other members have been silent long enough for a forced
+    /// takeover (A8).
     fn is_alone(&self, node: &Node, known: &Shard, now: Duration) -> bool {
         let is_silent = |peer: &NodeId| {
-            let patience = if now < self.takes_over {
-                HEARD
+            let timeout = if now < self.takes_over {
+                SILENCE_TIMEOUT
             } else if node.map().leaving.contains(peer) {
-                GIVEN_UP
+                LEAVING_TAKEOVER_TIMEOUT
             } else {
-                ALONE
+                TAKEOVER_TIMEOUT
             };
-            *peer == node.id() || self.is_silent(*peer, patience, now)
+            *peer == node.id() || self.is_silent(*peer, timeout, now)
         };
         known.members.len() > 1 && known.members.contains(&node.id()) && known.members.iter().all(is_silent)
     }
 
-    /// Whether this node may take over by force: the map has changed since it noticed that it is alone, so Raft decides, and
-    /// the others had time to be heard again. After an outage of the network, Raft may be back before them.
+    /// True if this node may now take over the shard by force.
+    ///
+    /// Unless an operator requested the takeover, the epoch must have advanced since this node noticed the silence,
+    /// which shows that Raft is committing. The node then waits a little longer, because Raft may recover from a
+    /// network outage before the other members do.
     fn may_force(&mut self, shard: usize, epoch: Index, now: Duration) -> bool {
         let (noticed, proved) = self.alone.entry(shard).or_insert((epoch, None));
         if *noticed != epoch {
             proved.get_or_insert(now);
         }
-        now < self.takes_over || proved.is_some_and(|since| now.saturating_sub(since) > PROVED)
+        now < self.takes_over || proved.is_some_and(|since| now.saturating_sub(since) > TAKEOVER_GRACE)
     }
 
-    fn is_silent(&self, peer: NodeId, patience: Duration, now: Duration) -> bool {
+    fn is_silent(&self, peer: NodeId, timeout: Duration, now: Duration) -> bool {
         let waiting = self.peers.get(&peer).and_then(|sight| sight.waiting);
-        waiting.is_some_and(|(_, since)| now.saturating_sub(since) > patience)
+        waiting.is_some_and(|(_, since)| now.saturating_sub(since) > timeout)
     }
 
-    /// Proposals about nodes and their placement (A9).
-    fn about_nodes(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
+    /// Returns the proposals about nodes and shard placement that are due (A9).
+    fn node_proposals(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let map = node.map();
+        // Wait for the nodes to settle, so that several changes in a row cause only one rebalance.
         if self.changed.0 != map.placement.changed {
             self.changed = (map.placement.changed, now);
         }
-        let is_calm = now.saturating_sub(self.changed.1) > CALM;
+        let is_stable = now.saturating_sub(self.changed.1) > REBALANCE_DELAY;
         if !map.is_founded() || self.placed.is_some_and(|last| now.saturating_sub(last) < self.repeat) {
             return Vec::new();
         }
@@ -319,22 +348,24 @@ impl Policy {
         if map.traits_of(node.id()) != self.traits {
             proposals.push(Proposal::Describe { by: node.incarnation(), traits: self.traits.clone() });
         }
+        // To avoid duplicates, only the responsive node with the lowest ID makes proposals for the whole cluster.
         if map.staying().find(|peer| self.hears_or_is(node, *peer, now)) == Some(node.id()) {
-            if map.placement.changed != map.placement.of && is_calm {
+            if map.placement.changed != map.placement.of && is_stable {
                 let (of, homes) = (map.placement.changed, map.next_homes());
                 proposals.push(Proposal::Place { of, homes });
             }
+            // If all members of a shard are leaving and unreachable, there is no copy left to move.
             let is_lost = |known: &Shard| {
-                known
-                    .members
-                    .iter()
-                    .all(|member| map.leaving.contains(member) && self.is_silent(*member, ALONE, now))
+                known.members.iter().all(|member| {
+                    map.leaving.contains(member) && self.is_silent(*member, TAKEOVER_TIMEOUT, now)
+                })
             };
             let lost = map.shards.iter().enumerate().filter(|(_, known)| is_lost(known));
             let lost: Vec<usize> = lost.map(|(shard, _)| shard).collect();
             if !lost.is_empty() {
                 proposals.push(Proposal::Abandon { shards: lost });
             }
+            // A leaving node can be forgotten once it holds no shards.
             let is_free = |left: &&NodeId| map.shards.iter().all(|shard| !shard.members.contains(left));
             let free = map.leaving.iter().filter(is_free);
             proposals.extend(free.map(|node| Proposal::Forget { node: *node }));
@@ -345,8 +376,8 @@ impl Policy {
         proposals
     }
 
-    /// Reports of async mode, which are repeated until the map has them.
-    fn about_losses(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
+    /// Returns the async mode reports that are due. They are retried until they appear in the map.
+    fn async_reports(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let found = [node.reports(), node.lost_writes()];
         if found.iter().all(Vec::is_empty) {
             return Vec::new();
@@ -355,38 +386,41 @@ impl Policy {
             if now.saturating_sub(*at) < self.repeat {
                 return Vec::new();
             }
-            self.repeated();
+            self.back_off();
         }
         self.reported = Some((found.clone(), now));
-        let (by, [reports, lost]) = (node.incarnation(), found);
+        let by = node.incarnation();
+        let [reports, lost] = found;
         let reports = Some(reports).filter(|shards| !shards.is_empty());
         let lost = Some(lost).filter(|shards| !shards.is_empty());
         let reports = reports.map(|shards| Proposal::Report { by, shards });
         reports.into_iter().chain(lost.map(|shards| Proposal::Lost { by, shards })).collect()
     }
 
-    /// Ends the move of a shard when its copy is over.
+    /// Finishes the current shard move once its copy has ended, and schedules the next move.
     fn end_move(&mut self, node: &Node, now: Duration) {
         if let Some((_, since)) = self.moving.take_if(|(shard, _)| node.joining(*shard).is_none()) {
-            self.next_move = now + now.saturating_sub(since).clamp(REST[0], REST[1]);
+            self.next_move = now + now.saturating_sub(since).clamp(MOVE_PAUSE[0], MOVE_PAUSE[1]);
         }
     }
 
+    /// Returns the next proposal that this process needs in order to register, if it is due.
     fn register(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         let map = node.map();
         if self.strategy.is_some_and(|required| required != map.strategy()) {
             return None;
         }
-        // The map has to know what this node wants before the node counts as present.
+        // The map needs this node's async setting first, because registering may found the cluster.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
+        // A removed node can't rejoin. Any other node retries with backoff.
         if map.forgotten.contains(&node.id())
             || last.is_some_and(|last| now.saturating_sub(last) < self.repeat)
         {
             return None;
         }
         if last.replace(now).is_some() {
-            self.repeated();
+            self.back_off();
         }
         if wants {
             return Some(Proposal::WantAsync { node: node.id(), window: self.window });
@@ -400,12 +434,12 @@ impl Policy {
         })
     }
 
-    /// A proposal is made once more: the next time comes later.
-    fn repeated(&mut self) {
-        self.repeat = (self.repeat * 2).min(REPEAT[1]);
+    /// Doubles the retry delay, up to its maximum.
+    fn back_off(&mut self) {
+        self.repeat = (self.repeat * 2).min(RETRY_BACKOFF[1]);
     }
 
-    /// Whether a change has to be proposed now: it is new, or its last proposal is old enough.
+    /// True if a change is new or due for a retry. In that case, records that it is being proposed now.
     fn is_due(&mut self, change: &Change, is_forced: bool, now: Duration) -> bool {
         let proposed = self.proposed.entry((change.shard, is_forced)).or_default();
         proposed.retain(|(last, _)| last.epoch == change.epoch);
@@ -420,18 +454,20 @@ impl Policy {
         true
     }
 
-    /// Updates which peers are heard (A1, A4), and which were removed while they ran (A5).
-    fn look(&mut self, node: &Node, now: Duration) {
+    /// Updates the failure detector (A1, A4) and the backoff of peers that were removed from a shard (A5).
+    fn update_peers(&mut self, node: &Node, now: Duration) {
         let last = self.last.replace(now).unwrap_or(now);
-        if now.saturating_sub(last) > PAUSE {
+        // If this node's own event loop stalled, don't blame its peers for the delay (A4).
+        if now.saturating_sub(last) > MAX_TICK_GAP {
             for sight in self.peers.values_mut() {
                 sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
             }
-            // A busy machine must not put off for ever that shards move home.
+            // Extend the handover timers instead of resetting them, or a busy machine would never hand shards back.
             for (_, since) in self.handovers.values_mut() {
                 *since += now.saturating_sub(last);
             }
         }
+        // Track one unacknowledged batch per peer. The age of that batch decides whether the peer is silent (A1).
         for (peer, sent, acked) in node.peers() {
             let Some(incarnation) = node.map().incarnation(peer) else { continue };
             let new = Sight {
@@ -440,9 +476,10 @@ impl Policy {
                 sent,
                 answered: Duration::ZERO,
                 returns: now,
-                penalty: RETURN[0],
+                penalty: REJOIN_BACKOFF[0],
             };
             let sight = self.peers.entry(peer).or_insert_with(|| new.clone());
+            // A restarted peer starts with a clean record.
             if sight.incarnation != incarnation {
                 *sight = new;
             }
@@ -459,56 +496,59 @@ impl Policy {
             sight.sent = sent;
         }
         self.peers.retain(|peer, _| node.map().nodes.contains_key(peer));
+        // Back off from peers that were removed without restarting, so that a flaky peer isn't added straight back
+        // (A5).
         for (shard, known) in node.map().shards.iter().enumerate() {
             let (epoch, members) = self.members.entry(shard).or_default();
             if *epoch == known.epoch {
                 continue;
             }
-            // A node that does not belong there was not removed because of a failure.
+            // Only penalize home nodes. Other nodes are also removed during normal rebalancing.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(sight) = self.peers.get_mut(left)
                     && sight.returns <= now
                     && node.map().nodes.get(left).is_some_and(|registered| registered.since <= *epoch)
                 {
-                    let is_trusted = now.saturating_sub(sight.returns) > TRUSTED;
-                    let wait = if is_trusted { RETURN[0] } else { sight.penalty };
-                    (sight.returns, sight.penalty) = (now + wait, (wait * 2).min(RETURN[1]));
+                    let is_trusted = now.saturating_sub(sight.returns) > BACKOFF_RESET;
+                    let wait = if is_trusted { REJOIN_BACKOFF[0] } else { sight.penalty };
+                    (sight.returns, sight.penalty) = (now + wait, (wait * 2).min(REJOIN_BACKOFF[1]));
                 }
             }
             (*epoch, *members) = (known.epoch, known.members.clone());
         }
     }
 
-    /// Whether this node hears a peer (A1).
+    /// True if the peer is known and isn't silent (A1).
     pub fn hears(&self, peer: NodeId, now: Duration) -> bool {
         let sight = self.peers.get(&peer);
-        sight.is_some_and(|sight| sight.waiting.is_none_or(|(_, since)| now.saturating_sub(since) <= HEARD))
+        sight.is_some_and(|sight| {
+            sight.waiting.is_none_or(|(_, since)| now.saturating_sub(since) <= SILENCE_TIMEOUT)
+        })
     }
 
-    /// Whether a peer has been silent for so long that it is down, or cut off from all others, too.
+    /// True if a peer has been silent for so long that it is presumably down or cut off from the whole cluster.
     pub fn is_gone(&self, peer: NodeId, now: Duration) -> bool {
-        self.is_silent(peer, GIVEN_UP, now)
+        self.is_silent(peer, LEAVING_TAKEOVER_TIMEOUT, now)
     }
 
-    /// The peers that have left a batch unacknowledged for so long that commands whose replies would wait for them are
-    /// refused.
+    /// Returns the peers that have been silent for so long that commands which depend on them are rejected.
     pub fn stalled(&self, now: Duration) -> BTreeSet<NodeId> {
-        self.silent_for(STALLED, now).collect()
+        self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// The nodes that may soon replace this one, or have done it: its replies depend on them, and they have left a batch
-    /// unacknowledged for long.
+    /// Returns the peers that may be about to replace this node as primary, or may have done so already. These are
+    /// the peers that its replies depend on and whose acknowledgments are overdue.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
-        self.silent_for(DOUBT, now).filter(|peer| node.waits_for(*peer)).collect()
+        self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
 
-    /// Whether this peer has acknowledged a batch that was sent `LATER` or more after all of these had stopped
-    /// acknowledging (A3).
+    /// True if `peer` has acknowledged a batch that was sent at least `SILENCE_MARGIN` after every node in `silent`
+    /// stopped responding (A3).
     fn outlasts(&self, peer: NodeId, silent: &[NodeId]) -> bool {
         let answered = self.peers.get(&peer).map_or(Duration::ZERO, |sight| sight.answered);
         let stopped = silent.iter().filter_map(|peer| self.peers.get(peer)?.waiting);
-        stopped.map(|(_, since)| since + LATER).all(|since| answered >= since)
+        stopped.map(|(_, since)| since + SILENCE_MARGIN).all(|since| answered >= since)
     }
 
     fn silent_for(&self, time: Duration, now: Duration) -> impl Iterator<Item = NodeId> {
@@ -517,7 +557,8 @@ impl Policy {
         self.peers.iter().filter(move |(_, sight)| is_silent(sight)).map(|(peer, _)| *peer)
     }
 
-    /// Decides about a shard that this node leads: starts a copy or a handover, or returns a change to propose.
+    /// Takes the next step for a shard that this node leads. Starts a copy or a handover, or returns a change to
+    /// propose.
     fn lead(
         &mut self,
         node: &mut Node,
@@ -528,6 +569,7 @@ impl Policy {
     ) -> Option<Change> {
         let silent: Vec<NodeId> =
             known.members.iter().copied().filter(|peer| !self.hears_or_is(node, *peer, now)).collect();
+        // Finish or cancel a copy that is in progress before starting anything else.
         if let Some((joining, is_proposed)) = node.joining(shard) {
             if !is_proposed && !self.hears(joining, now) {
                 node.give_up_copy(shard);
@@ -542,7 +584,8 @@ impl Policy {
             return None;
         }
         if let Some((to, is_proposed)) = node.handover(shard) {
-            // A silent member is removed first: the handover waits for the acknowledgements of all.
+            // A handover needs acknowledgments from all members, so cancel it if a silent member must be removed
+            // first.
             if !is_proposed && (!silent.is_empty() || !self.hears(to, now)) {
                 node.keep_lead(shard);
             } else {
@@ -551,46 +594,51 @@ impl Policy {
             return None;
         }
         let heard = known.members.len() - silent.len();
-        // If too few members would be left, a new member first has to take the place of the silent ones.
+        // Remove silent members, because they block replies (A2). If too few members would remain, a replacement
+        // has to be added first.
         if !silent.is_empty() && heard >= node.map().min_in_sync {
             let mut members = known.members.clone();
             members.retain(|member| !silent.contains(member));
             return self.proposal(node, shard, known, node.id(), members, now);
         }
+        // During a shutdown, hand over the shard as soon as it has enough copies without this node (A7).
         if self.leaving.is_some() && known.members.len() > node.map().min_in_sync {
             if let Some(next) = self.preferred[shard] {
                 node.hand_over(shard, next);
             }
             return None;
         }
-        // This is also for a node that was asked to stop: other nodes need copies before it can exit.
+        // Add a copy if the shard has too few or a home node lacks it (A5). A node that is shutting down does this
+        // too, because it can't exit until its peers have enough copies.
         let homes: Vec<NodeId> = node.map().homes(shard).collect();
-        let is_small = heard < node.map().copies;
-        // Nodes that are to be removed hand over in any case.
+        let is_under_replicated = heard < node.map().copies;
+        // Shards move off a leaving node even while rebalancing is paused.
         let is_paused = node.map().placement.is_paused && known.members.is_disjoint(&node.map().leaving);
         let may_move = !is_paused && self.moving.is_none() && now >= self.next_move;
-        if if is_small { *copies < COPIES } else { may_move } {
-            let others = if is_small { spare_nodes(node.map(), shard) } else { Vec::new() };
-            let could = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
+        if if is_under_replicated { *copies < MAX_CONCURRENT_COPIES } else { may_move } {
+            let others = if is_under_replicated { spare_nodes(node.map(), shard) } else { Vec::new() };
+            let candidates = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
             let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|sight| sight.returns <= now);
-            let next = could.filter(|peer| self.hears(*peer, now)).find(returns);
+            let next = candidates.filter(|peer| self.hears(*peer, now)).find(returns);
             if let Some(next) = next {
                 node.copy_to(shard, next);
                 *copies += 1;
-                if !is_small {
+                if !is_under_replicated {
                     self.moving = Some((shard, now));
                 }
                 return None;
             }
         }
-        if is_small {
+        // No copy can be started now, but the load on the primaries can still be balanced (A6).
+        if is_under_replicated {
             if self.leaving.is_none() && !is_paused {
                 self.hand_to_preferred(node, shard, now);
             }
             return None;
         }
+        // Remove a surplus member that isn't a home node, to complete a move (A9).
         let surplus = known.members.iter().find(|member| **member != node.id() && !homes.contains(member));
-        // Those that are to hold the shard get their copies first.
+        // Keep the surplus copy until every reachable home node has the shard.
         let has_homes = homes.iter().all(|home| known.members.contains(home) || !self.hears(*home, now));
         if let Some(surplus) = surplus.filter(|_| has_homes && known.members.len() > node.map().copies) {
             let mut members = known.members.clone();
@@ -618,21 +666,23 @@ impl Policy {
             *target = preferred;
             *since = now;
         }
-        if now.saturating_sub(*since) >= SETTLED {
+        if now.saturating_sub(*since) >= HANDOVER_DELAY {
             self.handovers.remove(&shard);
             node.hand_over(shard, preferred);
         }
     }
 
-    /// Decides about a shard of which this node is a member but not the primary. Returns a change to propose.
+    /// Returns the change, if any, that this node should propose for a shard in which it is a replica.
     fn follow(&self, node: &Node, shard: usize, known: &Shard, now: Duration) -> Option<Change> {
         let primary = known.primary?;
+        // Replace a silent primary (A2), which also loses its membership (C4).
         if !self.hears(primary, now) {
             let next = self.preferred[shard]?;
             let mut members = known.members.clone();
             members.remove(&primary);
             return self.proposal(node, shard, known, next, members, now);
         }
+        // During a shutdown, leave the shard as soon as it has enough other members (A7).
         if self.leaving.is_some() && known.members.len() > node.map().min_in_sync {
             let mut members = known.members.clone();
             members.remove(&node.id());
@@ -641,7 +691,8 @@ impl Policy {
         None
     }
 
-    /// This change, if this node hears enough of the new set (A3).
+    /// Builds a change to the given primary and members. Returns `None` if this node hears too few of those members
+    /// (A3).
     fn proposal(
         &self,
         node: &Node,
@@ -651,7 +702,7 @@ impl Policy {
         members: BTreeSet<NodeId>,
         now: Duration,
     ) -> Option<Change> {
-        // A removed member need not be silent: a node that was asked to stop removes itself.
+        // A removed member isn't always silent. For example, a node that is shutting down removes itself.
         let silent: Vec<NodeId> = known
             .members
             .difference(&members)

@@ -1,13 +1,18 @@
-//! The slot and the shard of a key, as in Redis Cluster: a checksum of the key, or of the part of it in braces, selects
-//! one of 16,384 slots. 64 neighbouring slots are a shard, which is led, copied and moved as a whole.
+//! Maps keys to hash slots and shards.
+//!
+//! As in Redis Cluster, a checksum of the key selects one of 16,384 slots. If the key has a *hash tag* in braces,
+//! only the tag is hashed. For example, `{user1}.name` and `{user1}.email` share a slot.
+//!
+//! Each range of 64 consecutive slots forms a shard. A shard has one primary, and is replicated and moved as a
+//! unit.
 
-/// How many slots there are.
+/// The number of hash slots.
 pub const SLOTS: u16 = 16_384;
-/// How many shards there are.
+/// The number of shards.
 pub const SHARDS: u16 = 256;
 
-/// The slot of a key. Keys with the same text between the first `{` and the next `}` share a slot, if that text is not
-/// empty.
+/// Returns the slot of a key. If there are any bytes between the first `{` and the next `}`, only those bytes are
+/// hashed.
 pub fn slot(key: &[u8]) -> u16 {
     let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];
@@ -16,16 +21,17 @@ pub fn slot(key: &[u8]) -> u16 {
     checksum(tag.unwrap_or(key)) % SLOTS
 }
 
-/// The shard of a slot.
+/// Returns the shard that contains a slot.
 pub fn shard(slot: u16) -> u16 {
     slot / (SLOTS / SHARDS)
 }
 
-/// CRC-16/XMODEM, as in Redis: polynomial 0x1021, nothing inverted.
+/// Computes CRC-16/XMODEM, as Redis does: polynomial 0x1021, initial value 0, no reflection and no final XOR.
 fn checksum(bytes: &[u8]) -> u16 {
     bytes.iter().fold(0, |sum, byte| TABLE[usize::from((sum >> 8) as u8 ^ byte)] ^ (sum << 8))
 }
 
+/// The CRC of each byte value, so that `checksum` can process a byte at a time.
 const TABLE: [u16; 256] = {
     let mut table = [0; 256];
     let mut byte: u16 = 0;

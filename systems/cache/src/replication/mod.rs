@@ -1,41 +1,45 @@
-//! Primary-backup replication of each shard, in memory. A failover never takes back a reply that a client has received.
+//! In-memory primary-backup replication for each shard. A failover never undoes a result that a client has seen.
 //!
-//! The primary of a shard executes commands at once, and sends their effects to the other members. **Every reply, also
-//! to a read, is sent only when all members have acknowledged the batch in which it was computed.** So everything that
-//! a client has seen is on every node that can become the next primary.
+//! A shard's primary executes commands immediately, and sends their effects to the other members. **It holds back
+//! every reply, even for a read, until all members have acknowledged the batch that produced it.** Everything that
+//! a client has seen is therefore on every node that could become the next primary.
 //!
-//! A primary that was replaced and does not know it yet cannot reply. The new primary was a member, or was being added
-//! (D4), so the old one waits for its acknowledgement. The new primary has read the newer [map](crate::map), and its
-//! acknowledgements from then on take effect at the old primary only when that has read the same map (D1). There the
-//! old primary finds that it was replaced. No clock is involved.
+//! This also keeps a deposed primary from replying, without relying on clocks. Its successor was a member or was
+//! being added (D4), so the old primary needs the successor's acknowledgment. The successor has a newer
+//! [map](crate::map), so the old primary can't process that acknowledgment until it has read the same map (D1).
+//! That map tells it that it has been replaced.
 //!
-//! A *batch* is all that one pass of a process's event loop sends to the others, and a *record* is what one pass
-//! changed in one shard. A *primary term* is the time during which one process is the primary of a shard without
-//! interruption. It is identified by the log entry with which it began (`since`), and has nothing to do with the terms
-//! of Raft.
+//! A *batch* is everything that a process sends to its peers in one pass of its event loop. A *record* holds the
+//! changes that one pass made to one shard. A *primary term* is an uninterrupted period in which one process is a
+//! shard's primary. It is identified by the index of the log entry that started it (`since`), and is unrelated to
+//! Raft's terms.
 //!
-//! The rules, by the names that the code uses:
+//! The code refers to these rules by name:
 //!
-//! * **D1** A message takes effect only when the receiver's map is at least as new as the sender's. Until then it
-//!   waits, and the messages keep their order.
-//! * **D2** A replica keeps received records in a *tail*, and applies them when the primary that sent them says that
-//!   they are confirmed. A confirmation by another primary does not count: batch numbers of two primaries cannot be
-//!   compared.
+//! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, it
+//!   is queued in order.
+//! * **D2** A replica buffers incoming records in a *tail*, and applies them when the primary that sent them
+//!   confirms them. A confirmation from a different primary doesn't count, because each process numbers its batches
+//!   independently.
 //! * **D3** A reply waits for all current members, and for a node that is being added. Writes need at least
 //!   `min_in_sync` members.
-//! * **D4** A node is added by a full copy. From the last piece of the copy on, replies wait for the node as for a
-//!   member. It is proposed as a member when every node of the new set has acknowledged that piece.
+//! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies wait for
+//!   that node too. The primary proposes it as a member when all nodes in the new member set have acknowledged that
+//!   batch.
 //! * **D5** A new primary applies its tail, and sends it to the members before anything else.
-//! * **D6** A primary was replaced if the map names another primary, *or a later primary term of the same node*.
+//! * **D6** A primary has been replaced if the map shows a different primary, *or a later primary term on the same
+//!   node*.
 //! * **D7** A planned handover pauses the shard until the map shows the outcome.
-//! * **D8** A node keeps the data of a shard while it is a member, or while the current primary copies the shard to it.
-//! * **D9** A proposal is repeated until the epoch of its shard changes.
+//! * **D8** A node keeps a shard's data while it is a member, or while it is receiving a copy from the current
+//!   primary.
+//! * **D9** A proposal is retried until the shard's epoch changes.
 //!
 //! In [async mode](early), replies may be sent earlier, and a failover may lose the latest writes.
 //!
-//! A [`Node`] is a pure value: no clock, socket or thread. The server passes it commands, messages and maps, calls
-//! [`flush`](Node::flush) at the end of each pass, and asks [`progress`](Node::progress) which replies may be sent.
-//! [`policy`](super::policy) decides when to copy, remove or hand over; safety does not depend on these decisions.
+//! A [`Node`] uses no clocks, sockets or threads. The server passes it commands, messages and maps, calls
+//! [`flush`](Node::flush) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
+//! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand over. Safety
+//! doesn't depend on those decisions.
 
 mod early;
 mod memory;
@@ -63,52 +67,52 @@ use crate::map::{Change, Incarnation, Map};
 use crate::slots::slot;
 use crate::store::Store;
 
-/// One process of a cluster: the shards that it holds, and those of which it is the primary.
+/// The replication state of one process, including the shards that it holds as a primary or a replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     id: NodeId,
     incarnation: Incarnation,
     bugs: Bugs,
-    /// The size of a piece of a copy, in bytes.
+    /// The target size of each piece of a shard copy, in bytes.
     piece: usize,
-    /// The empty store with which a shard begins.
+    /// An empty store that is cloned for each new shard.
     empty: Store,
     map: Arc<Map>,
     shards: Vec<Holding>,
     /// The other processes, by node.
     peers: BTreeMap<NodeId, Peer>,
-    /// The number of the last batch of this process.
+    /// The number of this process's latest batch.
     number: u64,
-    /// All peers in `awaited` have acknowledged all batches up to this one.
+    /// The highest batch that every peer in `awaited` has acknowledged.
     confirmed: u64,
-    /// The peers whose acknowledgements the replies of this process need, for any shard.
+    /// The peers that must acknowledge batches before this process can reply, across all shards that it leads.
     awaited: BTreeSet<NodeId>,
     /// The shards for which the current pass has something to send.
     touched: BTreeSet<usize>,
-    /// How many bytes of keys and values the current pass has changed.
+    /// The total size of the keys and values changed in the current pass, in bytes.
     changed: usize,
     /// The shards to which this process is adding a node.
     joining: BTreeSet<usize>,
-    /// The keys that have changed since they were last taken, if this is of interest.
+    /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
     memory: memory::Memory,
-    /// In async mode, answers leave early only if the others have acknowledged this batch.
+    /// In async mode, the batch that peers must have acknowledged before replies can be sent early.
     trusted: u64,
-    /// The writes that were answered early, in async mode.
+    /// In async mode, the writes that were acknowledged to clients early.
     answered: early::Answered,
 }
 
-/// The role of this process for one shard.
+/// This process's state for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// The last batch of the latest primary term that ended here. Replies that wait for it, or for an earlier one, are
-    /// never sent.
+    /// The last batch of this process's most recently ended primary term. Replies that are still waiting for this
+    /// batch or an earlier batch are never sent.
     ended: u64,
-    /// In async mode: the last batch that all members had when that primary term ended.
+    /// In async mode, the last batch that all members had acknowledged when that primary term ended.
     ended_with: u64,
-    /// In async mode: up to this batch, an earlier primary term that ended here may have lost something.
+    /// In async mode, the last batch that may have been lost in one of this process's older primary terms.
     unsure: u64,
 }
 
@@ -116,13 +120,13 @@ struct Holding {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Data {
     store: Store,
-    /// The number of the last record that is applied.
+    /// The sequence number of the last applied record.
     seq: u64,
-    /// Received records that are not known to be confirmed, each with the number of its batch (D2).
+    /// The records that have been received but not yet confirmed, each with its batch number (D2).
     tail: VecDeque<(u64, Record)>,
     /// The primary term in which the tail was sent.
     office: Index,
-    /// The copy that this process receives, until it is a member.
+    /// The progress of an incoming copy. It is kept until this process becomes a member.
     copy: Option<Copying>,
 }
 
@@ -130,31 +134,30 @@ struct Data {
 struct Copying {
     /// The primary term of the sender.
     since: Index,
-    /// How many pieces have arrived.
+    /// The number of pieces received so far.
     pieces: u32,
     is_whole: bool,
 }
 
-/// The state that a process has for a shard while it is its primary.
+/// The state that only a shard's primary has.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Lead {
     since: Index,
-    /// What the current pass has changed.
+    /// The changes made in the current pass.
     effects: Record,
-    /// What a new primary has to send first (D5): the last record that it had applied, and its tail.
+    /// The data that a new primary must send first (D5): the number of its last applied record, and its tail.
     takeover: Option<(u64, Vec<Record>)>,
-    /// The last batch that concerned this shard.
+    /// The last batch that involved this shard.
     last: u64,
     joining: Option<Joining>,
-    /// The next primary, during a planned handover. The shard is paused meanwhile (D7).
+    /// The next primary during a planned handover. The shard is paused until the handover ends (D7).
     handover: Option<NodeId>,
-    /// The change of the map that was proposed and is not decided yet (D9).
+    /// The map change that this primary has proposed, until its outcome is known (D9).
     proposed: Option<Change>,
-    /// Whether new commands are refused, because a node that their replies would wait for has not acknowledged for
-    /// long.
+    /// True if new commands are rejected because their replies would wait for an unresponsive node.
     is_stalled: bool,
-    /// In async mode: whether the map still has to say what this primary has taken over (E2). The shard is paused until
-    /// then.
+    /// In async mode, true until the map records which writes this primary took over (E2). The shard is paused
+    /// until then.
     is_unreported: bool,
 }
 
@@ -163,46 +166,48 @@ struct Lead {
 struct Joining {
     node: NodeId,
     incarnation: Incarnation,
-    /// What is still to be copied; `None` before the first piece.
+    /// The data that remains to be copied, or `None` before the first piece is sent.
     rest: Option<VecDeque<Effect>>,
     /// The last record that the copy contains.
     seq: u64,
     pieces: u32,
-    /// The batch with the latest piece.
+    /// The batch that contained the latest piece.
     sent: u64,
-    /// The size of that piece, in bytes.
+    /// The size of the latest piece, in bytes.
     size: usize,
-    /// Whether that was the last piece.
+    /// True once the last piece has been sent.
     is_whole: bool,
     is_proposed: bool,
-    /// Whether replies wait for it. Only a switched-on bug makes this false.
+    /// True if replies wait for this node once its copy is complete. Only a deliberately enabled bug clears this
+    /// flag.
     is_required: bool,
 }
 
-/// Another process.
+/// The state of replication to and from another process.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Peer {
     incarnation: Incarnation,
-    /// The last batch that was sent to it.
+    /// The last batch sent to the peer.
     sent: u64,
-    /// The last batch that it has acknowledged.
+    /// The last batch that the peer has acknowledged.
     acked: u64,
-    /// The last batch that was received from it.
+    /// The last batch received from the peer.
     taken: u64,
-    /// Whether an acknowledgement has to be sent to it.
+    /// True if this process owes the peer an acknowledgment.
     is_owed: bool,
-    /// By which share it asks to shrink what it holds, in millionths, and what it was last asked for.
+    /// The fraction of its data that the peer has asked to have evicted, in millionths.
     share: u32,
+    /// The fraction that this process last asked the peer to evict, in millionths.
     told: u32,
-    /// In async mode: the batches that it has not acknowledged, each with the time when it was sent.
+    /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
 }
 
-/// This process cannot continue: its data does not fit the map or the messages that it received. Its copies are of no
-/// use any more; after a restart, the new process gets new ones.
+/// A fatal error: this process's state contradicts the map or the messages that it received. The process must
+/// discard its data by restarting, after which it receives fresh copies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Fault {
-    /// The map names this process as a member, and it has no data.
+    /// The map lists this process as a member of a shard for which it has no data.
     #[error("this process is a member of shard {0}, but has no copy of it")]
     NoData(usize),
     /// Records or pieces of a copy are missing.
@@ -214,7 +219,7 @@ pub enum Fault {
         from: NodeId,
         /// The last record that this process has.
         has: u64,
-        /// The number at which the sender continued.
+        /// The record number that the sender continued with.
         next: u64,
     },
     /// Another process has registered as the same node.
@@ -222,18 +227,18 @@ pub enum Fault {
     Replaced(NodeId),
 }
 
-/// The stream of a peer has a gap, and has to be restarted.
+/// A batch is missing from a peer's replication stream, so the stream must be restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("batch {previous} of {from} is missing")]
 pub struct Missing {
     /// The sender of the stream.
     pub from: NodeId,
-    /// The batch that should have arrived before.
+    /// The number of the missing batch.
     pub previous: u64,
 }
 
 impl Node {
-    /// A process that has just started, and knows no map.
+    /// Creates the state of a process that has just started and hasn't received a map yet.
     pub fn new(id: NodeId, incarnation: Incarnation, shards: usize, bugs: Bugs) -> Node {
         Node {
             id,
@@ -257,13 +262,14 @@ impl Node {
         }
     }
 
-    /// Sets the size of a piece of a copy, in bytes. A piece ends with the key that brings it to this size.
+    /// Sets the target size of each piece of a shard copy, in bytes. A piece ends with the key that reaches this
+    /// size.
     #[must_use]
     pub fn with_pieces_of(self, piece: usize) -> Node {
         Node { piece, ..self }
     }
 
-    /// Shards begin with a copy of this empty store.
+    /// Sets the empty store that is cloned for each new shard.
     #[must_use]
     pub fn with_stores_like(self, empty: Store) -> Node {
         Node { empty, ..self }
@@ -274,7 +280,7 @@ impl Node {
         self.id
     }
 
-    /// The number of this start of the process.
+    /// The incarnation that identifies this process.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
@@ -284,12 +290,12 @@ impl Node {
         &self.map
     }
 
-    /// Whether the map names this process. Before that it takes no part in replication.
+    /// True if the map lists this process. Until then, the process doesn't take part in replication.
     pub fn is_registered(&self) -> bool {
         self.map.incarnation(self.id) == Some(self.incarnation)
     }
 
-    /// Whether this process is the primary of the shard.
+    /// True if this process is the shard's primary.
     pub fn leads(&self, shard: usize) -> bool {
         self.shards[shard].lead.is_some()
     }
@@ -299,29 +305,30 @@ impl Node {
         self.shard_of_slot(slot(key))
     }
 
-    /// The log entry with which the current primary term of this process for a shard began. `None` if it does not lead
-    /// the shard.
+    /// Returns the index of the log entry that started this process's primary term for a shard, or `None` if it
+    /// isn't the primary.
     pub fn term(&self, shard: usize) -> Option<Index> {
         self.shards[shard].lead.as_ref().map(|lead| lead.since)
     }
 
-    /// The number of the last record of a shard that this process has received, whether it is applied or not.
+    /// Returns the number of the last record that this process has received for a shard, including unapplied
+    /// records.
     pub fn held(&self, shard: usize) -> Option<u64> {
         self.shards[shard].data.as_ref().map(|data| data.seq + data.tail.len() as u64)
     }
 
-    /// The number of the last record that is applied to a shard, and the digest of its content, if this process holds
-    /// it.
+    /// Returns the number of a shard's last applied record and a digest of its contents, or `None` if this process
+    /// doesn't hold the shard.
     pub fn digest(&self, shard: usize) -> Option<(u64, u64)> {
         self.shards[shard].data.as_ref().map(|data| (data.seq, data.store.digest()))
     }
 
-    /// The other nodes, each with the last batch that was sent to it and the last one that it has acknowledged.
+    /// Returns each peer's ID, the last batch sent to the peer, and the last batch that the peer has acknowledged.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, u64, u64)> {
         self.peers.iter().map(|(node, peer)| (*node, peer.sent, peer.acked))
     }
 
-    /// How many keys there are in the shards that this process leads.
+    /// Returns the number of keys in the shards that this process leads.
     pub fn keys(&self) -> usize {
         let led = self.shards.iter().filter(|holding| holding.lead.is_some());
         led.filter_map(|holding| holding.data.as_ref()).map(|data| data.store.len()).sum()
@@ -333,35 +340,36 @@ impl Node {
         led.map(|shard| self.map.shards[shard].members.len().saturating_sub(1)).min().unwrap_or(0)
     }
 
-    /// How many bytes of keys and values the current pass has changed: they become one message.
+    /// Returns the size in bytes of the keys and values changed in the current pass. These changes are sent as one
+    /// message.
     pub fn changed(&self) -> usize {
         self.changed
     }
 
-    /// The value of a key that this process holds, also if the key has expired and is not removed yet.
+    /// Returns the locally stored value of a key, even if the key has expired and is waiting to be removed.
     pub fn value(&self, key: &[u8]) -> Option<&[u8]> {
         self.shards[self.shard_of(key)].data.as_ref()?.store.value(key)
     }
 
-    /// From now on, the keys that commands change are kept until they are [taken](Node::take_changes), or not any more.
+    /// Turns change tracking on or off. While it is on, changed keys are collected for
+    /// [`take_changes`](Node::take_changes).
     pub fn watch(&mut self, is_on: bool) {
         if is_on != self.changes.is_some() {
             self.changes = is_on.then(Changes::default);
         }
     }
 
-    /// The keys that have changed since this was last asked.
+    /// Returns the keys that have changed since the previous call.
     pub fn take_changes(&mut self) -> Changes {
         self.changes.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Whether replies of this process wait for acknowledgements of that peer.
+    /// True if this process needs acknowledgments from `peer` before it can reply.
     pub fn waits_for(&self, peer: NodeId) -> bool {
         self.awaited.contains(&peer)
     }
 
-    /// Whether a node is being added to a shard, or a shard handed or taken over: then the next step may be possible in any
-    /// pass.
+    /// True if a shard is being copied, handed over or taken over. Any pass may then be able to take the next step.
     pub fn is_changing(&self) -> bool {
         let is_paused = |holding: &Holding| holding.lead.as_ref().is_some_and(Lead::is_paused);
         !self.joining.is_empty() || self.shards.iter().any(is_paused)
@@ -371,8 +379,8 @@ impl Node {
         self.bugs.has(bug)
     }
 
-    /// The nodes for whose acknowledgement the replies of a shard wait: the other members, and a node that is being
-    /// added (D3, D4).
+    /// Returns the nodes that must acknowledge a batch before this shard can reply: the other members, and a new
+    /// node that has been sent a complete copy (D3, D4).
     fn required(&self, shard: usize) -> impl Iterator<Item = NodeId> {
         let joining = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
         let joining = joining.filter(|joining| {
@@ -384,12 +392,12 @@ impl Node {
         members.filter(|node| *node != self.id).chain(joining.map(|joining| joining.node))
     }
 
-    /// The last batch up to which all these nodes have acknowledged everything.
+    /// Returns the highest batch that all of these nodes have acknowledged.
     fn acked_by(&self, nodes: impl Iterator<Item = NodeId>) -> u64 {
         nodes.map(|node| self.peers.get(&node).map_or(0, |peer| peer.acked)).min().unwrap_or(u64::MAX)
     }
 
-    /// Computes `awaited` and `confirmed` again, after members have changed.
+    /// Recomputes `awaited` and `confirmed` after a change of members.
     fn confirm(&mut self) {
         let led = (0..self.shards.len()).filter(|shard| self.shards[*shard].lead.is_some());
         self.awaited = led.flat_map(|shard| self.required(shard)).collect();
@@ -398,7 +406,7 @@ impl Node {
 }
 
 impl Lead {
-    /// Whether commands have to wait until the map changes.
+    /// True if commands must wait until the map changes.
     fn is_paused(&self) -> bool {
         self.handover.is_some() || self.is_unreported
     }
