@@ -1,11 +1,15 @@
-//! An event store with the client API of `KurrentDB` (`EventStoreDB`), and the program `event-store`.
+//! The `event-store` program, an event store that implements the client API of `KurrentDB` (formerly
+//! `EventStoreDB`).
 //!
-//! [`events`] is the state machine, and [`node`] replicates it. This crate has the client API. The main service is in
-//! `streams`, and `writing`, `batches` and `reading` carry out its requests. `convert` and `errors` translate between the store
-//! and the API. `multi_appends` writes to several streams, `groups` serves persistent subscriptions, and `indexing` prepares
-//! reads of categories. `gossip` and `features` answer what clients ask before anything else. `projections` computes state from
-//! events, and serves queries of it. `client` has the subcommands, `verify` checks stored data, and `backup` copies and
-//! restores it.
+//! [`events`] is the state machine, and [`node`] replicates it. This crate adds the API and the command line:
+//!
+//! - `streams` is the main service. It delegates requests to `writing`, `batches` and `reading`.
+//! - `convert` and `errors` translate between the store's types and the API's types.
+//! - `multi_appends` writes to multiple streams, and `groups` serves persistent subscriptions.
+//! - `indexing` builds the indexes for reading categories.
+//! - `gossip` and `features` handle the discovery requests that clients send when they connect.
+//! - `projections` computes state from events and serves queries on that state.
+//! - `client` implements the subcommands, `verify` checks stored data, and `backup` creates and restores backups.
 #![forbid(unsafe_code)]
 
 mod admin;

@@ -1,7 +1,15 @@
-//! Reads and subscriptions.
+//! Serves reads and subscriptions.
 //!
-//! Both read page by page. The next page is read while the client is sent the current one, so a slow client keeps two
-//! pages in memory, however much there is to read.
+//! A read can cover more events than fit in memory, so both reads and subscriptions fetch one page at a time. The
+//! next page is prefetched while the current page is sent. A slow client therefore holds at most two pages in
+//! memory.
+//!
+//! A subscription is a read that doesn't stop at the last event. Instead, it waits for a notification and continues
+//! from its cursor. It clears the notification before each page is read, so it can't miss an event that arrives
+//! during the read. Filtered subscriptions also send *checkpoints*, which tell the client how far the server has
+//! scanned.
+//!
+//! Persistent subscriptions are in `groups`.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -30,13 +38,13 @@ use crate::figures::{Figures, Metric, Subscription};
 use crate::files::{Job, Shelf};
 use crate::news::{Listener, News};
 
-/// After this time, a subscription looks for new events even if it was not woken.
-const LOOK: Duration = Duration::from_secs(30);
-/// The number of events between two checkpoints, if the client does not set it.
-const CHECKPOINT: u64 = 32;
+/// The interval at which an idle subscription checks for new events, even without a notification.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// The default number of events between checkpoints.
+const DEFAULT_CHECKPOINT_INTERVAL: u64 = 32;
 
-/// Whether a client wants everything that was acknowledged before. Otherwise it gets the state of this node, which may be
-/// stale.
+/// True if the client needs to see all previously acknowledged writes, which is the default. Otherwise, the client
+/// gets this node's local state, which may be stale.
 pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
     request
         .metadata()
@@ -53,15 +61,15 @@ pub(crate) struct Reader {
     figures: Figures,
 }
 
-/// The operation that reads a page from a view.
+/// A job that reads one page from a view.
 #[derive(Clone)]
-struct Turn {
+struct PageJob {
     cursor: Cursor,
     view: View,
     now: Wall,
 }
 
-impl Job for Turn {
+impl Job for PageJob {
     type Found = (Vec<Item>, bool);
 
     fn read(&mut self, archive: &Archive<impl Files>) -> Result<Self::Found, Damaged> {
@@ -73,7 +81,7 @@ impl Job for Turn {
     }
 }
 
-/// The operation that begins a read. It also finds the last position or revision of the source.
+/// A job that opens a cursor for a read. It also finds the source's last position or revision.
 #[derive(Clone)]
 struct Open {
     request: Request,
@@ -94,21 +102,24 @@ impl Job for Open {
 }
 
 /// A decoded read request.
-struct Wanted {
+struct ReadOptions {
     request: Request,
+    /// True if the client wants each event ID as two 64-bit integers instead of a string.
     ids_in_halves: bool,
     /// The number of events between two checkpoints.
     interval: u64,
-    /// Whether a read of a stream ends with the stream's last revision.
+    /// True if the response should end with the stream's last revision.
     wants_last: bool,
 }
 
-impl Wanted {
-    fn new(request: ReadReq) -> Result<Wanted, Error> {
+impl ReadOptions {
+    /// Validates and decodes a read request.
+    fn new(request: ReadReq) -> Result<ReadOptions, Error> {
         let missing = |what: &str| Error::Request(format!("the request has no {what}"));
         let options = request.options.ok_or_else(|| missing("options"))?;
         let is_back = options.read_direction() == read_req::ReadDirection::Backwards;
         let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
+        // A request without a limit on the number of events is a subscription.
         let most = match options.count_option {
             Some(CountOption::Count(most)) => Some(most),
             Some(CountOption::Subscription(_)) => None,
@@ -117,6 +128,7 @@ impl Wanted {
         if most.is_none() && is_back {
             return Err(Error::Request("a subscription can only read forwards".to_owned()));
         }
+        // A single stream is addressed by revision, and `$all` by position.
         let (source, begin) = match options.stream_option.ok_or_else(|| missing("stream"))? {
             StreamOption::Stream(stream) => {
                 use read_req::stream_options::RevisionOption::{End, Revision, Start};
@@ -144,24 +156,26 @@ impl Wanted {
                 (Source::All, begin)
             }
         };
+        // Only filtered reads need checkpoints, because they can skip many events without sending anything.
         let (filter, interval) = match options.filter_option {
-            Some(FilterOption::Filter(given)) if source == Source::All => chosen(given)?,
+            Some(FilterOption::Filter(given)) if source == Source::All => decode_filter(given)?,
             Some(FilterOption::Filter(_)) => {
                 return Err(Error::Request("only reads of $all can have a filter".to_owned()));
             }
             _ => (None, u64::MAX),
         };
+        // Only send the last revision to clients that have declared support for that message.
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
         let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
         let mut request = Request::new(source, begin);
         (request.is_back, request.most, request.filter) = (is_back, most, filter);
         request.resolves_links = options.resolve_links;
-        Ok(Wanted { request, ids_in_halves, interval, wants_last })
+        Ok(ReadOptions { request, ids_in_halves, interval, wants_last })
     }
 }
 
-/// Refuses streams that `KurrentDB` fills, and this server does not. A reader would take an empty answer for a store without
-/// such events.
+/// Rejects reads of system streams that `KurrentDB` populates but this server doesn't. An empty response would
+/// wrongly suggest that there are no such events.
 pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
     const NAMES: [&str; 4] = ["$scavenges", "$users", "$mem-node-state", "$mem-gossip"];
     const PREFIXES: [&str; 6] = ["$bc-", "$category-", "$stats-", "$scavenges-", "$user-", "$projections-"];
@@ -182,13 +196,13 @@ pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
 }
 
 /// Decodes a filter, and the number of events between two checkpoints.
-fn chosen(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64), Error> {
+fn decode_filter(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64), Error> {
     let missing = || Error::Request("the filter specifies neither a stream nor a type".to_owned());
     let text = convert::filter_text(given.filter.ok_or_else(missing)?);
     let filter = text.compile().map_err(|why| Error::Request(why.to_string()))?;
     let window = match given.window {
         Some(filter_options::Window::Max(most)) => u64::from(most.max(1)),
-        Some(filter_options::Window::Count(_)) | None => CHECKPOINT,
+        Some(filter_options::Window::Count(_)) | None => DEFAULT_CHECKPOINT_INTERVAL,
     };
     Ok((Some(filter), window * u64::from(given.checkpoint_interval_multiplier.max(1))))
 }
@@ -198,7 +212,7 @@ impl Reader {
         Reader { handle, news, shelf, figures }
     }
 
-    /// The time of this node, which decides how old events are.
+    /// Returns this node's wall-clock time, which determines the age of events.
     pub(crate) fn now(&self) -> Wall {
         self.handle.clock().now().wall
     }
@@ -208,7 +222,8 @@ impl Reader {
         &self.shelf
     }
 
-    /// The state of this node. If `is_fresh`, it includes everything that was committed before the call.
+    /// Returns a view of this node's state. If `is_fresh` is true, the view includes everything committed before
+    /// the call.
     pub(crate) async fn view(&self, is_fresh: bool) -> Result<View, Error> {
         let outcome = if is_fresh { self.handle.read(()).await } else { self.handle.stale(()).await };
         match answered(outcome)? {
@@ -223,18 +238,20 @@ impl Reader {
     /// Reads the page at a cursor.
     async fn page(self, cursor: Cursor) -> Result<Read, Error> {
         let view = self.view(false).await?;
+        // If the stream was permanently deleted, a read fails immediately. A subscription first gets the remaining
+        // events.
         let end = match tombstone(&view, cursor.source()).filter(|_| !cursor.is_computed()) {
             Some(end) if !cursor.follows() => return Err(end),
             end => end,
         };
         let now = self.now();
-        let mut turn = Turn { cursor, view, now };
-        let (items, is_last) = self.shelf.read(&mut turn).await?;
+        let mut job = PageJob { cursor, view, now };
+        let (items, is_last) = self.shelf.read(&mut job).await?;
         let end = end.filter(|_| is_last);
-        Ok(Read { items, is_last, cursor: turn.cursor, now, end })
+        Ok(Read { items, is_last, cursor: job.cursor, now, end })
     }
 
-    /// The position or revision of the last event of a source, if it has any.
+    /// Returns the position or revision of a source's last event, or `None` if the source is empty.
     pub(crate) async fn last_place(&self, view: &View, source: Source) -> Result<Option<u64>, Error> {
         let mut open = Open { request: Request::new(source, Begin::Start), view: view.clone() };
         Ok(self.shelf.read(&mut open).await?.1)
@@ -243,7 +260,7 @@ impl Reader {
     /// Rejects a subscription whose checkpoint is past the end of its source. After a restore, such a checkpoint refers to
     /// a lost event, and the subscriber would skip the new events up to it.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
-        // The checkpoint may be valid, and this node just behind.
+        // This node may just be lagging, so check again with an up-to-date view.
         let view = self.view(true).await?;
         let last = self.last_place(&view, source.clone()).await?;
         if last >= Some(checkpoint) {
@@ -256,19 +273,21 @@ impl Reader {
         )))
     }
 
-    /// Answers a read request.
+    /// Handles a read or subscription request, and returns the stream of responses.
     pub(crate) async fn read(
         self,
         request: ReadReq,
         is_fresh: bool,
     ) -> Result<impl Stream<Item = Result<ReadResp, Status>> + Send + use<>, Status> {
-        let Wanted { request, ids_in_halves, interval, wants_last } = Wanted::new(request)?;
+        let ReadOptions { request, ids_in_halves, interval, wants_last } = ReadOptions::new(request)?;
         let view = self.view(is_fresh).await?;
         let source = request.source.clone();
+        // Fail early if the stream is unsupported or permanently deleted.
         check_served(&view, &source)?;
         if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
             return Err(end.into());
         }
+        // After a restore from backup, a subscriber may try to resume from an event that was lost.
         let checkpoint = match (request.begin, request.most) {
             (Begin::At(checkpoint), None) if view.has_gaps() => Some(checkpoint),
             _ => None,
@@ -280,6 +299,7 @@ impl Reader {
             self.check_checkpoint(&source, checkpoint).await?;
         }
         let last = last.filter(|_| wants_last);
+        // A missing stream gets a single "not found" response, and a subscription starts with a confirmation.
         let (first, cursor, follower) = match opened {
             Err(why) => (Some(absent(why, &source)?), None, None),
             Ok(cursor) if !cursor.follows() => (None, Some(cursor), None),
@@ -298,6 +318,7 @@ impl Reader {
                 (Some(first), Some(cursor), Some(follower))
             }
         };
+        // Produce the pages lazily, so that the client sets the pace.
         let reading =
             cursor.map(|cursor| Reading { reader: self, cursor, ahead: None, follower, ids_in_halves, last });
         let pages = stream::unfold(reading, |reading| async move {
@@ -313,7 +334,7 @@ impl Reader {
     }
 }
 
-/// The error for readers of a stream, if it was deleted permanently.
+/// Returns the error to report if the source is a permanently deleted stream.
 fn tombstone(view: &View, source: &Source) -> Option<Error> {
     match source {
         Source::Stream(name) if view.state(name) == State::Tombstoned => {
@@ -338,56 +359,57 @@ fn absent(why: Absent, source: &Source) -> Result<Content, Status> {
 struct Reading {
     reader: Reader,
     cursor: Cursor,
-    /// The next page, which is read while the client is sent the current one.
+    /// The task that prefetches the next page while the current page is sent.
     ahead: Option<AbortOnDropHandle<Result<Read, Error>>>,
-    /// The state of a subscription. None for a simple read.
+    /// The subscription state, or `None` for a plain read.
     follower: Option<Follower>,
     ids_in_halves: bool,
-    /// The last revision of the stream, if the client is to get it after the events.
+    /// The stream's last revision, if it should be sent after the events.
     last: Option<u64>,
 }
 
 /// The result of reading a page.
 struct Read {
     items: Vec<Item>,
-    /// Whether there are no more events for now.
+    /// True if this page reached the end of the available events.
     is_last: bool,
-    /// The place where the next page begins.
+    /// The cursor for the next page.
     cursor: Cursor,
     /// The time of the read.
     now: Wall,
-    /// The error with which a subscription ends, if its stream was deleted permanently.
+    /// The error that ends a subscription whose stream was permanently deleted.
     end: Option<Error>,
 }
 
-/// The state of a subscription, which decides what the client is sent in addition to events.
+/// The state that a subscription needs to wait for events, and to send checkpoints and the "caught up" message.
 struct Follower {
-    /// Changes when there may be new events.
+    /// Notifies the subscription when there may be new events.
     news: Listener,
     is_of_all: bool,
-    /// The number of events between two checkpoints; `u64::MAX` if there are none.
+    /// The number of events between checkpoints, or `u64::MAX` if checkpoints are disabled.
     interval: u64,
-    /// The place of the last checkpoint, or where the subscription began. The client knows that it has all matching
-    /// events before this place.
+    /// The position just after the last checkpoint, or the start of the subscription. The client knows that it has
+    /// all matching events before this position.
     known: u64,
     has_caught_up: bool,
     _counted: Subscription,
 }
 
-/// Responses, which are encoded one by one while they are sent.
+/// Responses that are built lazily as they are sent.
 type Messages = Box<dyn Iterator<Item = Result<ReadResp, Status>> + Send>;
 
 impl Reading {
     /// Reads the next page.
     fn read(&mut self) -> impl Future<Output = Result<Read, Error>> + Send + use<> {
-        // This comes before the view is taken, so that all later events wake this subscription.
+        // Clear the notification before taking the view, so that any event missing from the view wakes the
+        // subscription.
         if let Some(follower) = &mut self.follower {
             follower.news.mark_unchanged();
         }
         self.reader.clone().page(self.cursor.clone())
     }
 
-    /// The next messages, and whether more can follow.
+    /// Returns the next responses, and a flag that is true if more may follow.
     async fn next(&mut self) -> Result<(Messages, bool), Error> {
         loop {
             let read = match self.ahead.take() {
@@ -397,20 +419,25 @@ impl Reading {
             let Read { items: events, is_last, cursor, now, end } = read?;
             self.cursor = cursor;
             self.reader.figures.add(Metric::Read, events.len());
+            // Prefetch the next page while this page is sent.
             if !is_last {
                 self.ahead = Some(AbortOnDropHandle::new(tokio::spawn(self.read())));
             }
+            // Subscriptions report their progress, both between the events and after them.
             let mut reports = Vec::new();
             let mut due = BTreeMap::new();
             if let Some(follower) = &mut self.follower {
                 due = follower.checkpoints(&events, now);
                 reports.extend(follower.reports(&self.cursor, is_last, now));
             }
-            let can_go_on = end.is_none() && (self.follower.is_some() || !is_last);
-            if !can_go_on && end.is_none() {
+            // A plain read ends with its last page, but a subscription continues until its stream is permanently
+            // deleted.
+            let has_more = end.is_none() && (self.follower.is_some() || !is_last);
+            if !has_more && end.is_none() {
                 reports.extend(self.last.map(Content::LastStreamPosition));
             }
-            if !events.is_empty() || !reports.is_empty() || !can_go_on {
+            // A filter can leave a page empty. In that case, keep reading unless there is something else to send.
+            if !events.is_empty() || !reports.is_empty() || !has_more {
                 let ids_in_halves = self.ids_in_halves;
                 let event = move |item: Item| {
                     let checkpoint = due.remove(&item.event().position);
@@ -419,18 +446,18 @@ impl Reading {
                 let contents = events.into_iter().flat_map(event).chain(reports);
                 let messages = contents.map(|content| Ok(ReadResp { content: Some(content) }));
                 let messages = messages.chain(end.map(|end| Err(end.into())));
-                return Ok((Box::new(messages), can_go_on));
+                return Ok((Box::new(messages), has_more));
             }
             if is_last && let Some(follower) = &mut self.follower {
-                // Continues after some time, even if it was not woken.
+                // Wait for new events. The timeout ensures progress even without a notification.
                 let checkpoint = follower.known.saturating_add(follower.interval);
-                let _ = timeout(LOOK, follower.news.changed(checkpoint)).await;
+                let _ = timeout(POLL_INTERVAL, follower.news.changed(checkpoint)).await;
             }
         }
     }
 }
 
-/// Tells a client that it has all matching events up to this position.
+/// Builds a checkpoint, which tells the client that it has all matching events up to this position.
 fn checkpoint(position: u64, now: Wall) -> Content {
     let (commit_position, prepare_position) = (position, position);
     let timestamp = Some(timestamp(now));
@@ -445,7 +472,8 @@ fn timestamp(now: Wall) -> Timestamp {
 }
 
 impl Follower {
-    /// The checkpoints that are due between the events of a page, by the position of the event before them.
+    /// Returns the checkpoints to insert between the events of a page, keyed by the position of the preceding
+    /// event.
     fn checkpoints(&mut self, items: &[Item], now: Wall) -> BTreeMap<u64, Content> {
         let mut due = BTreeMap::new();
         for event in items.iter().map(Item::event) {
@@ -457,8 +485,8 @@ impl Follower {
         due
     }
 
-    /// The messages after the events of a page: a checkpoint if one is due, and a notice when the subscription has
-    /// caught up for the first time.
+    /// Returns the messages that follow a page's events: a checkpoint if one is due, and a "caught up" message the
+    /// first time that the subscription reaches the end.
     fn reports(
         &mut self,
         cursor: &Cursor,
@@ -471,12 +499,14 @@ impl Follower {
         let timestamp = Some(timestamp(now));
         let last = cursor.done().unwrap_or(0);
         let place = read_resp::Position { commit_position: last, prepare_position: last };
-        let far = next.saturating_sub(self.known);
-        let is_due = self.interval != u64::MAX && far > 0 && (catches_up || far >= self.interval);
+        // Send a checkpoint after a full interval or on catching up, but only if the cursor has advanced.
+        let scanned = next.saturating_sub(self.known);
+        let is_due = self.interval != u64::MAX && scanned > 0 && (catches_up || scanned >= self.interval);
         if is_due {
             self.known = next;
         }
         let checkpoint = is_due.then(|| checkpoint(last, now));
+        // The "caught up" message has a revision for a single stream, and a position for `$all`.
         let revision = (!self.is_of_all && next > 0).then(|| i64::try_from(last).unwrap_or(i64::MAX));
         let caught_up = catches_up.then(|| {
             Content::CaughtUp(read_resp::CaughtUp {

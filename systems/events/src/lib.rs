@@ -1,17 +1,20 @@
-//! The replicated state machine of an event store: streams of events, in one total order. It does no I/O.
+//! The replicated state machine of an event store, which keeps streams of events in one total order. It does no
+//! I/O.
 //!
-//! Clients append events to streams. They can name the state in which they expect a stream, so if two clients decide on
-//! the same state, only one append succeeds (optimistic concurrency). Each event has a *revision* in its stream and a
-//! *position* in `$all`, the order of all events. Changes to a stream's metadata and deletions are events, too.
+//! Clients append events to streams. An append can specify the state that it expects the stream to be in. If two
+//! clients act on the same state, only one of their appends succeeds (optimistic concurrency control). Each event
+//! has a *revision* in its stream and a *position* in `$all`, the sequence of all events. Metadata changes and
+//! deletions are events too.
 //!
-//! The [`Store`] is a state machine of Raft, and its state depends on the log alone: events get their positions when an
-//! append is applied, and a refused append uses up none. An append is a single log entry, so it is never visible in
-//! part. Reads use a [`Cursor`] on a [`View`], which does not change while the store does.
+//! The [`Store`] is a Raft state machine, so its state depends only on the log. Events get their positions when an
+//! append is applied, and a rejected append consumes no positions. Each append is a single log entry, which makes
+//! it atomic. Reads use a [`Cursor`] on a [`View`], an immutable snapshot of the store.
 //!
-//! The latest events are in memory. When there are [many](Limits), they are written to an event [file](mod@file), which
-//! is the same on every node. Categories and types are streams of [`links`], and a [`group`] shares events among consumers.
+//! Recent events are kept in memory. When they reach the [limits](Limits), they are written to an event
+//! [file](mod@file), which is identical on every node. Streams of [`links`] list the events of each category and
+//! event type. A [`group`] distributes events among competing consumers.
 //!
-//! The API of this crate may still change.
+//! This crate's API is not stable yet.
 #![forbid(unsafe_code)]
 
 pub mod append;

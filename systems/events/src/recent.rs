@@ -1,4 +1,9 @@
-//! The ids of the latest events. They show whether an append was sent before.
+//! Tracks the IDs of recent events, to detect retried appends.
+//!
+//! A client that gets no response can't tell whether its append succeeded, so it retries with the same event IDs.
+//! The store looks up those IDs here, and returns the original result instead of appending duplicates.
+//!
+//! To bound memory use, only the latest 100,000 events are tracked. A retry of an older append isn't detected here.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -7,40 +12,41 @@ use rustc_hash::FxHashMap;
 
 use crate::event::{Event, EventId};
 
-/// How many events are known by their ids. The result of an append depends on this number, so it must be the same on
-/// all nodes.
-const KNOWN: usize = 100_000;
+/// The number of event IDs to track. It affects the result of an append, so it must be the same on all nodes.
+const MAX_EVENTS: usize = 100_000;
 
-/// The id of an event, and the hash of its stream's name. The same id in two streams means two events.
+/// An event ID and the hash of its stream's name. Events in different streams are distinct even if their IDs are
+/// equal.
 pub(crate) type Key = (EventId, u64);
 
-/// The places of the latest events, by stream and id.
+/// The locations of the most recent events, by stream and event ID.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Recent {
-    /// Oldest first.
+    /// The tracked events, oldest first.
     order: VecDeque<(Key, Place)>,
     places: FxHashMap<Key, Place>,
 }
 
+/// The location of an event: its revision in its stream, and its position in `$all`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Place {
     pub(crate) revision: u64,
     pub(crate) position: u64,
 }
 
-/// 64-bit FNV-1a. The result must be the same on all nodes and in all builds.
+/// Hashes a stream name with 64-bit FNV-1a. The result must be the same on all nodes and in all builds.
 pub(crate) fn hash(name: &[u8]) -> u64 {
     let mix = |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     name.iter().fold(0xcbf2_9ce4_8422_2325, mix)
 }
 
 impl Recent {
-    /// The place of the event with this id, in the stream whose name has this hash.
+    /// Looks up an event by the hash of its stream's name and by its ID.
     pub(crate) fn place(&self, stream: u64, id: EventId) -> Option<Place> {
         self.places.get(&(id, stream)).copied()
     }
 
-    /// Whether neighbouring events of a stream have these ids, and the last one is at this place.
+    /// True if `ids` matches a run of consecutive events that are all in this stream and that end at `last`.
     pub(crate) fn is_run(
         &self,
         stream: u64,
@@ -58,11 +64,11 @@ impl Recent {
         self.put(key, Place { revision, position });
     }
 
-    /// Adds an event that is newer than all others. If there are too many, the oldest is removed.
+    /// Adds the newest event, and evicts the oldest event if the limit is exceeded.
     pub(crate) fn put(&mut self, key: Key, place: Place) {
         self.places.insert(key, place);
         self.order.push_back((key, place));
-        if self.order.len() > KNOWN
+        if self.order.len() > MAX_EVENTS
             && let Some((old, place)) = self.order.pop_front()
             && let Entry::Occupied(known) = self.places.entry(old)
             && *known.get() == place
@@ -71,7 +77,7 @@ impl Recent {
         }
     }
 
-    /// All known events, oldest first.
+    /// Returns all tracked events, oldest first.
     pub(crate) fn order(&self) -> &VecDeque<(Key, Place)> {
         &self.order
     }

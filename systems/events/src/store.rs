@@ -1,4 +1,13 @@
-//! The state machine: it applies commands to the state.
+//! The event store's state machine, which applies committed Raft entries.
+//!
+//! Every node must reach the same state, so a command's result depends only on the log. Each command checks all of
+//! its preconditions before it changes anything. An append therefore adds either all of its events or none of them.
+//!
+//! Clients retry appends whose outcome they don't know. The store recognizes a retry by its event IDs (see
+//! `recent.rs`), and returns the original result instead of adding the events again.
+//!
+//! Deleting a stream also adds an event. A soft delete adds a metadata event that hides the existing events, and a
+//! permanent delete adds a tombstone. Reads don't go through the log, and use a [`View`] instead.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher};
@@ -38,41 +47,41 @@ impl Default for Store {
     }
 }
 
-/// Whether the events of a write are known, by their ids.
+/// The result of looking up a write's event IDs among the recent events.
 enum Known {
-    /// None of the events is known.
+    /// The write is treated as new.
     New,
-    /// The write was applied before. This is the place of its last event.
+    /// The write has already been applied, and its last event is at this location.
     Done(Place),
-    /// Some of the events are known, or all of them in another order.
+    /// Only some of the events exist, or they exist in a different order.
     Partly,
 }
 
 impl Store {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Store {
         Store::default()
     }
 
-    /// An empty store with these limits for its tail. They must be the same on all nodes, unless the first command sets
-    /// them.
+    /// Creates an empty store with the given limits for its in-memory tail. The limits must be the same on all
+    /// nodes, unless the first command sets them.
     pub fn with(limits: Limits) -> Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
 
-    /// The same store, with these bugs enabled.
+    /// Enables the given bugs.
     #[must_use]
     pub fn with_bugs(mut self, bugs: Bugs) -> Store {
         self.view.bugs = bugs;
         self
     }
 
-    /// The current state. It does not change when the store does.
+    /// Returns a snapshot of the current state. Later changes to the store don't affect the snapshot.
     pub fn view(&self) -> View {
         self.view.clone()
     }
 
-    /// Hashes the state that depends on the log alone, and not on which event files this node has stored.
+    /// Hashes the replicated state. This excludes local details, such as which event files this node has written.
     pub fn hash_state(&self, state: &mut impl Hasher) {
         self.view.streams.iter().for_each(|row| row.hash(state));
         self.view.rules.iter().for_each(|(name, rules)| (name, rules.text()).hash(state));
@@ -86,18 +95,18 @@ impl Store {
         }
     }
 
-    /// The limits at which an event file is full. None if no command and no snapshot has set them yet: until then,
-    /// other nodes may have other limits.
+    /// Returns the limits at which an event file is full. Returns `None` until a command or snapshot has set them,
+    /// because nodes may have different limits until then.
     pub fn limits(&self) -> Option<Limits> {
         self.view.limits()
     }
 
-    /// The position of the last event; 0 if there is none.
+    /// Returns the position of the last event, or 0 if the store is empty.
     pub fn position(&self) -> u64 {
         self.view.position()
     }
 
-    /// The time of the last event, if that is in memory.
+    /// Returns the timestamp of the last event, if that event is in memory.
     pub fn last_time(&self) -> Option<Wall> {
         self.view.last_time()
     }
@@ -117,6 +126,8 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
+    /// Applies an append atomically. If `renews_deleted` is true, events from before a stream's deletion don't
+    /// count as duplicates.
     pub(crate) fn append(
         &mut self,
         entry: &Entry,
@@ -124,15 +135,18 @@ impl Store {
         renews_deleted: bool,
     ) -> Result<Reply, Refusal> {
         let Append { writes, checks } = append;
+        // Check every expectation first, so that a rejected append changes nothing.
         for (stream, expected) in &checks {
             self.view.expect(stream, *expected)?;
         }
         for write in &writes {
             self.view.expect(&write.stream, write.expected)?;
         }
+        // A retry gets the original result, and must not add its events again.
         if let Some(reply) = self.done_before(&writes, renews_deleted)? {
             return Ok(reply);
         }
+        // Count down the events, because the last event of an append is flagged.
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
@@ -152,19 +166,22 @@ impl Store {
         Ok(Reply::Done { revisions, position: self.view.position() })
     }
 
-    /// If a stream that gets events is deleted, replaces the mark of the deletion in its metadata. Otherwise, a client
-    /// that reads the metadata, changes it and writes it back would delete the stream again.
+    /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. Otherwise, a client that
+    /// reads, modifies and writes back the metadata would delete the stream again.
     fn reopen(&mut self, entry: &Entry, stream: &Bytes) {
         if let State::Deleted(last) = self.view.state(stream) {
             self.truncate(entry, stream, last + 1, None, false);
         }
     }
 
+    /// Applies an atomic append to multiple streams.
     fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
         let streams = append.streams();
+        // Detect a retry before checking the conditions, which the first attempt may have made false.
         if let Some(reply) = self.retried(&append, &streams)? {
             return Ok(reply);
         }
+        // Check everything before adding events, so that a rejected append changes nothing.
         for stream in &streams {
             self.view.expect(stream, Expected::Any)?;
         }
@@ -174,7 +191,7 @@ impl Store {
             return Err(self.view.unexpected(stream));
         }
 
-        // All streams are reopened first, so that the events of the append are neighbours.
+        // Reopening adds metadata events. Do it first, so that the appended events get consecutive positions.
         for stream in &streams {
             self.reopen(entry, stream);
         }
@@ -186,7 +203,8 @@ impl Store {
         Ok(Reply::Done { revisions, position: self.view.position() })
     }
 
-    /// The reply to an append to these streams, if it was applied before. It is refused if only some events are known.
+    /// Returns the original reply if this multi-stream append has already been applied. Returns an error if only
+    /// some of its events exist.
     fn retried(&self, append: &MultiAppend, streams: &[Bytes]) -> Result<Option<Reply>, Refusal> {
         let place = |(stream, event): &(Bytes, NewEvent)| self.recent.place(hash(stream), event.id);
         let Some((known, _)) = append.events.iter().find(|event| place(event).is_some()) else {
@@ -203,10 +221,10 @@ impl Store {
         Ok(Some(Reply::Done { revisions, position }))
     }
 
-    /// The reply to an append that was applied before, which the ids of its events show.
+    /// Returns the original reply if the event IDs show that this append has already been applied.
     ///
-    /// Appends that expect an exact revision do not need this. A retry is refused before, because the first attempt has
-    /// changed the revision. The server that sent it then finds the events with [`View::done_before`].
+    /// This doesn't cover appends that expect an exact revision. Their retries fail the revision check, because the
+    /// first attempt changed the revision. The server then looks for the events with [`View::done_before`].
     fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
@@ -220,6 +238,7 @@ impl Store {
                 }
                 Known::Partly => return Err(self.view.unexpected(&write.stream)),
             }
+            // Appends are atomic, so a mix of new and existing writes can't be a retry.
             if is_new && !revisions.is_empty() {
                 return Err(self.view.unexpected(&write.stream));
             }
@@ -228,11 +247,13 @@ impl Store {
         Ok(is_done.then_some(Reply::Done { revisions, position }))
     }
 
+    /// Looks up a write's event IDs to find out whether the write is a retry.
     fn known(&self, write: &Write, renews_deleted: bool) -> Known {
         if matches!(write.expected, Expected::Exactly(_)) || self.view.bugs.has(Bug::RetryAppendsTwice) {
             return Known::New;
         }
         let stream = hash(&write.stream);
+        // With `renews_deleted`, ignore the events from before the stream was last deleted.
         let since = self.view.streams.get(&write.stream).map_or(0, |row| row.since);
         let since = if renews_deleted || self.view.bugs.has(Bug::RenewDeleted) { since } else { 0 };
         let place =
@@ -241,13 +262,14 @@ impl Store {
         if places.iter().all(Option::is_none) {
             return Known::New;
         }
+        // A retry must match existing events at consecutive revisions, in the same order.
         let is_run = places.windows(2).all(|pair| match (pair[0], pair[1]) {
             (Some(one), Some(next)) => one.revision + 1 == next.revision,
             _ => false,
         });
         let ids = write.events.iter().map(|event| event.id);
         match places.last() {
-            // If an id is repeated, only the last event with it has a known place.
+            // If a write repeats an ID, the lookup only finds its last occurrence, so compare the ID sequence too.
             Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
             _ => Known::Partly,
         }
@@ -268,7 +290,8 @@ impl Store {
         Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
     }
 
-    /// Hides the events of a stream before a revision. The rest of its metadata stays.
+    /// Hides a stream's events below revision `before` by adding a metadata event. The stream's other metadata is
+    /// kept.
     pub(crate) fn truncate(
         &mut self,
         entry: &Entry,
@@ -279,7 +302,7 @@ impl Store {
     ) {
         let known = self.view.rules(stream).filter(|_| !self.view.bugs.has(Bug::DropMetadata));
         let data = known.map_or_else(|| Rules::default().truncated(before), |rules| rules.truncated(before));
-        // No client has sent an id for this event. The id must be the same on all nodes.
+        // If the client supplied no event ID, derive it from the state, so that all nodes generate the same ID.
         let own = || u128::from(hash(stream)) << 64 | u128::from(self.view.position());
         let id = id.unwrap_or_else(|| EventId(own().to_be_bytes()));
         let kind = Bytes::from_static(METADATA_TYPE);
@@ -287,7 +310,8 @@ impl Store {
         self.add_next(entry, describing(stream), event, is_last);
     }
 
-    /// A refused append takes no position. With `Bug::RefusedTakesPosition`, it adds an event that is never shown.
+    /// Builds the reply to a rejected command, which normally doesn't consume a position.
+    /// `Bug::RefusedTakesPosition` breaks this rule by adding an invisible event.
     fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
         if self.view.bugs.has(Bug::RefusedTakesPosition) {
             let (position, stream, sent) = (self.view.position() + 1, Bytes::new(), NewEvent::default());
@@ -303,7 +327,7 @@ impl Store {
         self.add(&Event { position, revision, stamp: entry.stamp, stream, is_last, sent });
     }
 
-    /// Adds an event after all others. Commands change the content of the store only through this function.
+    /// Adds an event at the end of the store. Commands add all of their events through this function.
     pub(crate) fn add(&mut self, event: &Event) {
         self.view.add(event);
         self.recent.add(event);
@@ -336,6 +360,8 @@ impl StateMachine for Store {
         }
         let reply = match Command::read(command.clone()) {
             Ok(Logged { command, limits, renews_deleted }) => {
+                // Limits are replicated with the commands, so that all nodes split their event files at the same
+                // points.
                 if let Some(limits) = limits {
                     (self.view.limits, self.view.has_common_limits) = (limits, Common(true));
                 }

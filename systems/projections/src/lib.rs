@@ -1,8 +1,8 @@
-//! Projections: state that is computed from all events, one after the other.
+//! Projections, which compute state by processing all events in order.
 //!
-//! An event store answers "what happened?". A projection answers "what holds now?", such as the balance of an account.
-//! It has a *record* for each key, and each event can change some records. The state depends on the events alone, so it
-//! is the same on every node, and can always be computed again.
+//! An event store records what happened. A projection derives the current state from those events, such as the
+//! balance of each account. It keeps a *record* for each key, and each event can update some of the records. The
+//! state depends only on the events, so it is the same on every node and can always be rebuilt.
 //!
 //! A [`Definition`] is a TOML document:
 //!
@@ -21,20 +21,21 @@
 //! count = "received"
 //! ```
 //!
-//! A [`Fold`] applies events to the state. If an event lacks what a rule needs, the fold [fails](Failure): it keeps the
-//! state before that event, and does not continue.
+//! A [`Fold`] applies events to the state. If an event lacks data that a rule needs, the fold [fails](Failure). It
+//! then stops, and keeps the state from before that event.
 //!
-//! A fold need not begin at the first event: [`state_file`] stores a state, and a fold continues from there.
+//! A fold doesn't have to start at the first event. It can resume from a state that [`state_file`] has saved.
 //!
-//! Definitions can change while the event store runs: the [`Registry`] says which projections exist. The [`Runner`] applies
-//! new events to all of them. [`past`] answers questions about earlier states, and [`verify`] checks all stored data.
+//! Definitions can change while the event store is running. The [`Registry`] tracks the current projections, and
+//! the [`Runner`] applies new events to all of them. [`past`] serves queries about earlier states, and [`verify`]
+//! checks the stored data.
 //!
-//! A projection can also *emit* events, each exactly once, into an output stream of its own. And it can be written in Rust:
+//! A projection can also *emit* events to its own output stream, each exactly once. To write a projection in Rust,
 //! see [`Projection`].
 //!
-//! A node can limit how much memory a state takes, see [`Runner::with_most_memory`].
+//! Use [`Runner::with_most_memory`] to limit how much memory a projection's state uses.
 //!
-//! The API of this crate may still change.
+//! This crate's API is not stable yet.
 #![forbid(unsafe_code)]
 
 mod changes;
