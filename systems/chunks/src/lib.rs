@@ -1,9 +1,9 @@
 //! Copy-on-write collections: a clone takes constant time, and later changes to the original do not affect it.
 //!
-//! A snapshot needs the state between two log entries, while later entries keep changing it. Copying a large state
-//! takes long, and would block the state machine meanwhile. So these collections store their items in chunks that
-//! clones share. A change copies a chunk only if a clone still shares it. The first change after a clone also copies
-//! the table of chunks, which only has references.
+//! A snapshot must capture the state at one log index while later entries keep changing it. Copying a large state
+//! would block the state machine for too long. These collections therefore store their items in chunks that are
+//! shared between clones. A write only copies the chunk that it changes, and only if that chunk is still shared.
+//! The first write after a clone also copies the table of chunk pointers.
 #![forbid(unsafe_code)]
 
 mod list;

@@ -1,7 +1,8 @@
-//! The bugs that can be switched on in our systems, to test the tests: their names, and what each does.
+//! The names and descriptions of the deliberate bugs that can be enabled in our systems, to check that the tests
+//! catch them.
 //!
-//! The code of a bug stands in the crate of its system, beside the rule that it breaks. The lists are apart, so that a
-//! program can show them without containing the systems.
+//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in this separate
+//! crate so that a program can display them without linking the systems.
 #![forbid(unsafe_code)]
 
 pub mod cache;

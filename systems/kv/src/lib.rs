@@ -1,13 +1,13 @@
-//! A replicated key-value map with etcd's semantics: revisions, ranges, transactions, watches and leases. It does no I/O.
+//! A replicated key-value store with etcd's revisions, ranges, transactions, watches and leases. It does no I/O.
 //!
-//! **Problem.** Clients coordinate through this map: they take locks, elect leaders, watch keys. The current
-//! value of a key is not enough for that. They must be able to write *only if the key has not changed since
-//! it was read*, and to read *the state at an earlier change*.
+//! Clients use this store to coordinate, for example to take locks and elect leaders. That takes more than reading
+//! a key's current value. Clients must be able to write *only if a key hasn't changed since they read it*, and to
+//! read *an earlier state*.
 //!
-//! **Idea.** The store counts its changes. Each command that changes something gets the next [`Revision`],
-//! and so do all of its changes: a transaction is one revision. Each key keeps its versions ([`KeyHistory`]),
-//! so a read can name any revision that has not been compacted, and gets the state at that revision
-//! (multi-version concurrency control). A deletion is a version, too (a tombstone).
+//! The store therefore uses multi-version concurrency control. Each command that changes the store gets the next
+//! [`Revision`], and all changes in a transaction share that revision. Each key keeps its past versions
+//! ([`KeyHistory`]), so a client can read the state at any revision that hasn't been compacted. A deletion is
+//! stored as a special version, called a tombstone.
 //!
 //! ```text
 //! revision   2        3        4          5
@@ -17,16 +17,17 @@
 //! a          1        1        2          -          created 2, changed 2, then 4; versions 1, 2
 //! ```
 //!
-//! **Why all replicas agree.** The state is a function of the commands: there is no clock, no randomness, and
-//! all collections are ordered. Requests that are invalid whatever the state ([`check`]) are refused before
-//! they enter the log. Others are refused in [`apply`](raft::StateMachine::apply), on each replica alike, and
-//! change nothing. Replicas can be compared by [`Store::digest`].
+//! All replicas agree because the state depends only on the commands. The store uses no clocks or randomness, and
+//! all of its collections are ordered. Requests that can never be valid are rejected before they enter the log
+//! ([`check`]). Requests that are invalid in the current state are rejected by every replica in
+//! [`apply`](raft::StateMachine::apply), and change nothing. Use [`Store::digest`] to compare replicas.
 //!
-//! **Beside the keys.** A [`watch`] reads the history as events. A [`Lease`] deletes its keys when it is not renewed. An
-//! [`Alarm`] stops writes. The history stays in memory until it is compacted, by a client or by a [`Compactor`].
+//! A [`watch`] streams the history as events. A [`Lease`] deletes its keys unless it is renewed, and an [`Alarm`]
+//! blocks writes. The history stays in memory until a client or a [`Compactor`] compacts it.
 //!
-//! In two cases the store follows etcd's documentation where etcd itself does not: within one transaction, a put collides
-//! also with a delete that has no end; and a sort target without an order is applied before the limit.
+//! In two cases, the store follows etcd's documentation rather than etcd's behavior. First, a put conflicts with an
+//! open-ended range delete that covers its key in the same transaction. Second, a sort target without a sort order
+//! is applied before the limit.
 #![forbid(unsafe_code)]
 
 mod alarm;

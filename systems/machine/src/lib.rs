@@ -1,11 +1,11 @@
-//! What a testbed can make wrong with the machine of a running node: its clocks and its disk.
+//! Lets a testbed inject clock and disk faults into a running node.
 //!
-//! A request over the network would not reach a node that is stopped, cut off or busy. So the testbed and the
-//! node share a folder: the testbed writes there what is wrong, and the node reads it whenever it reads the time
-//! or uses its disk. What the node met, it writes to files of its own. These survive `kill -9`, so they also
-//! tell what happened to a process that has ended.
+//! A network request wouldn't reach a node that is paused, partitioned or busy, so the testbed and the node
+//! communicate through a shared directory. The testbed writes the active faults there, and the node checks them
+//! whenever it reads the time or uses its disk. The node records the faults that it encountered in its own files.
+//! These files survive `kill -9`, so the testbed can read them even after the process has died.
 //!
-//! A node without such a folder, as in production, has the machine that it runs on.
+//! In production there is no such directory, and the node uses the real clocks and disk unchanged.
 
 pub mod clock;
 pub mod disk;

@@ -1,37 +1,38 @@
-//! What the servers share: event loop, timers, peer links, admin port, shutdown.
+//! The runtime that all three servers share: event loop, timers, peer connections, admin port and shutdown.
 //!
-//! A [`Replica`](replica::Replica) is deterministic and does no I/O of its own; this crate does it. [`start`]
-//! opens the log, connects the replica to a clock, a disk and its peers, and returns a [`Handle`], through
-//! which an API server (etcd's, Redis's, Kurrent's) writes and reads. Nothing here interprets a command.
+//! A [`Replica`](replica::Replica) is deterministic and leaves its I/O to this crate. [`start`] opens the log, and
+//! connects the replica to a clock, a disk and its peers. It returns a [`Handle`], which an API server uses to read
+//! and write. This crate treats commands as opaque bytes.
 //!
-//! # One event loop
-//! Each replica belongs to one task. In each turn, the task takes the events that are ready, up to a bound,
-//! and *then* reads the clock: if the process was paused before, an expired lease must not look valid. It
-//! passes the events to the replica, flushes once, and sends messages and replies. Under load, the hundreds
-//! of calls of one turn share one write, one sync and one message per peer. A busy leader also lets writes
-//! wait briefly for each other (`batching`). Without load, no call waits for others.
+//! # Event loop
+//! A single task owns each replica. In each iteration, the task collects a limited number of ready events, and only
+//! *then* reads the clock. That way, an expired lease can't look valid after the process was paused. The task
+//! passes the events to the replica, flushes once, and sends the resulting messages and replies. Under load,
+//! hundreds of calls share one write, one sync and one message per peer. A busy leader also delays writes briefly
+//! to form larger batches (`batching`). An idle leader doesn't delay them.
 //!
-//! Everything runs on the runtime that [`start`] is called in. Our servers use a runtime with a single
-//! thread: on small machines it is up to 1.7 times faster than one with two threads, since handing a request
-//! from one thread to another costs more than serving it. Only the disk has a thread of its own, so that a
-//! slow sync does not delay heartbeats.
+//! All tasks run on the async runtime that calls [`start`]. Our servers use a single-threaded runtime. On small
+//! machines, this is up to 1.7 times faster than two threads, because passing a request between threads costs more
+//! than serving it. Only the disk has its own thread, so that a slow sync doesn't delay heartbeats.
 //!
 //! # Bounded queues
-//! Calls and messages of peers share one bounded queue. A call that finds it full fails at once. A link waits
-//! instead, so that the queue on the peer's side fills up, which drops its oldest messages and counts them.
-//! Nothing else queues.
+//! Client calls and peer messages share one bounded queue. When the queue is full, a call fails immediately, but a
+//! peer connection waits. The peer's send queue then fills up, and the peer drops and counts its oldest messages.
+//! There are no other queues.
 //!
 //! # Members
-//! The addresses of members are part of the membership in the log, and the links follow it (`peers`). A
-//! member publishes its own name and client addresses (`publish`), and finds out its number when it joins a
-//! running cluster ([`roster`]). Members of different versions work together (`levels`), and a folder of
-//! another cluster is refused (`cluster_id`).
+//! Member addresses are stored in the log as part of the membership, and connections are updated to match
+//! (`peers`). Each member publishes its name and client addresses (`publish`), and looks up its ID when it joins a
+//! running cluster ([`roster`]). Members can run different versions (`levels`). A data directory from another
+//! cluster is rejected (`cluster_id`).
 //!
 //! # Commands
-//! `local` is the `cluster` command of all three servers, and `status` shows the members of a running cluster.
+//! `local` implements the `cluster` command for all three servers, and `status` shows the members of a running
+//! cluster.
 //!
 //! # Security
-//! Each port can have [`tls`] with client certificates, and the peer port a [`Password`]. There are no users or roles.
+//! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. There are no
+//! users or roles.
 #![forbid(unsafe_code)]
 
 mod accept;

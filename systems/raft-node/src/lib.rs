@@ -1,18 +1,19 @@
-//! The server `raft-node`: a replicated key-value store with the etcd v3 API.
+//! The `raft-node` server, a replicated key-value store with the etcd v3 API.
 //!
-//! The protocol, the store, the log and the network are other crates: [`raft`], [`kv`], [`replica`] and
-//! [`node`]. This one translates etcd's API: its flags ([`args`]), messages ([`mapping`]), errors
-//! ([`refusal`]) and services ([`api`]). So `etcdctl` and other clients of etcd work unmodified, and the
-//! harness tests this server and etcd with the same adapter.
+//! Consensus, the store, the log and networking are in the [`raft`], [`kv`], [`replica`] and [`node`] crates. This
+//! crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and services ([`api`]).
+//! `etcdctl` and other etcd clients work unmodified, and the harness tests this server and etcd with the same
+//! adapter.
 //!
-//! Served are `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, all of `Maintenance` but `Downgrade`, and gRPC
-//! health; also as JSON over HTTP (`gateway`). `Auth.Authenticate` answers that authentication is not enabled. Other
-//! methods are answered with the code `Unimplemented` and their name.
+//! The server implements `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, gRPC health checks, and all of
+//! `Maintenance` except `Downgrade`. `gateway` also serves the API as JSON over HTTP. `Auth.Authenticate` reports
+//! that authentication isn't enabled. Any other method returns an `Unimplemented` error that includes the method's
+//! name.
 //!
-//! [`recover`] works offline, on the data folder of a node that does not run. `commands` has the subcommands `cluster` and
-//! `status`.
+//! [`recover`] works offline, on the data directory of a stopped node. `commands` implements the `cluster` and
+//! `status` subcommands.
 //!
-//! Each port can have TLS with client certificates (`tls`). Left out: users and roles.
+//! Each port can use TLS with client certificates (`tls`). Users and roles aren't supported.
 #![forbid(unsafe_code)]
 
 use std::ffi::OsString;

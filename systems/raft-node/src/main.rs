@@ -1,4 +1,4 @@
-//! The program `raft-node`. All of it is in the library, so that the program `harness` can run it, too.
+//! The `raft-node` program. Its code is in the library, so that `harness` can run it too.
 
 use std::process::ExitCode;
 

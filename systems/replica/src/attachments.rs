@@ -1,16 +1,16 @@
-//! Storing attachments: parts of the state that never change, each in a file of its own.
+//! Writes attachments to disk. An attachment is an immutable part of the state that is stored in its own file.
 //!
-//! The state machine returns the next part to store ([`StateMachine::unstored`]), and keeps it in memory
-//! until its file is durable. The file is written beside the log in portions, the next when the previous one
-//! is written, so that the log waits for one portion at most. A portion has at least 64 KiB, and twice as
-//! much as was executed meanwhile. So an attachment is stored long before the next one is complete, also on a
-//! slow disk.
+//! The state machine provides the next attachment ([`StateMachine::unstored`]), and keeps it in memory until its
+//! file is durable. The file shares the disk with the log, so it is written one chunk at a time. A log write then
+//! waits for at most one chunk. Each chunk is at least 64 KiB, and at least twice the size of the entries applied
+//! since the previous chunk. Even on a slow disk, an attachment is therefore stored well before the next attachment
+//! is ready.
 //!
-//! A snapshot waits until all attachments are stored, so it only has to contain the data after them. It does
-//! not wait for ever: see [`Rule`](crate::Rule).
+//! A snapshot waits for pending attachments, so that it doesn't have to include their data. [`Rule`](crate::Rule)
+//! limits that wait.
 //!
-//! Attachments are not opened at the start. One that was written, but belongs to no snapshot yet, is written
-//! again with the same bytes.
+//! Attachments aren't opened at startup. If an attachment was written but isn't part of a snapshot yet, it is
+//! simply written again with the same contents.
 
 use bytes::Bytes;
 use raft::machine::{Attachment, Content};
@@ -20,22 +20,22 @@ use wal::{Disk, Source};
 use crate::interface::{Effects, Noted};
 use crate::replica::Replica;
 
-/// The smallest portion that is written at once, in bytes.
-const PORTION: u64 = 64 << 10;
+/// The minimum size of a chunk, in bytes. The last chunk of an attachment may be smaller.
+const MIN_CHUNK_BYTES: u64 = 64 << 10;
 
 /// The attachment that is being stored.
 #[derive(Default)]
 pub(crate) struct Storing {
     content: Option<Content>,
-    /// How many bytes were executed since the last portion.
+    /// The number of bytes applied since the previous chunk.
     pub(crate) executed: u64,
-    /// After a failed attempt: the next one waits until this entry is executed, or as many bytes as make a
-    /// snapshot due.
+    /// The index to apply before retrying a failed attempt. The retry happens sooner if enough bytes are applied to
+    /// trigger a snapshot.
     not_before: Index,
 }
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// Begins to store the next attachment, if there is one and none is being stored.
+    /// Starts to store the next attachment, unless there is none or another attachment is in progress.
     pub(crate) fn store(&mut self) {
         let is_busy = self.storing.content.is_some() || self.wal.files_attachment(Source::Taken);
         let storing = &self.storing;
@@ -47,38 +47,40 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let number = self.machine.attachments().len() as u64 + 1;
         match self.wal.begin_attachment(Source::Taken, number) {
             Ok(()) => {
-                // Starts to count again.
+                // This also resets the byte count and the retry delay.
                 self.storing = Storing { content: Some(content), ..Storing::default() };
             }
             Err(_) => self.store_later(),
         }
     }
 
-    /// An attachment cannot be written. Nothing else is affected. The next attempt is after as many entries
-    /// as for a snapshot.
+    /// Schedules a retry after an attachment couldn't be written. The failure isn't fatal, so the replica tries
+    /// again after one snapshot interval.
     pub(crate) fn store_later(&mut self) {
         let not_before = Index(self.applied.0.saturating_add(self.config.snapshots.entries));
         self.storing = Storing { not_before, ..Storing::default() };
     }
 
-    /// The state was replaced.
+    /// Abandons the current attachment because the state machine's state has been replaced.
     pub(crate) fn stop_storing(&mut self) {
         self.storing = Storing::default();
         self.wal.give_up_attachment(Source::Taken);
     }
 
-    /// Everything that was added is written: continues with the next portion.
+    /// Queues the next chunk, or finishes the attachment. Called when the previous chunk has been written.
     pub(crate) fn continue_storing(&mut self) {
         let Some(content) = &mut self.storing.content else { return };
-        let enough = (2 * std::mem::take(&mut self.storing.executed)).max(PORTION);
-        let mut given = 0;
-        while given < enough
+        // Write at least twice as fast as new data arrives, so that attachments don't pile up in memory.
+        let chunk_bytes = (2 * std::mem::take(&mut self.storing.executed)).max(MIN_CHUNK_BYTES);
+        let mut queued = 0;
+        while queued < chunk_bytes
             && let Some(piece) = content.next()
         {
-            given += piece.len() as u64;
+            queued += piece.len() as u64;
             self.wal.add_to_attachment(Source::Taken, piece);
         }
-        if given > 0 {
+        // Sync each chunk separately, so that a single large sync can't hold up the log.
+        if queued > 0 {
             self.wal.sync_attachment(Source::Taken);
         } else {
             self.storing.content = None;
@@ -93,7 +95,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     }
 
     fn count_as_stored(&mut self, (number, attachment): (u64, Attachment)) {
-        // A snapshot that was installed meanwhile may include it already.
+        // A snapshot that was installed in the meantime may already include this attachment.
         let is_next = self.machine.attachments().len() as u64 + 1 == number;
         if is_next && self.machine.unstored().is_some() {
             self.machine.stored(attachment);
@@ -101,7 +103,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// An attachment is durable.
+    /// Handles an attachment that has become durable.
     pub(crate) fn on_attached(
         &mut self,
         source: Source,
@@ -117,7 +119,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Sends a part of an attachment to a peer. An empty part means that this node cannot send it.
+    /// Sends a piece of an attachment to a peer. An empty piece means that this node can't provide the data.
     pub(crate) fn send_attachment(
         &mut self,
         to: NodeId,

@@ -1,32 +1,33 @@
-//! A replica of a state machine: Raft, its log on disk and the state machine in one type, without sockets or
+//! A state machine replica that combines Raft, the write-ahead log and the state machine, without sockets or
 //! timers.
 //!
-//! The core returns the required actions ([`raft::Output`]); this crate executes them in the right order. A
-//! [`Replica`] writes what must be durable, holds back messages that depend on it, executes committed
-//! entries, and answers the clients' calls. It is still a deterministic function of its inputs: messages of
-//! peers, timers, calls and results of the disk come in as [`Event`]s, and everything for the outside goes
-//! out as [`Effects`]. So a server runs it with sockets and a clock, and a simulator runs the same code,
-//! including recovery and the decision between *failed* and *unknown*. The smallest cluster that works is in
-//! `examples/three_replicas.rs`.
+//! The Raft core returns a list of actions ([`raft::Output`]), and this crate executes them in the right order. A
+//! [`Replica`] persists state, holds back the messages that depend on that state, applies committed entries and
+//! responds to clients.
+//!
+//! A replica is deterministic. Peer messages, timeouts, client calls and disk results come in as [`Event`]s, and
+//! all output goes out as [`Effects`]. A server and the simulator can therefore run the same code, including crash
+//! recovery and the logic that reports a write as *failed* or *unknown*. See `examples/three_replicas.rs` for a
+//! minimal cluster.
 //!
 //! # Persist, then send
-//! A message that depends on durable state (a vote, an acknowledgement) waits until all writes so far are on
-//! disk. Writes that come while another one is under way are merged: one write and one sync for all of them,
-//! as soon as the disk is free. The caller passes each event to [`Replica::step`], then calls
-//! [`Replica::flush`]. That passes all calls to the core together, and begins the next write.
+//! A message that depends on durable state, such as a vote or an acknowledgment, waits until all earlier writes are
+//! on disk. Writes that arrive while the disk is busy are merged into one write and one sync (group commit). The
+//! caller passes each event to [`Replica::step`], and then calls [`Replica::flush`]. Flushing submits all new calls
+//! to the core as a batch, and starts the next write.
 //!
 //! # Exactly once
-//! Every write has a request id, either the client's own or one from this node's session ([`sessions`]). A
-//! node opens its session when it first knows a leader, with the random id that its caller has chosen. Until
-//! the session is open, writes wait.
+//! Every write has a request ID, which comes from the client or from this node's session ([`sessions`]). A node
+//! opens its session when it first learns of a leader, using a random session ID that the caller provides. Writes
+//! wait until the session is open.
 //!
 //! # Snapshots
-//! From time to time, the state and the session table are saved as a snapshot, and the log keeps only its
-//! last entries ([`snapshots`]). A replica that starts loads its latest snapshot, and executes the entries
-//! after it as the leader reports them as committed. [`Replica::reclaim`] frees the space of a state that has shrunk.
+//! The replica periodically saves the state and the session table as a snapshot, and discards older log entries
+//! ([`snapshots`]). On startup, it loads the latest snapshot, and applies later entries once the leader reports
+//! that they are committed. [`Replica::reclaim`] frees disk space after the state has become smaller.
 //!
 //! # Loss of a quorum
-//! A new cluster can be started with the state of one node: [`recover`].
+//! [`recover`] starts a new cluster from the state of a single node.
 #![forbid(unsafe_code)]
 
 mod attachments;

@@ -1,16 +1,17 @@
-//! Waiting calls, and the decision between *failed* and *unknown*.
+//! Tracks pending client calls, and decides whether an unsuccessful write has *failed* or has an *unknown* outcome.
 //!
-//! This node proposes a write once and never repeats it. The place of the write decides what its client can
-//! be told if there is no answer:
+//! A write may only be reported as failed if it can never be applied. This node proposes each write once and never
+//! retries it, so the decision depends on how far the write got:
 //!
-//! | Place of the write | When it is certain that it will never be executed |
+//! | State of the write | When it has definitely failed |
 //! |---|---|
-//! | not sent yet | when it has timed out |
-//! | refused by this node, which knew no leader or was full | at once |
-//! | in this node's own log, as leader | when another entry is committed in its place |
-//! | forwarded to the leader | never: another copy may be under way, whatever the leader answers |
+//! | not sent yet | when it times out |
+//! | rejected by this node, for example because there is no leader | immediately |
+//! | appended to this node's log, as leader | when a different entry is committed at its index |
+//! | forwarded to the leader | never, because a duplicate may be in flight even if the leader rejects it |
 //!
-//! In all other cases the outcome is unknown. A read has no effect, so it may always fail.
+//! In all other cases, the outcome is unknown. A read has no side effects, so it is always safe to report it as
+//! failed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,30 +19,31 @@ use raft::{Bug, Bugs, Entry, EntryId, Index, Mono, Refusal, RequestId};
 
 use crate::interface::{CallId, Failed, Outcome, Unknown};
 
-/// Calls that have not been answered.
+/// The client calls that are waiting for a result.
 #[derive(Debug)]
 pub(crate) struct Waiting<Q> {
     writes: BTreeMap<RequestId, Write>,
     /// Writes in this node's own log, by index.
     placed: BTreeMap<Index, (EntryId, RequestId)>,
     reads: BTreeMap<RequestId, Read<Q>>,
-    /// Transfers of leadership. The core answers each of them within a bounded time.
+    /// Pending leadership transfers. They need no deadline here, because the Raft core times them out.
     transfers: BTreeMap<RequestId, CallId>,
-    /// Reads that wait until an index is executed.
+    /// Reads that are waiting for the state machine to apply their read index.
     due: BTreeSet<(Index, RequestId)>,
-    /// The deadlines of all calls, in order. Those of answered calls are skipped.
+    /// The deadlines of reads and writes, in order. Entries for completed calls are removed lazily.
     deadlines: VecDeque<(Mono, RequestId)>,
-    /// The number of all calls.
+    /// The total number of pending calls.
     count: usize,
     bugs: Bugs,
 }
 
 #[derive(Debug)]
 struct Write {
-    /// More than one if a client repeated the request.
+    /// The calls that are waiting for this write. There are several if the client retried the request.
     calls: Vec<CallId>,
     place: Place,
-    /// A separate copy, because `deadlines` may still have one of an earlier attempt.
+    /// The deadline of this attempt. `deadlines` may still contain the deadline of an earlier attempt with the same
+    /// ID.
     deadline: Mono,
 }
 
@@ -55,13 +57,13 @@ enum Place {
 #[derive(Debug)]
 struct Read<Q> {
     call: CallId,
-    /// `None` is a request for the members.
+    /// The query, or `None` for a request to list the members.
     query: Option<Q>,
-    /// The index that must be executed first, once the leader has said it.
+    /// The index that must be applied before the read is served, or `None` until the leader has provided it.
     at: Option<Index>,
 }
 
-/// Outcomes for the caller of the replica.
+/// The outcomes to return to the replica's caller.
 type Replies<R> = Vec<(CallId, Outcome<R>)>;
 
 impl<Q> Waiting<Q> {
@@ -86,8 +88,8 @@ impl<Q> Waiting<Q> {
         self.count == 0
     }
 
-    /// Adds a write. Returns whether it is new: otherwise it joins the waiting one with the same id, and is
-    /// not proposed again.
+    /// Adds a write, and returns true if it is new. A retry of a pending write shares its outcome, and must not be
+    /// proposed again.
     pub(crate) fn add_write(&mut self, id: RequestId, call: CallId, deadline: Mono) -> bool {
         self.add_deadline(deadline, id);
         let new = Write { calls: Vec::new(), place: Place::Unsent, deadline };
@@ -106,7 +108,7 @@ impl<Q> Waiting<Q> {
         self.transfers.insert(id, call);
     }
 
-    /// Answers a transfer of leadership.
+    /// Completes a leadership transfer with the given outcome.
     pub(crate) fn transferred<R>(&mut self, id: RequestId, outcome: Outcome<R>, replies: &mut Replies<R>) {
         if let Some(call) = self.transfers.remove(&id) {
             self.count -= 1;
@@ -114,7 +116,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Timeouts are only checked while calls are waiting, so deadlines of answered calls are removed here.
+    /// Adds a deadline. Timeouts aren't checked while no calls are pending, so this also clears any leftover
+    /// deadlines.
     fn add_deadline(&mut self, deadline: Mono, id: RequestId) {
         if self.count == 0 {
             self.deadlines.clear();
@@ -123,7 +126,7 @@ impl<Q> Waiting<Q> {
         self.count += 1;
     }
 
-    /// The write was appended to this node's own log.
+    /// Records that a write was appended to this node's own log.
     pub(crate) fn accepted(&mut self, id: RequestId, entry: EntryId) {
         if let Some(write) = self.writes.get_mut(&id) {
             write.place = Place::OwnLog;
@@ -131,14 +134,15 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// The write was sent to the leader.
+    /// Records that a write was forwarded to the leader.
     pub(crate) fn forwarded(&mut self, id: RequestId) {
         if let Some(write) = self.writes.get_mut(&id) {
             write.place = Place::Forwarded;
         }
     }
 
-    /// The call was refused.
+    /// Completes a call that Raft rejected. A forwarded write gets an unknown outcome, because a duplicate may be
+    /// in flight.
     pub(crate) fn refused<R: Clone>(&mut self, id: RequestId, refusal: Refusal, replies: &mut Replies<R>) {
         let why = Failed::from(refusal);
         self.transferred(id, Outcome::Failed(why), replies);
@@ -153,7 +157,7 @@ impl<Q> Waiting<Q> {
         self.settle(id, &outcome, replies);
     }
 
-    /// The outcome of a write that may have been executed.
+    /// Returns the outcome for a write that may or may not take effect.
     fn in_doubt<R>(&self, why: Unknown) -> Outcome<R> {
         if self.bugs.has(Bug::FailInDoubt) {
             return Outcome::Failed(Failed::LeaderChanged);
@@ -161,7 +165,7 @@ impl<Q> Waiting<Q> {
         Outcome::Unknown(why)
     }
 
-    /// Answers a write.
+    /// Completes all calls that are waiting for a write.
     pub(crate) fn settle<R: Clone>(&mut self, id: RequestId, outcome: &Outcome<R>, replies: &mut Replies<R>) {
         if let Some(write) = self.writes.remove(&id) {
             self.count -= write.calls.len();
@@ -169,8 +173,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// An entry was committed. If a write expected another entry at this index, it has failed: this node
-    /// proposed it once, for that index, and only one entry is ever committed there.
+    /// Handles a committed entry, and fails any pending write that had a different entry at the same index. The
+    /// write was only proposed at that index, so it can never be committed now.
     pub(crate) fn committed<R: Clone>(&mut self, entry: &Entry, replies: &mut Replies<R>) {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id
@@ -179,7 +183,7 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// The read can be answered once `index` is executed.
+    /// Records that a read can be served once `index` is applied.
     pub(crate) fn read_at(&mut self, id: RequestId, index: Index) {
         if let Some(read) = self.reads.get_mut(&id)
             && read.at.is_none()
@@ -189,7 +193,7 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Removes and returns the reads that can be answered now.
+    /// Removes and returns the reads whose read index has been applied.
     pub(crate) fn due(&mut self, applied: Index) -> Vec<(CallId, Option<Q>)> {
         let mut ready = Vec::new();
         while let Some((index, id)) = self.due.first().copied() {
@@ -202,8 +206,8 @@ impl<Q> Waiting<Q> {
         ready
     }
 
-    /// The leader changed, or is no longer known. Writes that were sent to it are in doubt, and reads that it
-    /// had not answered fail.
+    /// Handles a change or loss of the leader. Writes that were already proposed get an unknown outcome, and reads
+    /// that have no read index yet fail.
     pub(crate) fn leader_changed<R: Clone>(&mut self, replies: &mut Replies<R>) {
         let in_doubt_ids: Vec<RequestId> =
             self.writes.iter().filter(|(_, write)| write.place != Place::Unsent).map(|(id, _)| *id).collect();
@@ -211,25 +215,27 @@ impl<Q> Waiting<Q> {
             self.settle(id, &self.in_doubt(Unknown::LeaderChanged), replies);
         }
         self.placed.clear();
-        let unanswered: Vec<RequestId> =
+        let unconfirmed: Vec<RequestId> =
             self.reads.iter().filter(|(_, read)| read.at.is_none()).map(|(id, _)| *id).collect();
-        for id in unanswered {
+        for id in unconfirmed {
             replies
                 .extend(self.take_read(id).map(|read| (read.call, Outcome::Failed(Failed::LeaderChanged))));
         }
     }
 
-    /// Ends calls that have timed out.
+    /// Completes the calls that have timed out.
     pub(crate) fn expire<R: Clone>(&mut self, now: Mono, replies: &mut Replies<R>) {
         while let Some((deadline, id)) = self.deadlines.front().copied() {
-            let answered = !self.writes.contains_key(&id) && !self.reads.contains_key(&id);
-            if deadline > now && !answered {
+            // Discard the deadlines of completed calls too, so that the queue stays short.
+            let completed = !self.writes.contains_key(&id) && !self.reads.contains_key(&id);
+            if deadline > now && !completed {
                 break;
             }
             self.deadlines.pop_front();
             if let Some(read) = self.take_read(id) {
                 replies.push((read.call, Outcome::Failed(Failed::ReadTimeout)));
             }
+            // Check the write's own deadline, because the queued deadline may belong to an earlier attempt.
             let due = self.writes.get(&id).filter(|write| write.deadline <= now);
             let outcome = match due.map(|write| write.place) {
                 Some(Place::Unsent) => Outcome::Failed(Failed::NotSent),
@@ -240,7 +246,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// This node stops. All calls are answered; it is unknown whether writes have been executed.
+    /// Completes all calls because this node is stopping. Reads fail, and writes and transfers get an unknown
+    /// outcome.
     pub(crate) fn abandon<R: Clone>(&mut self, replies: &mut Replies<R>) {
         for id in self.writes.keys().copied().collect::<Vec<_>>() {
             self.settle(id, &Outcome::Unknown(Unknown::Halted), replies);
@@ -253,12 +260,12 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Whether a write is still waiting, and has not been sent.
+    /// True if a write is pending and hasn't been sent yet.
     pub(crate) fn is_unsent(&self, id: RequestId) -> bool {
         self.writes.get(&id).is_some_and(|write| write.place == Place::Unsent)
     }
 
-    /// The lowest number of a session's waiting writes: all earlier ones have been answered.
+    /// Returns the lowest sequence number among a session's pending writes. All earlier writes have completed.
     pub(crate) fn floor(&self, session: raft::SessionId) -> Option<u64> {
         let from = RequestId { session, seq: 0 };
         let to = RequestId { session, seq: u64::MAX };

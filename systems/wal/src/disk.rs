@@ -1,31 +1,32 @@
-//! The interface to the disk.
+//! The disk interface that the write-ahead log uses.
 //!
-//! Reading is immediate; changes are queued. Each change gets a [`Ticket`], and its result is reported later,
-//! because a disk can block for seconds, and a node that waits for it sends no heartbeats. How a report
-//! reaches the owner of the disk (a channel, a callback, the event queue of a simulator) depends on the
-//! implementation and is not part of this trait.
+//! Reads are synchronous, but changes are queued. A disk can block for seconds, and a node that waited for it would
+//! stop sending heartbeats. Each change therefore returns a [`Ticket`], and its result is reported later. The
+//! implementation decides how to deliver results, for example through a callback or a simulator's event queue.
 //!
-//! There are three implementations here: [`FolderDisk`](crate::FolderDisk) is a real folder;
-//! [`LossyDisk`](crate::LossyDisk) is a real folder that loses unsynced changes when its process ends;
-//! [`MemoryDisk`](crate::MemoryDisk) loses them when a test cuts its power.
+//! This crate has three implementations:
+//! - [`FolderDisk`](crate::FolderDisk) uses a real directory.
+//! - [`LossyDisk`](crate::LossyDisk) uses a real directory, but loses unsynced changes when the process exits.
+//! - [`MemoryDisk`](crate::MemoryDisk) keeps files in memory, and loses unsynced changes in a simulated power
+//!   failure.
 
 use std::io;
 
 use bytes::Bytes;
 
-/// Identifies a queued change. Tickets increase, and are unique for one disk value.
+/// Identifies a queued change. Each disk issues its tickets in increasing order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
 
-/// An open file of one disk.
+/// A handle to an open file. It is only valid for the disk that opened the file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FileId(pub u64);
 
-/// The end of the name of a draft: a file that nothing depends on yet. If a draft cannot be written or
-/// synced, it is given up, and the disk continues to work. After any other failure it does not.
+/// The filename suffix of a *draft*, a temporary file that nothing depends on yet. If writing or syncing a draft
+/// fails, the draft is abandoned and the disk remains usable. Any other failure is fatal.
 pub const DRAFT: &str = ".part";
 
-/// A change as a value, for disks that keep a queue of them.
+/// A request to change the disk, in a form that can be queued.
 #[derive(Clone, Debug)]
 pub enum Change {
     /// Changes the content of a file.
@@ -40,7 +41,7 @@ pub enum Change {
     SyncDir,
 }
 
-/// A change of a file's content.
+/// A change to a file's contents.
 #[derive(Clone, Debug)]
 pub enum Edit {
     /// See [`Disk::write_at`].
@@ -49,26 +50,25 @@ pub enum Edit {
     SetLen(u64),
 }
 
-/// One data folder. All paths are names of files in it.
+/// A data directory. All paths are names of files directly in that directory.
 ///
-/// A disk has either [`request`](Disk::request) or the six methods below it: each is by default made of the
-/// other.
+/// An implementation must provide either [`request`](Disk::request), or the six methods from `write_at` to
+/// `sync_dir`. Their default implementations call each other.
 pub trait Disk {
-    /// The names of the files in the folder, sorted.
+    /// Returns the names of the files in the directory, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Opens a file for reading and writing, and creates an empty one if it does not exist. A new file may be
-    /// lost in a crash, with all its data, until [`sync_dir`](Disk::sync_dir) is done.
+    /// Opens a file for reading and writing, and creates it if it doesn't exist. Until [`sync_dir`](Disk::sync_dir)
+    /// completes, a crash may lose a new file and all of its data.
     fn open(&mut self, path: &str) -> io::Result<FileId>;
 
-    /// Closes a file. Its queued changes are still made.
+    /// Closes a file. Any changes that are already queued are still executed.
     fn close(&mut self, file: FileId);
 
-    /// The length of the file, without queued changes.
+    /// Returns the length of the file, ignoring queued changes.
     fn len(&self, file: FileId) -> io::Result<u64>;
 
-    /// Reads up to `length` bytes from `offset`; fewer at the end of the file. Queued changes are not
-    /// visible.
+    /// Reads `length` bytes at `offset`, or fewer if the file ends first. Queued changes aren't visible.
     fn read_at(&self, file: FileId, offset: u64, length: usize) -> io::Result<Vec<u8>>;
 
     /// Queues a change.
@@ -83,13 +83,13 @@ pub trait Disk {
         }
     }
 
-    /// Queues changes whose results are only of use together, such as a write and its sync. A disk may delay
-    /// their reports until the last one is done.
+    /// Queues a batch of related changes, such as a write and its sync. The disk may hold back their results until
+    /// the whole batch has completed.
     fn request_all(&mut self, changes: Vec<Change>) -> Vec<Ticket> {
         changes.into_iter().map(|change| self.request(change)).collect()
     }
 
-    /// Writes, and extends the file if necessary.
+    /// Writes `bytes` at `offset`, and extends the file if necessary.
     fn write_at(&mut self, file: FileId, offset: u64, bytes: Bytes) -> Ticket {
         self.request(Change::Edit(file, Edit::Write(offset, bytes)))
     }
@@ -99,13 +99,13 @@ pub trait Disk {
         self.request(Change::Edit(file, Edit::SetLen(length)))
     }
 
-    /// Makes all earlier changes of this file durable. If it fails, it is unknown which of them are, and
-    /// repeating it would not tell: the owner of the disk has to stop.
+    /// Makes all earlier changes to this file durable. If the sync fails, the caller must stop. There is no way to
+    /// tell which changes reached the disk, even if a retry succeeds.
     fn sync(&mut self, file: FileId) -> Ticket {
         self.request(Change::Sync(file))
     }
 
-    /// Renames a file, and replaces an existing one.
+    /// Renames a file, replacing the destination if it exists.
     fn rename(&mut self, from: &str, to: &str) -> Ticket {
         self.request(Change::Rename(from.to_owned(), to.to_owned()))
     }
@@ -120,15 +120,16 @@ pub trait Disk {
         self.request(Change::SyncDir)
     }
 
-    /// Blocks until this change and all earlier ones are done. For starting and stopping, when there is
-    /// nothing else to do. The result may be reported in the usual way as well.
+    /// Blocks until this change and all earlier changes have completed. This is meant for startup and shutdown,
+    /// when there is no other work to do. The result may also be reported in the usual way.
     ///
     /// # Errors
-    /// The change failed. The result of a change to a draft is available until the next draft is opened.
+    /// Returns an error if the change failed. The result of a change to a draft is only kept until the next draft
+    /// is opened.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 }
 
-/// Any disk. What is generic over disks is then compiled once, not for each kind of disk.
+/// Allows a boxed trait object to be used as a disk, so that generic code is compiled once for all kinds of disk.
 impl<D: Disk + ?Sized> Disk for Box<D> {
     fn list(&self) -> io::Result<Vec<String>> {
         (**self).list()

@@ -1,12 +1,12 @@
-//! A real folder, with one thread that makes the changes and a lock against other processes.
+//! A disk that is backed by a real directory. A lock file keeps other processes from using the same directory.
 //!
-//! The thread executes all changes in the order in which they were requested. That is sufficient: at most one
-//! group is under way, so the queue stays short without a bound of its own.
+//! A background thread executes the changes in the order in which they were requested. Its queue needs no limit,
+//! because the log has at most one group of writes in flight.
 //!
-//! After the first change that fails, all later ones fail in the same way without being tried. In particular,
-//! a failed sync must not be repeated: the kernel has marked the pages that it could not write as clean, so a
-//! second sync would succeed although the data is lost. Only drafts may fail alone, because nothing depends
-//! on them, and they are written again from the beginning.
+//! Once a change fails, all later changes fail with the same error without being attempted. In particular, a failed
+//! sync must not be retried. The kernel marks the pages that it couldn't write as clean, so a second sync would
+//! succeed even though the data is lost. Failures of drafts are the exception, because nothing depends on a draft
+//! and it can be rewritten from scratch.
 
 // The only file in this crate, besides `lossy.rs`, that does real I/O.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a real disk")]
@@ -28,26 +28,26 @@ use crate::failures::Failures;
 use crate::hardware::Hardware;
 use crate::histogram::Histogram;
 
-/// The file whose lock shows that the folder is in use.
+/// The name of the file that is locked while the directory is in use.
 const LOCK: &str = "lock";
 
-/// Why a folder cannot be used.
+/// An error from opening a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// Another process, or another part of this one, uses it.
+    /// The directory is locked by another process, or by another disk in this process.
     #[error("the data directory {} is in use by another process", .0.display())]
     InUse(PathBuf),
-    /// The system refuses access.
+    /// The operating system returned an error.
     #[error("the data directory {}: {error}", folder.display())]
     Io {
-        /// The folder.
+        /// The data directory.
         folder: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         error: io::Error,
     },
 }
 
-/// A folder of the file system, locked as long as this value exists.
+/// A disk that stores its files in a directory. The directory stays locked until the disk is dropped.
 pub struct FolderDisk {
     folder: PathBuf,
     files: BTreeMap<FileId, (Arc<File>, bool)>,
@@ -64,11 +64,11 @@ pub struct FolderDisk {
 struct Queued {
     ticket: Ticket,
     job: Job,
-    /// Whether it changes a draft.
+    /// True if the job changes a draft.
     draft: bool,
 }
 
-/// A [`Change`] with the files and paths that it is about.
+/// A [`Change`] whose file IDs and names have been resolved to open files and full paths.
 enum Job {
     Edit(Arc<File>, Edit),
     Sync(Arc<File>),
@@ -78,7 +78,8 @@ enum Job {
 }
 
 impl Job {
-    /// The kernel keeps the data of a failed sync, so nothing is lost when the process ends.
+    /// Classifies the job for fault injection. An injected sync failure puts no bytes at risk, because the kernel
+    /// still has the written data after the process exits.
     fn request(&self) -> Request {
         match self {
             Job::Edit(_, Edit::Write(..)) => Request::Write,
@@ -88,7 +89,7 @@ impl Job {
     }
 }
 
-/// The number and total duration of syncs, which say most about the speed of a disk.
+/// Statistics on sync latency, which is the main measure of a disk's speed for a write-ahead log.
 #[derive(Debug, Default)]
 pub struct SyncTimes {
     histogram: Histogram,
@@ -100,12 +101,12 @@ impl SyncTimes {
         self.histogram.buckets().map(|(_, count)| count).sum()
     }
 
-    /// Their total duration.
+    /// The total time spent in syncs.
     pub fn total(&self) -> Duration {
         self.histogram.total()
     }
 
-    /// Their durations.
+    /// A histogram of the sync durations.
     pub fn histogram(&self) -> &Histogram {
         &self.histogram
     }
@@ -115,7 +116,7 @@ impl SyncTimes {
     }
 }
 
-/// The progress of the thread, for callers that wait.
+/// The state that the worker thread shares with callers that wait for a change.
 #[derive(Default)]
 struct Progress {
     syncs: Arc<SyncTimes>,
@@ -127,7 +128,7 @@ struct Progress {
 struct State {
     done: Option<Ticket>,
     failures: Failures,
-    /// Whether a caller waits. A notification is a system call even if none does.
+    /// True if a caller is waiting. The worker skips the notification otherwise, which saves a system call.
     is_awaited: bool,
 }
 
@@ -138,8 +139,8 @@ impl Progress {
 }
 
 impl FolderDisk {
-    /// Locks the folder, and creates it if it does not exist. The disk's thread calls `report` for each
-    /// change that has succeeded or failed, in order.
+    /// Locks the directory, and creates it first if necessary. The worker thread calls `report` with the result of
+    /// each change, in order.
     pub fn open(
         folder: impl Into<PathBuf>,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
@@ -147,8 +148,8 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::default(), report)
     }
 
-    /// Like [`open`](FolderDisk::open), with a longer duration for each sync: for measurements on machines
-    /// whose disk is faster than usual.
+    /// Opens the directory like [`open`](FolderDisk::open), but adds a delay to each sync. This is useful for
+    /// benchmarks on machines with unusually fast disks.
     pub fn open_slow(
         folder: impl Into<PathBuf>,
         sync_delay: Duration,
@@ -157,23 +158,26 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::slower(sync_delay), report)
     }
 
-    /// Like [`open`](FolderDisk::open), on a disk that is made slower or less reliable.
+    /// Opens the directory like [`open`](FolderDisk::open), with the delays and faults that `hardware` injects.
     pub fn open_on(
         folder: impl Into<PathBuf>,
         hardware: Hardware,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
     ) -> Result<FolderDisk, FolderError> {
         let folder = folder.into();
+        // Take the lock first, because two processes that write to the same log would corrupt it.
         let lock = lock(&folder).map_err(|error| match error {
             TryLockError::WouldBlock => FolderError::InUse(folder.clone()),
             TryLockError::Error(error) => FolderError::Io { folder: folder.clone(), error },
         })?;
+        // Execute the changes on a separate thread, so that a slow sync can't block the caller.
         let (queue, jobs) = channel();
         let progress = Arc::new(Progress::default());
-        let (seen, below) = (Arc::clone(&progress), hardware.clone());
+        let worker_progress = Arc::clone(&progress);
+        let worker_hardware = hardware.clone();
         let worker = std::thread::Builder::new()
             .name("disk".into())
-            .spawn(move || work(&jobs, &seen, &below, report))
+            .spawn(move || work(&jobs, &worker_progress, &worker_hardware, report))
             .map_err(|error| FolderError::Io { folder: folder.clone(), error })?;
         Ok(FolderDisk {
             folder,
@@ -188,12 +192,12 @@ impl FolderDisk {
         })
     }
 
-    /// The durations of this disk's syncs. They are updated as long as the disk exists.
+    /// Returns this disk's sync statistics, which keep updating for as long as the disk exists.
     pub fn sync_times(&self) -> Arc<SyncTimes> {
         Arc::clone(&self.progress.syncs)
     }
 
-    /// The job that makes a change, with the next ticket.
+    /// Converts a change to a job, and assigns it the next ticket.
     fn job_for(&mut self, change: Change) -> Queued {
         let (job, draft) = match change {
             Change::Edit(file, edit) => {
@@ -212,16 +216,16 @@ impl FolderDisk {
         Queued { ticket: Ticket(self.next_ticket), job, draft }
     }
 
-    /// The file, and whether it was a draft when it was opened.
+    /// Returns the open file, and a flag that is true if the file was opened as a draft.
     fn file(&self, file: FileId) -> (Arc<File>, bool) {
         self.files.get(&file).cloned().expect("a file is used only while it is open")
     }
 }
 
 fn lock(folder: &Path) -> Result<File, TryLockError> {
-    // The file is created after the folder, and never removed.
+    // The lock file is never removed, so if it exists, the directory has already been created and synced.
     if !folder.join(LOCK).exists() {
-        create(folder, &mut sync_folder).map_err(TryLockError::Error)?;
+        create(folder, &mut sync_directory).map_err(TryLockError::Error)?;
     }
     let lock = OpenOptions::new()
         .create(true)
@@ -233,24 +237,26 @@ fn lock(folder: &Path) -> Result<File, TryLockError> {
     Ok(lock)
 }
 
-/// Creates a folder if it does not exist, and those above it. Then it syncs the one above: otherwise a power failure could
-/// remove the folder with all that was synced in it. An existing folder can be that of a process which ended before the
-/// sync.
+/// Creates a directory and any missing ancestors, and then syncs its parent. Without that sync, a power failure
+/// could remove the directory and all synced files in it.
+///
+/// The parent is synced even if the directory exists, because an earlier process may have crashed before the sync.
 fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     let Some(above) = folder.parent() else { return Ok(()) };
     let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
     if !folder.is_dir() {
         create(above, sync)?;
         match std::fs::create_dir(folder) {
-            Err(_) if folder.is_dir() => {} // another process was faster
+            Err(_) if folder.is_dir() => {} // Another process created it first.
             created => created?,
         }
     }
     sync(above)
 }
 
-/// Syncs the names in a folder. One that this user may not read, or that is on no disk, stays as it is.
-fn sync_folder(folder: &Path) -> io::Result<()> {
+/// Syncs a directory's entries. Does nothing if this user can't read the directory, or if its file system doesn't
+/// support syncing.
+fn sync_directory(folder: &Path) -> io::Result<()> {
     match File::open(folder).and_then(|folder| folder.sync_all()) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
@@ -261,7 +267,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Executes batches of jobs. Each report wakes the owner of the disk, so those of a batch are made together.
+/// Runs the worker thread. Reporting a result wakes the disk's owner, so a batch's results are reported together.
 fn work(
     batches: &Receiver<Vec<Queued>>,
     progress: &Progress,
@@ -277,7 +283,7 @@ fn work(
     }
 }
 
-/// Executes a job unless an earlier failure forbids it, and records the result.
+/// Executes a job and records its result. After a fatal error, the job fails without being attempted.
 fn run(Queued { ticket, job, draft }: Queued, progress: &Progress, hardware: &Hardware) -> io::Result<()> {
     let may_try = progress.state().failures.check();
     let result = may_try.and_then(|()| match job {
@@ -311,8 +317,8 @@ fn execute(job: Job, hardware: &Hardware, draft: bool) -> io::Result<()> {
     }
 }
 
-/// Removes a file. Its space is freed when it is no longer open. For a large file that takes long, so another
-/// thread closes it.
+/// Removes a file. Freeing a large file's space is slow, and happens when its last handle is closed. This function
+/// therefore keeps the file open, and closes it on another thread.
 fn remove(path: &Path) -> io::Result<()> {
     let file = File::open(path);
     std::fs::remove_file(path)?;
@@ -394,12 +400,12 @@ impl Disk for FolderDisk {
 }
 
 impl Drop for FolderDisk {
-    /// Executes the changes that were requested, then releases the lock.
+    /// Waits for the queued changes to finish, and then releases the lock.
     fn drop(&mut self) {
         self.queue = None;
         self.hardware.give_up();
         if let Some(worker) = self.worker.take() {
-            // A panic of the callback has already been printed.
+            // If the callback panicked, the panic message has already been printed.
             let _ = worker.join();
         }
     }

@@ -1,29 +1,29 @@
-//! A write-ahead log with snapshots that survives crashes, and the interface to the disk.
+//! A crash-safe write-ahead log with snapshots, and the disk interface that it uses.
 //!
 //! # The problem
-//! A node may acknowledge an entry only if the entry would survive a power failure in the next instant. Disks
-//! make that hard. Data that was written but not synced may be kept, lost, or kept in part, in any order. A
-//! sync that failed may succeed when it is repeated although the data is lost (the kernel drops pages that it
-//! could not write), so a failed sync is final here. And stored bits may change.
+//! A node may only acknowledge an entry once that entry would survive a power failure. Disks make this hard. After
+//! a crash, any part of the unsynced data may be missing, regardless of the order of the writes. Stored data can
+//! also be corrupted. Finally, retrying a failed sync can succeed even though the kernel has dropped the data, so
+//! this crate treats a failed sync as fatal.
 //!
-//! # The idea
-//! Entries are appended as records to *segments*. All requests that arrive while a sync is under way form the
-//! next [`Group`]: one write, one sync ([`Wal::append`], [`Wal::completed`]). At most one group is unsynced
-//! at any time. So after a crash, damage that has nothing of a *later* group behind it can only be in the
-//! group that was not acknowledged yet: it is **torn**, and is cut off. Any other damage is in data that was
-//! synced and acknowledged: it is **corrupt**, and a node that has lost acknowledged entries must not vote as
-//! if it had them. [`recovery`] tells the two cases apart.
+//! # The approach
+//! Entries are appended as records to *segment* files. All requests that arrive during a sync form the next
+//! [`Group`], which takes one write and one sync ([`Wal::append`], [`Wal::completed`]). At most one group is
+//! unsynced at any time. This lets [`recovery`] distinguish two kinds of damage after a crash:
 //!
-//! The term and the vote are in a small file of their own ([`hard`]), together with a *mark*: the position up
-//! to which the log was synced. It reveals damage to the last group, which has nothing behind it.
+//! - A **torn** write affects only the last group, which was never synced or acknowledged. It is safe to truncate.
+//! - Damage that is followed by a *later* group is **corruption** of synced data. The node may have acknowledged
+//!   those entries, so it must not vote as if it had never had them.
 //!
-//! The log does not grow for ever. Entries that a [`snapshot`] covers are not needed: segments that end
-//! before it are removed ([`Wal::forget`]), and when a node has fetched a snapshot, its log starts over after
-//! it.
+//! The term and vote are stored in a separate small file ([`hard`]). That file also has a *mark*, which records how
+//! far the log has been synced. The mark reveals corruption in the last group, which no later group could reveal.
 //!
-//! # Left out
-//! A leader could repair the corrupt log of a voter. Instead, such a log refuses to open
-//! ([`OpenError::Corrupt`]) and is not changed; the node can be replaced by a new member.
+//! Segments are deleted once a [`snapshot`] covers all of their entries ([`Wal::forget`]). When a node fetches a
+//! snapshot from a peer, it starts a new log after that snapshot.
+//!
+//! # Out of scope
+//! In principle, a leader could repair a voter's corrupt log. This crate instead leaves the log unchanged and
+//! returns [`OpenError::Corrupt`]. The node can then be replaced with a new member.
 #![forbid(unsafe_code)]
 
 pub mod attachment;

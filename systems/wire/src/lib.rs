@@ -1,15 +1,15 @@
-//! Every .proto and what is generated from it; nothing else.
+//! The project's `.proto` files and the Rust code that is generated from them.
 //!
-//! The generated code is in git, so that an ordinary build needs no compiler for .proto files, no
-//! build script, and none of the crates that such a script would bring. After a change to a .proto:
+//! The generated code is checked in, so a normal build needs no protobuf compiler, build script or build
+//! dependencies. After changing a `.proto` file, regenerate the code:
 //!
 //! ```text
 //! cargo run --manifest-path systems/wire/xtask/Cargo.toml             # writes src/generated anew
 //! cargo run --manifest-path systems/wire/xtask/Cargo.toml -- --check  # says which file is out of date
 //! ```
 //!
-//! Every `bytes` field is a [`bytes::Bytes`], a slice of the message that arrived: a value travels
-//! from the socket into the store without being copied on the way.
+//! Every `bytes` field is a [`bytes::Bytes`] that points into the received message. A value can therefore get from
+//! the receive buffer to the store without being copied.
 #![forbid(unsafe_code)]
 
 pub mod schema;
