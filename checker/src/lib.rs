@@ -1,23 +1,24 @@
-//! Checks recorded histories: are they linearizable with respect to a data type?
+//! Checks whether a recorded history is linearizable with respect to a data type.
 //!
-//! A checker sees only the history, that is what clients asked and were answered: no cluster, no log, no code
-//! of the system. [`Verdict::Valid`] comes with an order of the ops that explains every answer,
-//! [`Verdict::Invalid`] with the ops that contradict each other, [`Verdict::Unknown`] with the budget that
-//! ran out.
+//! A checker sees only the clients' requests and responses. It knows nothing about the system's code or internal
+//! state. Every verdict comes with evidence. [`Verdict::Valid`] has an order of the ops that explains every
+//! response, [`Verdict::Invalid`] has the ops that contradict each other, and [`Verdict::Unknown`] says which
+//! budget ran out.
 //!
-//! Here:
-//! - [`interface`](Model): what a data type defines (its *model*), and the trait of all checkers.
-//! - `models`: the data types [`register`], [`mutex`], [`kv`], [`log`], [`set`], [`counter`], [`bank`],
-//!   [`unique_ids`]; and [`async_set`], [`cached`], [`events`], [`projection`] and [`watch`], which have checkers of their own and
-//!   no model.
-//! - `span`: ops as intervals, and what each outcome (`ok`, `fail`, `info`) means for a checker.
-//! - `linearizable`: the checker for everything that has a model.
-//! - `engine`: how an order is found. `rules` decide without a search where a data type allows it, and prechecks find
-//!   simple contradictions; `frontier` is the general search, `wgl` the plain one that the others are tested against.
-//! - `evidence`: verifying orders, reducing contradictions to few ops, and naming, describing and drawing them.
-//! - `testing`: generated histories, brute force, and deliberate bugs of the checkers.
+//! The main modules are:
+//! - [`interface`](Model): the traits for checkers and for *models*, which specify how a data type behaves.
+//! - `models`: the data types [`register`], [`mutex`], [`kv`], [`log`], [`set`], [`counter`], [`bank`] and
+//!   [`unique_ids`]. The modules [`async_set`], [`cached`], [`events`], [`projection`] and [`watch`] have dedicated
+//!   checkers instead of models.
+//! - `span`: ops as time intervals, and the meaning of each outcome (`ok`, `fail`, `info`) for a checker.
+//! - `linearizable`: the checker for any data type that has a model.
+//! - `engine`: the algorithms that find an order. Prechecks catch simple contradictions, and `rules` avoids a
+//!   search for the data types that allow it. `frontier` is the general search, and `wgl` is a simple reference for
+//!   testing it.
+//! - `evidence`: verifies orders, reduces a contradiction to a few ops, and describes and renders the result.
+//! - `testing`: history generators, a brute-force checker, and deliberate checker bugs.
 //!
-//! Not here: reading history files (crate `history`) and generating load (crate `workload`).
+//! The `history` crate reads history files, and the `workload` crate generates load.
 #![forbid(unsafe_code)]
 
 mod assessment;

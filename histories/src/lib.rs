@@ -1,7 +1,8 @@
-//! Histories: what clients asked of a system, what they were answered, and the faults meanwhile.
+//! Reads and writes histories. A history records the clients' requests and responses, and the faults injected
+//! during a run.
 //!
-//! A history is the only evidence behind a verdict, so it must be readable without tools: one JSON object per
-//! line.
+//! Every verdict is based on a history, so people must be able to read it without special tools. The format has one
+//! JSON object per line:
 //!
 //! ```text
 //! {"index":0,"time":1023045,"process":2,"type":"invoke","f":"write","key":"x","value":3,"node":"n2"}
@@ -11,19 +12,21 @@
 //! {"index":4,"time":6023049,"process":2,"type":"info","f":"write","key":"x","value":3,"error":"no answer within 5s","node":"n2"}
 //! ```
 //!
-//! Terms and names are Jepsen's. An op ends with `ok` (it happened), `fail` (it certainly did not happen) or
-//! `info` (unknown: it stays open to the end of the history). [`Writer`] and [`Reader`] enforce the same
-//! rules ([`Breach`]). [`History`] pairs each op with its end and is the input of checkers.
+//! The terminology comes from Jepsen. An op ends with `ok` (it happened), `fail` (it definitely didn't happen) or
+//! `info` (the outcome is unknown, so the op stays open until the end of the history). [`Writer`] and [`Reader`]
+//! enforce the same well-formedness rules (see [`Breach`]). [`History`] pairs each invocation with its completion,
+//! and is the input to the checkers.
 //!
-//! Workloads define their ops through [`Operation`]. This crate has three more: [`MutexOp`], [`Txn`], and
-//! [`Plain`], which accepts any op.
+//! Workloads define their ops by implementing [`Operation`]. This crate provides three implementations:
+//! [`MutexOp`], [`Txn`], and [`Plain`], which accepts any op.
 //!
-//! Histories of other tools are read, too: [`Format`] is how they are written, [`Reading`] how ambiguous
-//! lines are interpreted. Some files of transactions have no real time: see [`Untimed`]. [`Writer::edn`] and
-//! [`write_porcupine`] export histories.
+//! This crate also reads histories from other tools. [`Format`] selects the file format, and [`Reading`] controls
+//! how ambiguous lines are interpreted. See [`Untimed`] for transaction histories without timestamps.
+//! [`Writer::edn`] and [`write_porcupine`] export histories.
 //!
-//! Not here: Jepsen's binary files (`test.jepsen`), which hold the same ops as the `history.edn` beside them;
-//! and reading back the JSON written for Porcupine, which lacks the errors and the nemesis.
+//! Two formats can't be read. Jepsen's binary `test.jepsen` files aren't supported, but the accompanying
+//! `history.edn` has the same ops. The JSON export for Porcupine is write-only, because it omits errors and nemesis
+//! events.
 #![forbid(unsafe_code)]
 
 mod ahead;

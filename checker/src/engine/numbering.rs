@@ -1,10 +1,12 @@
-//! The ops and the states of a data type as numbers.
+//! Interns a data type's ops and states as integer IDs.
 //!
-//! A search compares and counts ops and states, and asks the data type only what an op does to a state. So it
-//! knows both by numbers, and is compiled once for all data types.
+//! A linearizability search only needs to compare ops and states, and to ask the model how an op changes a state.
+//! It can therefore work on IDs alone. This makes comparisons cheap, and lets the search be compiled once instead
+//! of once per data type.
 //!
-//! Histories repeat the same ops. Ops with the same arguments and the same answer form one *class*, unless
-//! time counts.
+//! Histories tend to repeat the same ops. Ops with equal arguments and equal results form a *class* and share an
+//! ID. For example, all reads of a register that returned 3 are in one class. If the model depends on time, each op
+//! gets its own class.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
@@ -18,44 +20,46 @@ use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::interface::{Interval, Model, RetOf};
 use crate::span::Span;
 
-/// The number of a state.
+/// The ID of an interned state.
 pub(crate) type StateId = u32;
-/// The number of a class.
+/// The ID of a class of equivalent ops.
 pub(crate) type ClassId = u32;
-/// The states that a class may leave. Mostly one.
+/// The states that an op can lead to. There is usually just one.
 pub(crate) type Next = SmallVec<[StateId; 1]>;
 
-/// An op as a search knows it.
+/// The search's view of an op, which is independent of the data type.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Op {
     pub class: ClassId,
     pub is_open: bool,
-    /// Whether it leaves every state as it is.
+    /// True if the op never changes the state.
     pub only_looks: bool,
 }
 
-/// The states that one search has reached. The first ones are those in which the history may begin.
+/// The states that one search has reached. The history's initial states have the lowest IDs.
 pub(crate) trait States {
-    /// The states that an op of this class may leave; none if it cannot have given its answer.
+    /// Returns the states that an op of this class can lead to from `state`. The list is empty if the op couldn't
+    /// have returned its result in that state.
     fn after(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop>;
 
-    /// How many states and classes are known.
+    /// Returns the number of interned states and the number of classes.
     fn known(&self) -> (usize, usize);
 
-    /// Forgets all others. The place in the list, which must be sorted, becomes the number.
+    /// Discards all states and classes except the given IDs, which must be sorted. Each remaining item is
+    /// renumbered to its position in the list.
     fn retain(&mut self, states: &[StateId], classes: &[ClassId]);
 
-    /// Keeps these states as evidence, beyond the end of the search, and no others.
+    /// Saves these states as evidence that outlives the search, replacing any states that were saved earlier.
     fn report(&self, states: &[StateId]);
 }
 
-/// A data type, as a search knows it.
+/// The search's view of a data type, which hides the model's concrete types.
 pub(crate) trait DataType {
-    /// The states for a new search.
+    /// Creates the state table for a new search.
     fn begin<'m>(&'m self, meter: &'m Meter) -> Result<Box<dyn States + 'm>, Stop>;
 }
 
-/// The classes of a data type's ops.
+/// Assigns class IDs to a data type's ops.
 pub(crate) struct Numbering<'a, M: Model> {
     model: &'a M,
     /// The states in which a search may begin.
@@ -64,7 +68,7 @@ pub(crate) struct Numbering<'a, M: Model> {
     reported: RefCell<Vec<M::State>>,
 }
 
-/// The ops of a class.
+/// The op, result and time interval that represent a class.
 struct Class<M: Model> {
     op: M::Op,
     ret: Option<RetOf<M>>,
@@ -77,11 +81,12 @@ impl<'a, M: Model> Numbering<'a, M> {
         Rc::new(Numbering { model, initial, classes, reported: RefCell::default() })
     }
 
+    /// Interns the op of a span, and creates a new class for it if necessary.
     pub(crate) fn op(&self, span: &Span<'_, M::Op>) -> Result<Op, Stop> {
         let (op, ret) = (&span.attempt.op, span.ret());
         let mut classes = self.classes.borrow_mut();
         let same = |class: &Class<M>| !M::TIMED && class.op == *op && class.ret.as_ref() == ret;
-        // If time counts, each op is a class of its own, and equal hashes would only make the table slow.
+        // In a timed model, each op has its own class. Hash the new ID instead, so that equal ops don't collide.
         let hash = if M::TIMED { hash_of(&classes.all.len()) } else { hash_of(&(op, ret)) };
         let class = if let Some(known) = classes.find(hash, same) {
             known
@@ -104,7 +109,7 @@ impl<M: Model> DataType for Rc<Numbering<'_, M>> {
     }
 }
 
-/// The states of one search.
+/// The interned states of one search.
 pub(crate) struct Reached<'m, 'a, M: Model> {
     numbering: Rc<Numbering<'a, M>>,
     states: Numbers<'m, M::State>,
@@ -166,16 +171,17 @@ impl<M: Model> States for Reached<'_, '_, M> {
     }
 }
 
-/// Items and their numbers.
+/// An interning table, which assigns consecutive IDs to items.
 struct Numbers<'m, T> {
-    /// By number, with their hashes.
+    /// The items and their hashes, indexed by ID.
     all: Vec<(u64, T)>,
     table: HashTable<u32>,
     reserved: Reserved<'m>,
 }
 
 impl<'m, T> Numbers<'m, T> {
-    /// About how many bytes an item takes, without its heap: twice itself, and its share of the table.
+    /// The estimated size of an item in bytes, excluding its heap allocations. This allows for spare capacity in
+    /// the vector and for the item's slot in the hash table.
     const BYTES: usize = 2 * size_of::<(u64, T)>() + 8;
 
     fn new(meter: &'m Meter) -> Numbers<'m, T> {
@@ -186,10 +192,10 @@ impl<'m, T> Numbers<'m, T> {
         self.table.find(hash, |&known| same(&self.all[known as usize].1)).copied()
     }
 
-    /// Adds a new item, which holds `heap` bytes.
+    /// Adds a new item that owns `heap` bytes of heap memory, and returns its ID.
     fn add(&mut self, hash: u64, item: T, heap: usize) -> Result<u32, Stop> {
         self.reserved.charge(Self::BYTES + heap)?;
-        let number = u32::try_from(self.all.len()).ok().filter(|&number| number < MOST);
+        let number = u32::try_from(self.all.len()).ok().filter(|&number| number < ID_LIMIT);
         let number = number.ok_or_else(Stop::out_of_memory)?;
         self.all.push((hash, item));
         self.table.insert_unique(hash, number, |&known| self.all[known as usize].0);
@@ -211,8 +217,8 @@ impl<'m, T> Numbers<'m, T> {
     }
 }
 
-/// Greater numbers have other meanings in tables of transitions.
-const MOST: u32 = 1 << 31;
+/// The exclusive upper bound on IDs. Transition tables reserve the higher values for other purposes.
+const ID_LIMIT: u32 = 1 << 31;
 
 fn hash_of(item: &impl Hash) -> u64 {
     FxBuildHasher.hash_one(item)

@@ -1,23 +1,25 @@
-//! The short account of a problem that terminal summaries and HTML reports start with.
+//! The short description of a problem that appears at the start of terminal summaries and HTML reports.
 
 use serde::{Deserialize, Serialize};
 
-/// A problem, explained so that a reader can say in ten seconds what went wrong, where, and under which fault.
+/// A summary of a problem that tells the reader at a glance what went wrong, where, and under which fault.
 ///
-/// The code that detects a problem writes its synopsis, because only that code has the data. All fields are plain text,
-/// and may contain strings from the system under test.
+/// The code that detects a problem writes its synopsis, because only that code has the data. All fields are plain
+/// text, and may contain strings from the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Synopsis {
     /// A few words that name the problem, such as `stale read of k0`.
     pub headline: String,
-    /// Complete sentences: first what was observed, then the faults and leader changes around it.
+    /// Complete sentences that describe the observed behavior, followed by the faults and leader changes around
+    /// that time.
     pub sentences: Vec<String>,
-    /// Preformatted lines, such as a timeline of operations or a stack trace. Lines may be cut from the end.
+    /// Preformatted lines, such as a timeline of operations or a stack trace. The last lines may be omitted when
+    /// displayed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub figure: String,
-    /// What the user should change or try next.
+    /// A suggestion for what the user should change or try next.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
@@ -28,7 +30,8 @@ impl Synopsis {
         Synopsis { headline: headline.into(), ..Synopsis::default() }
     }
 
-    /// Adds a message as a sentence: with a period, and with a capital letter unless it starts with a name such as `n1`.
+    /// Adds a message as a sentence, with a final period. The first word is capitalized if it is a common English
+    /// word, so that a name such as `n1` keeps its case.
     pub fn add_sentence(&mut self, message: &str) {
         if !message.is_empty() {
             self.sentences.push(as_sentence(message));

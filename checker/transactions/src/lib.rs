@@ -1,22 +1,25 @@
-//! Checks which isolation level transactions had, from what clients asked and were answered.
+//! Checks whether a history of transactions satisfies an isolation level.
 //!
-//! The definitions are those of Adya, Liskov and O'Neil (2000). Reads show which writes came before which, so each
-//! transaction must come before some others: because both wrote a key, because one read what the other wrote, or because
-//! it read what the other replaced. A cycle of such edges is an *anomaly*, and its kind says which level is refuted. So
-//! far, this is the method of Elle (Kingsbury and Alvaro, 2020).
+//! The definitions come from Adya, Liskov and O'Neil (2000). The values that clients read reveal dependencies
+//! between transactions. T1 must precede T2 if T2 overwrote T1's write, read T1's write, or overwrote a value that
+//! T1 read. A cycle of these dependencies is an *anomaly*, and its edge types determine which levels it violates.
+//! This part follows Elle (Kingsbury and Alvaro, 2020).
 //!
-//! The absence of a cycle proves nothing, since reads of registers show only a part of the order of writes. *Valid* needs
-//! a witness: an order of the transactions that explains every read. A search finds one, or proves that there is none.
+//! Finding no cycle doesn't prove that a history is valid, because register reads only reveal part of the write
+//! order. A *valid* verdict needs a witness: an order of the transactions that explains every read. A search either
+//! finds such an order or proves that none exists.
 //!
-//! Here, in the order in which `check` uses them:
-//! - `greedy`: tries to find a witness for lists at once, which is fast and needs little memory. It works on `packed`.
-//! - `inferred`, with `lists`, `registers` and `time`: the edges that the history shows, and reads that nothing explains.
-//! - `graph` and `cycles`: the cycles among these edges.
-//! - `search`: decides what is left. `uncommitted` does so for the weakest level, and `decide` chooses the searches.
-//! - `replay`: verifies a witness. `explain`: puts an anomaly into a sentence.
-//! - `durability`: commits that are missing at the end, whatever the level.
+//! `check` uses the modules in this order:
+//! - `greedy` tries to build a witness for lists without searching. It works on the compact representation in
+//!   `packed`.
+//! - `inferred`, `lists`, `registers` and `time` infer dependencies, and find reads that no write explains.
+//! - `graph` and `cycles` find dependency cycles.
+//! - `search` handles the remaining histories, and `uncommitted` handles the weakest level. `decide` picks the
+//!   searches.
+//! - `replay` verifies a witness, and `explain` describes an anomaly in a sentence.
+//! - `durability` finds commits that are missing at the end of the history, regardless of the level.
 //!
-//! Not here: linearizability (crate `checker`), and reading files (crate `history`).
+//! The `checker` crate checks linearizability, and the `history` crate reads history files.
 #![forbid(unsafe_code)]
 
 mod anomaly;

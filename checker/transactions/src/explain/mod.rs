@@ -1,4 +1,11 @@
-//! Describes an anomaly twice: in one sentence for people, and as data for the diagnosis and the HTML report.
+//! Explains a transaction anomaly, both as an English sentence and as data for the diagnosis and the HTML report.
+//!
+//! Most anomalies are dependency cycles. The sentence walks around the cycle and gives the reason for each edge,
+//! such as "T1 read x before T2 wrote it". Transactions are numbered in the order in which they were invoked. The
+//! data is collected while the sentence is written, so both describe the same dependencies.
+//!
+//! To keep the sentence short, consecutive edges of a transitive order are merged, and very long paths are
+//! abbreviated. This module doesn't detect anomalies. It only describes them.
 
 mod cases;
 
@@ -12,10 +19,10 @@ use crate::anomaly::{Anomaly, Evidence, Kind, Step};
 use crate::graph::{Node, Why};
 use crate::level::{Level, Timing};
 
-/// A sentence names at most so many steps of a cycle.
+/// The maximum number of steps that a sentence lists for one path.
 const MAX_STEPS: usize = 12;
 
-/// The evidence that an anomaly refutes a level.
+/// Builds the evidence that an anomaly violates an isolation level.
 pub(crate) fn evidence(
     anomaly: &Anomaly,
     level: Level,
@@ -56,7 +63,7 @@ fn sentence(anomaly: &Anomaly, names: &mut Names<'_>) -> String {
     }
 }
 
-/// The evidence for the first of so many lost commits.
+/// Builds the evidence for the first lost commit. `all` is the total number of lost commits.
 pub(crate) fn lost_commit(
     writer_and_reader: [Node; 2],
     key: &Key,
@@ -75,11 +82,13 @@ pub(crate) fn lost_commit(
     witness_of(sentence, &names)
 }
 
+/// Builds a witness from a sentence and the transactions that it mentions.
 fn witness_of(sentence: String, names: &Names<'_>) -> Witness {
     let transactions = names.transactions;
     let mut ops: Vec<WitnessOp> =
         names.known.iter().map(|node| witness_op(transactions[*node as usize])).collect();
     ops.sort_by_key(|op| op.invoked);
+    // The relevant prefix of the history ends when the last of these transactions completes.
     let prefix_ends = ops.iter().filter_map(|op| op.completed).max().unwrap_or_default();
     let before = transactions.iter().filter(|attempt| attempt.invoked.index < prefix_ends).count();
     Witness {
@@ -120,9 +129,9 @@ fn witness_op(attempt: &Transaction) -> WitnessOp {
 struct Names<'a> {
     /// The transactions that the sentence has mentioned so far.
     known: Vec<Node>,
-    /// All transactions of the sentence in the order of their invocations. The first is T1.
+    /// All transactions that the sentence mentions, in invocation order. The first is T1.
     numbered: Vec<Node>,
-    /// Whether the sentence has left out no step of its proof.
+    /// True if the sentence includes every step of the proof.
     is_complete: bool,
     /// The dependencies of the cycle that is being described.
     path: Vec<Dependency>,
@@ -134,8 +143,8 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Writes a sentence with the names that [`Witness::name_of`] returns. These follow the order of the invocations, so
-    /// a first pass has to find out which transactions the sentence mentions.
+    /// Writes a sentence using the names that [`Witness::name_of`] returns. Names are assigned in invocation order,
+    /// so a first pass has to find out which transactions the sentence mentions.
     fn write(
         keys: &'a [&'a Key],
         transactions: &'a [&'a Transaction],
@@ -163,7 +172,7 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The name of a transaction. Its first mention also has its index.
+    /// Returns a transaction's name, such as `T1`. The first mention also includes its index in the history.
     fn of(&mut self, node: Node) -> String {
         let number = 1 + self.numbered.iter().position(|numbered| *numbered == node).unwrap_or_default();
         if self.known.contains(&node) {
@@ -180,7 +189,7 @@ impl<'a> Names<'a> {
         self.path.push(Dependency::new(from, to, kind));
     }
 
-    /// Records the dependencies since the last cycle as a cycle.
+    /// Saves the dependencies collected since the previous cycle as a new cycle.
     fn close_cycle(&mut self) {
         self.cycles.push(mem::take(&mut self.path));
     }
@@ -189,7 +198,7 @@ impl<'a> Names<'a> {
         self.keys[key as usize].as_str()
     }
 
-    /// Why the transaction of a step comes before the next one.
+    /// Describes why the step's transaction must precede `next`, and records that dependency.
     fn step(&mut self, step: Step, next: Node) -> String {
         let key = || self.keys[step.key as usize].clone();
         let kind = match step.why {
@@ -211,14 +220,16 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The steps of a path that ends at this transaction.
+    /// Describes a path of dependencies that leads to the transaction `end`.
     fn path(&mut self, steps: &[Step], end: Node) -> String {
-        // These orders are transitive, so a sequence of such steps is one step.
+        // Write order, session order and real-time order are transitive, so merge consecutive steps of the same
+        // kind.
         let mut steps = steps.to_vec();
         steps.dedup_by(|next, step| continues(*step, *next));
         let targets = steps.iter().skip(1).map(|step| step.transaction).chain([end]);
         let steps: Vec<(Step, Node)> = steps.iter().copied().zip(targets).collect();
 
+        // Abbreviate a long path, so that the sentence stays readable.
         let named = if steps.len() > MAX_STEPS { MAX_STEPS - 1 } else { steps.len() };
         let mut parts: Vec<String> =
             steps[..named].iter().map(|(step, next)| self.step(*step, *next)).collect();
@@ -232,24 +243,25 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Whether two steps in a row say the same as one.
+/// True if two consecutive steps can be merged into one.
 fn continues(step: Step, next: Step) -> bool {
     step.why == next.why && step.key == next.key && matches!(step.why, Why::Write | Why::Session | Why::Time)
 }
 
-/// `a, b, and c`
+/// Joins the parts into an English list, such as `a, b, and c`.
 fn listed(mut parts: Vec<String>) -> String {
     let last = parts.pop().unwrap_or_default();
     if parts.is_empty() { last } else { format!("{}, and {last}", parts.join(", ")) }
 }
 
-/// Begins with the transaction that began first. If all steps are alike, the last one stays a step of its own.
+/// Describes a cycle, starting with the transaction that was invoked first.
 fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
     let began = |place: &usize| names.transactions[steps[*place].transaction as usize].invoked.index;
     let first = (0..steps.len()).min_by_key(began).unwrap_or(0);
     let mut steps = steps.to_vec();
     steps.rotate_left(first);
     let beginning = steps[0].transaction;
+    // Keep the last step separate if all steps would merge. Otherwise the sentence would say that T1 precedes T1.
     if steps.windows(2).all(|pair| continues(pair[0], pair[1])) {
         let last = steps.pop().expect("a cycle has steps");
         return listed(vec![names.path(&steps, last.transaction), names.step(last, beginning)]);
@@ -257,6 +269,7 @@ fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
     names.path(&steps, beginning)
 }
 
+/// Describes an anomaly that follows directly from the values that transactions read.
 fn reads(kind: Kind, key: u32, element: Option<i64>, transactions: &[Node], names: &mut Names<'_>) -> String {
     // A lost update is a cycle, too: each transaction read the version that the other one replaced.
     if let (Kind::LostUpdate, &[one, other, ..]) = (kind, transactions) {
