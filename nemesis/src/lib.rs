@@ -1,25 +1,25 @@
-//! Faults: what is broken, where, when, and the evidence that it had an effect.
+//! Decides which faults to inject, where and when, and checks that they had an effect.
 //!
-//! A nemesis injects faults into a cluster while clients use it: it cuts links, and kills or stops nodes.
-//! This crate only decides. The same faults are carried out on real processes by `nemesis-net` and on
-//! simulated ones by the simulator, since all they need is a [`Target`].
+//! A nemesis injects faults into a cluster while clients use it, for example by cutting links or killing nodes.
+//! This crate only makes the decisions, and a [`Target`] executes them. The same faults can therefore be injected
+//! into real processes, using `nemesis-net`, and into simulated nodes.
 //!
-//! * **Chosen by role, recorded by name.** "Cut off the leader" is an [`Aim`]. *Before* it is carried out it
-//!   is resolved to a [`Fault`], which names nodes and links. The fault is what the history and
-//!   `schedule.toml` record, so a replay repeats what happened.
-//! * **Every fault needs evidence.** Injecting and healing return [`Evidence`]: bytes held on a cut link, a
-//!   wait status, a new process id. [`effect_of()`] derives from it whether the fault had an effect. A run in
-//!   which no fault had one proves nothing.
-//! * **Deterministic.** A [`Schedule`] is a function of a seed. [`Nemesis`], which plays it, is a function of
-//!   the seed, the time and the observed state of the cluster.
-//! * **Concurrent faults do not interfere.** A fault [claims](fault::Claim) what it works on, so no heal
-//!   undoes another fault.
+//! * **Faults are chosen by role and recorded by name.** An [`Aim`] such as "isolate the leader" is resolved to a
+//!   [`Fault`] with specific nodes and links before it is injected. The history and `schedule.toml` record the
+//!   resolved fault, so a replay targets the same nodes.
+//! * **Every fault needs evidence.** Injecting and healing return [`Evidence`], such as the bytes held on a cut
+//!   link or a process's exit status. [`effect_of()`] uses the evidence to decide whether the fault had an effect.
+//!   A run in which no fault had an effect proves nothing.
+//! * **Decisions are deterministic.** A [`Schedule`] depends only on its seed. The [`Nemesis`] that executes it
+//!   depends only on the seed, the time and the observed state of the cluster.
+//! * **Concurrent faults don't interfere.** Each fault [claims](fault::Claim) the resources that it affects, so
+//!   healing one fault never undoes another.
 //!
-//! A node is a fixed slot in the cluster: a name, an address and a disk. One fault replaces the member in a
-//! slot by a new one; the evidence has the ids that the system gives to both.
+//! A node is a fixed slot in the cluster, with a name, an address and a disk. One kind of fault replaces the member
+//! in a slot with a new member. Its evidence records the IDs that the system assigned to both.
 //!
-//! Not here: clusters that grow or shrink permanently. Every slot that a fault empties is filled again, so
-//! schedules, roles and proxies know all nodes from the start.
+//! Permanently resizing a cluster is out of scope. A slot that a fault empties is always refilled, so schedules,
+//! roles and proxies know all nodes from the start.
 #![forbid(unsafe_code)]
 
 pub mod aim;

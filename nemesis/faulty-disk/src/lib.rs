@@ -1,22 +1,24 @@
-//! A disk that can lose power, fail, fill up and hang, for any program. It starts no programs and chooses no faults.
+//! A simulated disk for any program, which can lose power, return errors, fill up and hang. The caller starts the
+//! program and chooses the faults.
 //!
-//! The kernel keeps what a killed process has written, so a kill never shows a missing `fsync`. Here a program's folder
-//! is a FUSE file system whose files are in this process, which knows what has been synced. That works for static
-//! programs, mapped files and `io_uring`, and needs no privileges.
+//! Killing a process never exposes a missing `fsync`, because the kernel keeps the written data. This crate instead
+//! mounts a FUSE file system on the program's data directory, and tracks which data has been synced. This needs no
+//! privileges, and works with static binaries, memory-mapped files and `io_uring`.
 //!
 //! ```text
 //! this process                          the program, in a user and a mount namespace of its own
-//! Disk ─ state ─ model ◀─ fuse ◀─────── calls on files in the folder
+//! Disk ─ state ─ model ◀─ fuse ◀─────── calls on files in the directory
 //!                      ◀─ server ◀───── `sync` and `syncfs`, reported by seccomp
 //!                      ◀─ mappings ◀─── stores into mapped files, read from its memory
 //! ```
 //!
-//! A program that uses this crate begins its `main` with [`helper`], opens a [`Disk`], and starts itself as [`HELPER`]
-//! with [`Disk::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. Then run your own executable
+//! again as [`HELPER`], with [`Disk::helper_arguments`].
 //!
-//! Where to read: [`model`] decides what a power failure can leave, and does no I/O. All `unsafe` code is in `sys`.
+//! Start reading at [`model`], which decides what survives a power failure and does no I/O. All `unsafe` code is in
+//! `sys`.
 //!
-//! Left out: extended attributes, several owners, and the alignment that `O_DIRECT` requires.
+//! Extended attributes, multiple file owners and the alignment rules of `O_DIRECT` aren't modeled.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(feature = "fuse"), allow(dead_code, reason = "only a mount uses most of the crate"))]
 

@@ -1,13 +1,16 @@
-//! Carries out faults on real processes.
+//! Injects faults into real processes.
 //!
-//! The crate `nemesis` decides what to break. This crate breaks it, on one machine and without privileges:
+//! The `nemesis` crate decides which faults to inject. This crate injects them, on a single machine and without
+//! privileges:
 //!
-//! * [`proxy`] runs a proxy for each direction between two nodes, which can hold or cut the traffic;
-//! * [`process`] starts, kills, pauses and stops the nodes, and ensures that none outlives the harness;
-//! * [`ports`] reserves ports, so that concurrent runs do not collide;
-//! * [`cores`] restricts threads and nodes to some cores, for benchmarks.
+//! * [`proxy`] runs a proxy for each direction between two nodes, which can hold back traffic or cut the
+//!   connection.
+//! * [`process`] starts, kills, pauses and stops nodes, and ensures that no node outlives the harness.
+//! * [`ports`] reserves ports, so that concurrent runs don't collide.
+//! * [`cores`] pins threads and nodes to CPU cores, for benchmarks.
 //!
-//! It uses `unsafe` only for code between `fork` and `exec`. Faults of single packets are in the crate `private-net`.
+//! `unsafe` is only used for code that runs between `fork` and `exec`. Packet-level faults are in the `private-net`
+//! crate.
 
 pub mod cores;
 mod group;

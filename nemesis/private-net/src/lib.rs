@@ -1,6 +1,7 @@
-//! A private network: each node has an address of its own, and all packets pass a switch that injects faults.
+//! A private network in which each node has its own IP address, and all packets pass through a switch that injects
+//! faults.
 //!
-//! It needs no privileges and no other program. It starts no nodes and chooses no faults.
+//! The network needs no privileges or external tools. The caller starts the nodes and chooses the faults.
 //!
 //! ```text
 //!  this process       n1            n2            one network namespace each, with an interface `eth0`
@@ -9,15 +10,15 @@
 //!       └──────── the switch ────────┘            one thread, with a packet socket for each host
 //! ```
 //!
-//! A program begins its `main` with [`helper`], calls [`enter`] before it has threads, and can then open one
-//! [`Network`] after the other. Nothing has a name outside the process, so the kernel removes all of it with the
-//! last process that uses it.
+//! To use this crate, call [`helper`] at the start of `main`, and call [`enter`] before spawning any threads. You
+//! can then open one [`Network`] at a time. The namespaces are anonymous, so the kernel cleans up everything when
+//! the last process that uses them exits.
 //!
-//! Where to read: `switch` and `wire` decide what happens to each `frame`, and do no I/O. `forward` moves the
-//! frames, and `capture` records them. `namespaces` and `netlink` build the network; `host` starts a program as
-//! on a machine of its own. All `unsafe` code is in `sys`.
+//! Start reading at `switch` and `wire`, which decide what happens to each `frame` and do no I/O. `forward` moves
+//! the frames, and `capture` records them. `namespaces` and `netlink` build the network, and `host` starts a
+//! program as if it had its own machine. All `unsafe` code is in `sys`.
 //!
-//! Left out: IPv6 between hosts, and any route to the outside.
+//! IPv6 between hosts isn't supported, and there is no route to outside networks.
 
 mod addresses;
 mod capture;

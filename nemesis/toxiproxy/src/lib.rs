@@ -1,11 +1,11 @@
-//! The HTTP API of [Toxiproxy](https://github.com/Shopify/toxiproxy), version 2: a server and a client.
+//! A server and a client for version 2 of the [Toxiproxy](https://github.com/Shopify/toxiproxy) HTTP API.
 //!
-//! Toxiproxy is a TCP proxy for tests. Its clients, which exist for most languages, open proxies, and add
-//! *toxics* to them: delays, limits, lost connections. Here are the API ([`types`], [`Server`], [`Client`]) and
-//! the list of proxies behind it. The bytes are moved by `nemesis_net::proxy`.
+//! Toxiproxy is a TCP proxy for tests, with client libraries for most languages. A client creates proxies and adds
+//! *toxics* to them, such as latency, bandwidth limits or dropped connections. This crate implements the API
+//! ([`types`], [`Server`], [`Client`]) and manages the proxies. `nemesis_net::proxy` forwards the traffic.
 //!
-//! The server is for tests on a trusted network: any program that reaches it can open ports that lead anywhere. Its
-//! memory is bounded all the same, so that one faulty test cannot end the others.
+//! Only run the server on a trusted network, because any client can open a port that forwards to any address. The
+//! server does limit its memory use, so that one faulty test can't bring down the other tests.
 #![forbid(unsafe_code)]
 
 pub mod client;

@@ -1,22 +1,25 @@
-//! Runs an unmodified program in virtual time, repeatably from a seed. It knows no protocol.
+//! Runs an unmodified program in virtual time, reproducibly from a seed. This works with any network protocol.
 //!
-//! A program learns the time, gets random bytes and waits only through system calls. A seccomp filter stops it at
-//! those calls, and a tracer answers them: clocks show the virtual time, random bytes come from the seed, and a thread
-//! that would wait is left stopped. Only one thread runs at a time, and the seed chooses which. When all threads
-//! wait, [`Process::run`] returns, and the caller moves the time on to [`Process::next_wakeup`] or to the next input.
-//! So waiting costs nothing, and the same input at the same times gives the same output.
+//! A program uses system calls to read the time, get random bytes and wait. A seccomp filter intercepts those
+//! calls, and a tracer emulates them. Clocks return the virtual time, random bytes come from the seed, and a thread
+//! that would block is left stopped. Only one thread runs at a time, and the seed determines which.
 //!
-//! Only the started program and its descendants are traced. They are killed when the [`Process`] is dropped, or when
-//! the thread that started it ends for any reason.
+//! When all threads are blocked, [`Process::run`] returns. The caller then advances the time to
+//! [`Process::next_wakeup`] or to the next input. Waiting therefore takes no real time, and the same inputs at the
+//! same times produce the same output.
 //!
-//! In a [`Cluster`], those processes run on several hosts, and their TCP connections pass a [`Network`].
+//! Only the program and its descendants are traced. They are killed when the [`Process`] is dropped, or when the
+//! thread that started it exits for any reason.
 //!
-//! Where to read: `scheduler` decides who runs and what time it is, and is pure. `tracer` follows the threads, and
-//! `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
+//! In a [`Cluster`], the processes run on several hosts, and their TCP connections go through a [`Network`].
 //!
-//! Left out: architectures other than x86-64; races between two system calls, since a thread is never interrupted
-//! there; the instruction `rdrand`; the contents of files, `/proc` included, and outside of a cluster their times. Calls that are known to let real
-//! time or chance in are counted: see [`Process::leaks`].
+//! Start reading at `scheduler`, which decides which thread runs, keeps the virtual time and does no I/O. `tracer`
+//! traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
+//!
+//! Only x86-64 is supported. Threads are never preempted between system calls, so races in that code aren't
+//! explored. The `rdrand` instruction and the contents of files, including `/proc`, aren't virtualized. File
+//! timestamps are only virtualized in a cluster. [`Process::leaks`] counts the calls that are known to expose real
+//! time or randomness.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 

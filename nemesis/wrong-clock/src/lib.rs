@@ -1,19 +1,20 @@
-//! A wrong wall clock for programs that read the time without libc: those in Go, and static ones. It chooses no faults.
+//! Skews the wall clock of programs that read the time without a shared libc, such as Go programs and static
+//! binaries. The caller chooses the faults.
 //!
-//! No library can be preloaded into such a program. But it finds the functions that read the time in the vDSO, a small
-//! library that the kernel maps into every process. A tracer stops the process at `exec`, before its first instruction,
-//! and points the symbols of these functions at stubs. A stub calls the kernel's function, adds an offset, and counts
-//! the reading. The offset and the count are in a file that all these processes map, so a change takes effect at once,
-//! and outlasts a restart.
+//! `LD_PRELOAD` has no effect on such programs. However, they look up the clock functions in the vDSO, a small
+//! library that the kernel maps into every process. A tracer stops the process at `exec`, before its first
+//! instruction, and redirects those symbols to stubs. Each stub calls the kernel's function, adds an offset and
+//! increments a counter. The offset and the counter are in a shared memory-mapped file, so a new offset takes
+//! effect immediately and survives a restart.
 //!
-//! A program that uses this crate begins its `main` with [`helper`], opens a [`Clock`], and starts itself as [`HELPER`]
-//! with [`Clock::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Clock`]. Then run your own executable
+//! again as [`HELPER`], with [`Clock::helper_arguments`].
 //!
-//! Where to read: `tracer` follows the processes, `tracer::patch` changes one, and `stubs.s` is the code that it gets.
-//! All `unsafe` code is in `sys`.
+//! Start reading at `tracer`, which traces the processes. `tracer::patch` injects the code in `stubs.s` into a
+//! process. All `unsafe` code is in `sys`.
 //!
-//! Left out: architectures other than x86-64, the monotonic clock, programs that make the system call themselves, and
-//! the kernel's own view. Timestamps of files and absolute timeouts keep the true time.
+//! Only x86-64 is supported. The offset doesn't affect the monotonic clock or programs that make the system call
+//! directly. The kernel also keeps using the real time, for example for file timestamps and absolute timeouts.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 
