@@ -1,0 +1,34 @@
+# Publishes the manual on GitHub Pages. In the repository's settings, set the source of Pages to "GitHub Actions".
+name: book
+on:
+  push:
+    branches: [main]
+  workflow_dispatch:
+permissions:
+  contents: read
+concurrency:
+  group: book
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo install --locked mdbook --version 0.5.2
+      - run: mdbook build docs && python3 docs/book/check_links.py target/book
+      - uses: actions/upload-pages-artifact@v4
+        with:
+          path: target/book
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v4
