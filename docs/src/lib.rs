@@ -1,20 +1,24 @@
-//! Support for the tests of the manual, which is the Markdown files below this folder.
+//! Support for the tests of the manual, which consists of the Markdown files in this directory.
 //!
-//! The tests check that each crate depends only on lower layers, that no link is broken, and that quoted code matches
-//! its file. The tests of the command line run the commands that the pages show.
+//! The tests here check the layers of crates, links, quoted code and wording. The CLI's tests run the commands that the
+//! pages show, and check the wording of `--help`.
+
+mod wording;
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+pub use wording::discouraged_terms;
+
 /// The pages of the manual in the repository at `root`, sorted by path.
 pub fn pages(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
-    let mut folders = vec![root.join("docs")];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder)? {
+    let mut directories = vec![root.join("docs")];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory)? {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else if path.extension().is_some_and(|extension| extension == "md") {
                 pages.push(path);
             }

@@ -1,5 +1,6 @@
-//! Tests of what the manual says about the repository: its layers, its test programs, its links and its quotes.
+//! Tests of the manual: its layers, test programs, links, quotes and wording.
 
 mod layers;
 mod pages;
 mod programs;
+mod wording;

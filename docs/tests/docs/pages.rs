@@ -1,8 +1,8 @@
-//! Links lead somewhere, and quoted code stands where it is quoted from.
+//! No link is broken, and quoted code matches its source.
 //!
-//! A fenced block right below a line `<!-- quote: PATH -->` must stand in that file, line by line,
-//! indentation aside; a line `…` stands for anything.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+//! A fenced block right below a line `<!-- quote: PATH -->` must appear in that file, line by line. Indentation is
+//! ignored, and a line `…` matches any lines.
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ fn root() -> PathBuf {
 }
 
 /// The manual pages, the README, the page for contributors and the list of Raft tests, with their text.
-fn pages() -> Vec<(PathBuf, String)> {
+pub(crate) fn pages() -> Vec<(PathBuf, String)> {
     let others =
         ["README.md", ".github/CONTRIBUTING.md", "harness/README.md", "systems/raft/tests/README.md"];
     let mut pages = Vec::from(others.map(|page| root().join(page)));
@@ -94,6 +94,59 @@ fn stands_in(block: &str, source: &str) -> bool {
 fn links_lead_somewhere() {
     let broken: Vec<String> = pages().iter().flat_map(|(page, text)| broken(page, text)).collect();
     assert_eq!(broken, Vec::<String>::new());
+}
+
+/// The source files and scripts below `directory`.
+fn sources(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let entry = entry.unwrap();
+        let path = entry.path();
+        let is_generated = ["target", ".git", "histories/runs"].iter().any(|name| path.ends_with(name));
+        if entry.file_type().unwrap().is_dir() && !is_generated {
+            files.extend(sources(&path));
+        } else if path
+            .extension()
+            .is_some_and(|ending| ["rs", "py", "sh", "toml"].iter().any(|e| ending == *e))
+        {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// The pages of the manual that a message or a comment names by their path in the repository.
+fn mentioned_pages(source: &str) -> Vec<&str> {
+    let is_in_link = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
+    let words = source.split(|c| !is_in_link(c)).map(|word| word.trim_end_matches('.'));
+    words.filter(|word| word.starts_with("docs/") && word.contains(".md")).collect()
+}
+
+#[test]
+fn links_in_messages_lead_somewhere() {
+    let mut links = 0;
+    let mut errors = Vec::new();
+    for path in sources(&root()) {
+        let source = fs::read_to_string(&path).unwrap();
+        for link in mentioned_pages(&source) {
+            links += 1;
+            let problems = broken(&root().join("README.md"), &format!("[]({link})"));
+            errors.extend(problems.iter().map(|_| format!("{}: {link}", path.display())));
+        }
+    }
+    assert!(links > 10, "the search for links is broken");
+    assert_eq!(errors, [""; 0]);
+}
+
+#[test]
+fn book_has_every_page() {
+    let summary = root().join("docs/SUMMARY.md");
+    let listed = links(&fs::read_to_string(&summary).unwrap());
+    let mut missing = docs::pages(&root()).unwrap();
+    missing.retain(|page| {
+        *page != summary && !listed.iter().any(|link| root().join("docs").join(link) == *page)
+    });
+    assert_eq!(missing, Vec::<PathBuf>::new());
 }
 
 #[test]

@@ -1,141 +1,39 @@
-//! The commands in the manual do what the manual says.
+//! The commands in the manual print what the manual shows.
 //!
-//! Each fenced block of the kind `console` in the README and in `docs/` is tested: a line `$ cargo harness …`
-//! is run with the program under test, in the root of the repository, and the lines below it must be found in
-//! its output, in that order. `…` in a line stands for any text, and a line `…` for any number of lines. In
-//! the README and the page about the simulator, which show real runs, every number matches any other. Where a
-//! verdict is shown, the exit code must agree. Folders of runs go to a temporary folder, and runs without a time
-//! limit are shortened; nothing else is changed.
+//! Each `console` block in the README and in `docs/` is a test. A line that starts with `$ ` is a command, and the
+//! lines below it must appear in its output. If they include a verdict, the exit code must match it.
 //!
-//! A real run that is *unknown* is repeated twice. The gate makes only the README's, and the night makes the others.
+//! The examples of a guide build on each other: see [`guides`]. All other examples are independent, and each runs in a
+//! temporary directory that looks like a checkout. CI makes only the README's real run, and nightly CI makes the others.
 
-use std::collections::BTreeSet;
+mod demonstrations;
+mod guides;
+mod output;
+mod page;
+
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
+use tempfile::TempDir;
+
+use self::output::{OMITTED, compare};
+pub(super) use self::page::Example;
+use self::page::{all_examples, examples, root};
 use super::machine::{PYTHON_PATH, has_fuse};
 use super::{Run, decide, is_installed};
 
-/// A command in the manual and its expected output.
-pub(super) struct Example {
-    page: PathBuf,
-    command: String,
-    expected: Vec<String>,
-}
-
-impl Example {
-    fn is_real_run(&self) -> bool {
-        self.command.starts_with("cargo harness run ")
+/// A temporary directory with links to the parts of the checkout that examples read.
+fn checkout() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("histories")).unwrap();
+    for path in ["docs", "harness", "systems", "histories/corpus"] {
+        symlink(root().join(path), directory.path().join(path)).unwrap();
     }
-
-    /// Whether it searches for a bug or simulates 20 seeds. The simulator's own tests cover both in the gate.
-    fn is_slow(&self) -> bool {
-        !self.is_real_run() && [" --bug ", " --seeds 0..20"].iter().any(|flag| self.command.contains(flag))
-    }
-
-    fn is_in_readme(&self) -> bool {
-        self.page == root().join("README.md")
-    }
-
-    pub(super) fn is_real_detection(&self) -> bool {
-        self.is_real_run() && self.exit_code() == 1
-    }
-
-    fn exit_code(&self) -> i32 {
-        // The last verdict that an example shows is that of the whole command.
-        let code = |line: &String| match line.strip_prefix("verdict: ").or(line.split("  ").next())? {
-            "valid" | "VALID" => Some(0),
-            "invalid" | "INVALID" => Some(1),
-            "unknown" | "UNKNOWN" => Some(2),
-            _ => None,
-        };
-        self.expected.iter().rev().find_map(code).unwrap_or(0)
-    }
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
-}
-
-fn examples() -> Vec<Example> {
-    let mut pages = vec![root().join("README.md")];
-    pages.extend(docs::pages(&root()).unwrap());
-    pages
-        .into_iter()
-        .flat_map(|page| {
-            let text = fs::read_to_string(&page).unwrap();
-            in_page(&page, &text)
-        })
-        .collect()
-}
-
-fn in_page(page: &Path, text: &str) -> Vec<Example> {
-    let mut examples: Vec<Example> = Vec::new();
-    for block in text.split("```console\n").skip(1) {
-        let (block, _) = block.split_once("```").unwrap();
-        for line in block.lines() {
-            if let Some(command) = line.strip_prefix("$ ") {
-                let command = command.to_owned();
-                examples.push(Example { page: page.to_owned(), command, expected: Vec::new() });
-            } else if let Some(example) = examples.last_mut() {
-                example.expected.push(line.to_owned());
-            }
-        }
-    }
-    examples
-}
-
-/// Whether `line` matches `pattern`, in which `…` stands for any text.
-fn fits(pattern: &str, line: &str) -> bool {
-    let parts: Vec<&str> = pattern.split('…').collect();
-    let Some(mut rest) = line.strip_prefix(parts[0]) else { return false };
-    for (place, part) in parts.iter().enumerate().skip(1) {
-        let last = place + 1 == parts.len();
-        if last {
-            return rest.ends_with(part);
-        }
-        let Some(at) = rest.find(part) else { return false };
-        rest = &rest[at + part.len()..];
-    }
-    rest.is_empty()
-}
-
-/// Replaces every number by 0, and several spaces by one.
-fn without_figures(line: &str) -> String {
-    let mut out = String::new();
-    let mut letters = line.chars().peekable();
-    while let Some(letter) = letters.next() {
-        out.push(if letter.is_ascii_digit() { '0' } else { letter });
-        if letter.is_ascii_digit() {
-            while letters.next_if(|next| next.is_ascii_digit() || *next == '.').is_some() {}
-        }
-        if letter == ' ' {
-            while letters.next_if_eq(&' ').is_some() {}
-        }
-    }
-    out
-}
-
-/// The first expected line that is not found in order.
-fn missing<'a>(expected: &'a [String], output: &str) -> Option<&'a String> {
-    let mut lines = output.lines();
-    expected.iter().filter(|pattern| *pattern != "…").find(|pattern| !lines.any(|line| fits(pattern, line)))
-}
-
-/// Splits at spaces, except within single quotes.
-fn words(command: &str) -> Vec<&str> {
-    let mut words = Vec::new();
-    for (place, part) in command.split('\'').enumerate() {
-        let is_quoted = place % 2 == 1;
-        if is_quoted {
-            words.push(part);
-        } else {
-            words.extend(part.split_whitespace());
-        }
-    }
-    words
+    // `decide` looks for the run here.
+    symlink("histories/runs/latest", directory.path().join("latest")).unwrap();
+    directory
 }
 
 fn run_example(example: &Example) -> Result<(), String> {
@@ -143,69 +41,37 @@ fn run_example(example: &Example) -> Result<(), String> {
     if needs_python && !is_installed("python3") {
         return Ok(());
     }
-    if example.command.starts_with("cargo harness crash ") && !has_fuse() {
+    if example.command.starts_with("harness crash ") && !has_fuse() {
         return Ok(());
     }
-    let Some(arguments) = example.command.strip_prefix("cargo harness ") else {
-        return Err(format!("`{}` is not a command of ours", example.command));
+    let Some(arguments) = example.command.strip_prefix("harness ").and_then(shlex::split) else {
+        return Err(format!("{}: `{}` is not a harness command", example.page.display(), example.command));
     };
-    let mut arguments = words(arguments);
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().to_str().unwrap();
-    // The replay of a simulated run leaves no folder.
-    if matches!(arguments[0], "run" | "sim") && !arguments.contains(&"--replay") {
-        arguments.extend(["--out", out]);
-    }
-    // Its last words belong to the program under test.
-    if arguments[0] == "crash" {
-        arguments.splice(1..1, ["--out", out]);
-    }
-    if arguments[0] == "run" && !arguments.contains(&"--time-limit") {
-        arguments.extend(["--time-limit", "12"]);
-    }
+
+    let directory = checkout();
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    harness.args(&arguments).env("PATH", &*PYTHON_PATH);
-    let run = if example.is_real_run() {
-        // Real runs need only the manual's examples, and repeat in a folder of their own.
-        symlink(root().join("docs"), folder.path().join("docs")).unwrap();
-        decide(harness.current_dir(&folder))
-    } else {
-        Run::of(harness.current_dir(root()))
-    };
+    harness.args(&arguments).current_dir(&directory).env("PATH", &*PYTHON_PATH);
+    let is_single_run = arguments[0] == "run";
+    if is_single_run && !example.command.contains("--time-limit") {
+        // The default of 30 s would show nothing more.
+        harness.args(["--time-limit", "12"]);
+    }
+    let run = if is_single_run { decide(&mut harness) } else { Run::of(&mut harness) };
     if run.is_skipped() {
         return Ok(());
     }
-
-    // A terminal shows the progress before the result.
-    let mut found = format!("{}{}", run.stderr, run.stdout);
-    let mut expected = example.expected.clone();
-    if ["README.md", "simulator.md"].iter().any(|page| example.page.ends_with(page)) {
-        expected = expected.iter().map(|line| without_figures(line)).collect();
-        found = without_figures(&found);
-    }
-    let code = example.exit_code();
-    if code != 1 && run.code == Some(1) {
-        return Err(format!("false alarm: $ {}\n{run}", example.command));
-    }
-    if let Some(line) = missing(&expected, &found) {
-        return Err(format!(
-            "{}: `{line}` is missing in\n$ {}\n{run}",
-            example.page.display(),
-            example.command
-        ));
-    }
-    if run.code != Some(code) {
-        return Err(format!("expected exit code {code}\n$ {}\n{run}", example.command));
-    }
-    Ok(())
+    compare(example, &run)
 }
 
-/// Runs the examples that `is_chosen` selects, one after the other.
+/// Runs the examples outside the guides that `is_chosen` selects, one after the other.
 pub(super) fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
-    let chosen: Vec<Example> = examples().into_iter().filter(is_chosen).collect();
-    assert!(!chosen.is_empty(), "the manual has such examples");
-    let wrong: Vec<String> = chosen.iter().filter_map(|example| run_example(example).err()).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    let guides = root().join("docs/guides");
+    let mut chosen = all_examples();
+    chosen.retain(|example| !example.page.starts_with(&guides) && is_chosen(example));
+    assert!(!chosen.is_empty(), "the manual has no such example");
+
+    let differences: Vec<String> = chosen.iter().filter_map(|example| run_example(example).err()).collect();
+    assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 
 #[test]
@@ -230,44 +96,25 @@ fn runs_find_nothing_where_it_says_so() {
     assert_examples(|example| example.is_real_run() && example.exit_code() != 1 && !example.is_in_readme());
 }
 
-/// The commands that a page shows, in blocks and in the text.
-fn commands_in(page: &str) -> BTreeSet<String> {
-    let text = fs::read_to_string(root().join(page)).unwrap();
-    // A fence has three backticks, so every second part is code, in a block or not.
-    let code_lines = text.split('`').skip(1).step_by(2).flat_map(str::lines);
-    let mut commands = BTreeSet::new();
-    for line in code_lines {
-        let command = line.trim_start_matches("$ ").trim_start_matches("cargo ");
-        let command = command.split(" #").next().unwrap().trim_end();
-        let has_arguments = command.split(' ').count() > 2;
-        if has_arguments && (command.starts_with("harness ") || command.starts_with("pg_virtualenv ")) {
-            commands.insert(command.to_owned());
-        }
-    }
-    commands
-}
-
-/// Most demonstrations need luck or other databases, so `.ci/nightly` runs them from a list.
 #[test]
-fn night_has_every_demonstration() {
-    let mut shown = commands_in("README.md");
-    shown.extend(commands_in("docs/findings.md"));
-
-    let list = fs::read_to_string(root().join(".ci/demonstrations.txt")).unwrap();
-    let rows = list.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let command_of = |row: &str| row.split_whitespace().skip(2).collect::<Vec<_>>().join(" ");
-    let listed: BTreeSet<String> = rows.map(command_of).collect();
-    assert_eq!(shown, listed);
+fn every_harness_command_shows_real_output() {
+    let shows_output = |example: &Example| {
+        example.expected.iter().any(|line| line != OMITTED && !line.starts_with("verdict: "))
+    };
+    let mut examples = all_examples();
+    examples.retain(|example| example.command.starts_with("harness ") && !shows_output(example));
+    let commands: Vec<&str> = examples.iter().map(|example| example.command.as_str()).collect();
+    assert_eq!(commands, [""; 0]);
 }
 
 #[test]
 fn wrong_example_is_detected() {
-    let page = "```console\n$ cargo harness list workloads\n…\n  register  …\n```";
-    let examples = in_page(Path::new("page"), page);
-    assert_eq!(run_example(&examples[0]), Ok(()));
-    for wrong in ["  no-such-workload  …", "verdict: invalid"] {
-        let page = format!("```console\n$ cargo harness list workloads\n{wrong}\n```");
-        assert!(run_example(&in_page(Path::new("page"), &page)[0]).is_err(), "{wrong}");
-    }
-    assert!(fits("a … c", "a b c") && !fits("a … c", "a b d") && !fits("a", "a b"));
+    let try_example = |output: &str| {
+        let command = "cargo harness check histories/corpus/bad/stale-read.jsonl";
+        let page = format!("```console\n$ {command}\n{output}\n```");
+        run_example(&examples(Path::new("page"), &page)[0])
+    };
+    assert_eq!(try_example("…\nverdict: invalid"), Ok(()));
+    assert!(try_example("no such line\nverdict: invalid").is_err());
+    assert!(try_example("…").is_err(), "the exit code is not 0");
 }

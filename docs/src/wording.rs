@@ -1,0 +1,65 @@
+//! Finds words that have a better-known equivalent. The list has only words that are wrong in every context.
+
+/// Each word or phrase to avoid, and what to write instead. A trailing `*` matches any ending.
+const TERMS: &[(&str, &str)] = &[
+    ("folder*", "directory"),
+    ("subfolder*", "subdirectory"),
+    ("the gate", "CI"),
+    ("the night", "nightly CI"),
+    ("mend*", "fix"),
+    ("remed*", "fix"),
+    ("refus*", "reject"),
+    ("carry out", "execute"),
+    ("carries out", "executes"),
+    ("carried out", "executed"),
+    ("at once", "immediately, or concurrently"),
+    ("ended by itself", "crashed"),
+    ("ends by itself", "crashes"),
+    ("already runs", "external cluster"),
+    ("makers", "maintainers"),
+    ("texts", "strings"),
+    ("set aside", "ignore"),
+    ("stand-in*", "placeholder"),
+    ("excus*", "exempt"),
+    ("minimiz*", "reduce"),
+];
+
+/// The name of a network error, which has no other name.
+const ALLOWED: &str = "connection refused";
+
+/// Returns one message for each discouraged term in Markdown or help text. Code, flags and link targets are exempt,
+/// because released names can't change.
+pub fn discouraged_terms(text: &str) -> Vec<String> {
+    // Line breaks become spaces, so that a phrase is also found where the text is wrapped.
+    let prose = prose(text).to_lowercase();
+    let words =
+        prose.split(|c: char| !c.is_alphanumeric() && c != '-' && c != '_').filter(|word| !word.is_empty());
+    let words = format!(" {} ", words.collect::<Vec<_>>().join(" ")).replace(ALLOWED, "");
+
+    let mut messages = Vec::new();
+    for (term, replacement) in TERMS {
+        let pattern = match term.strip_suffix('*') {
+            Some(stem) => format!(" {stem}"),
+            None => format!(" {term} "),
+        };
+        for (start, _) in words.match_indices(&pattern) {
+            let context: Vec<&str> = words[start..].split_whitespace().take(6).collect();
+            messages.push(format!("\"{}\": write \"{replacement}\"", context.join(" ")));
+        }
+    }
+    messages
+}
+
+fn prose(text: &str) -> String {
+    // A fence has three backticks, so every second part is code, whether it is in a block or not.
+    let outside_code: Vec<&str> = text.split('`').step_by(2).collect();
+    let outside_code = outside_code.join(" ");
+
+    let mut parts = outside_code.split("](");
+    let mut prose = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        prose.push(' ');
+        prose += part.split_once(')').map_or(part, |(_target, rest)| rest);
+    }
+    prose
+}
