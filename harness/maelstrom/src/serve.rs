@@ -32,7 +32,7 @@ pub(crate) struct ServeArgs {
     port: u16,
 
     /// Output directory of the tests
-    #[arg(long, value_name = "FOLDER", default_value = "store")]
+    #[arg(long, value_name = "DIR", default_value = "store")]
     out: PathBuf,
 }
 

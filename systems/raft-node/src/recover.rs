@@ -27,17 +27,17 @@ use crate::saved::{self, BadFile};
 
 /// Start a new single-node cluster from the data of an old cluster
 ///
-/// Use this when a cluster has permanently lost more than half of its voters. It reads the data folder of a
+/// Use this when a cluster has permanently lost more than half of its voters. It reads the data directory of a
 /// surviving node, which must not be running, or a file written by `etcdctl snapshot save`. If several nodes
 /// survive, choose the one whose last entry has the highest term and, on a tie, the highest index. Without
 /// --data-dir, the command prints that entry and writes nothing.
 #[derive(Flags, Clone, Debug)]
 pub struct Recover {
-    /// Data folder of a surviving node, or a snapshot file
+    /// Data directory of a surviving node, or a snapshot file
     #[arg(long, value_name = "PATH")]
     pub from: PathBuf,
 
-    /// The new node's data folder, which must not exist [default: only show the last entry]
+    /// The new node's data directory, which must not exist [default: only show the last entry]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 

@@ -161,7 +161,7 @@ impl Arguments {
     /// The faults for people: the file with the schedule, or the kinds.
     pub(super) fn faults(&self) -> String {
         match &self.schedule {
-            Some(path) => format!("those of {}", path.display()),
+            Some(path) => format!("from {}", path.display()),
             None => self.kinds.to_string(),
         }
     }

@@ -150,7 +150,7 @@ impl<'a> Turn<'a> {
             if since.elapsed() > TOGETHER {
                 self.connection.quit();
             }
-            return Err(error("ERR not executed, since SELECT was refused"));
+            return Err(error("ERR not executed, because SELECT was rejected"));
         }
         match spec.runner {
             Runner::Store(_) if self.connection.only_listens() && self.unit.is_none() => {

@@ -78,7 +78,7 @@ impl Gate {
             return Ok(());
         }
         let wal::Identity { node, cluster, .. } = &self.identity;
-        let why = format!("{peer} was removed from cluster {cluster:?}; refused by {node}");
+        let why = format!("{peer} was removed from cluster {cluster:?}; rejected by {node}");
         Err(Status::new(REMOVED, why))
     }
 

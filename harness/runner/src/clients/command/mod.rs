@@ -1,4 +1,4 @@
-//! Clients that are programs of the user, in any language. `docs/testing/your-own-system.md` describes what they read
+//! Clients that are programs of the user, in any language. `docs/testing/client-programs.md` describes what they read
 //! and write.
 //!
 //! Each client is a process of its own. It reads an op as a line of JSON from its standard input, in the terms
