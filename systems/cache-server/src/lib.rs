@@ -5,8 +5,8 @@
 //! it exits.
 //!
 //! In a cluster, a second thread runs a Raft node that replicates the cluster map (`control`). Raft and data
-//! replication share one peer port. Raft uses HTTP/2, and replication streams identify themselves with a distinct
-//! greeting. With `tls`, client handshakes run on another thread.
+//! replication share one peer port. The first bytes of a connection tell them apart: Raft uses HTTP/2, and a
+//! replication stream starts with its own greeting. With `tls`, client handshakes run on another thread.
 #![forbid(unsafe_code)]
 
 mod admin;

@@ -9,21 +9,20 @@
 //!
 //! * **C1** A change must match the shard's current epoch, and come from a process that is still registered.
 //! * **C2** The new members must include the primary. A change may only remove members if at least `min_in_sync`
-//!   remain, because an unresponsive member may hold the last copy.
-//! * **C3** The new primary must already be a member. Only the current primary can add a member, because only it
-//!   knows which process has a complete copy. It adds one node at a time, and gives that node's incarnation.
-//! * **C4** When another node replaces the primary, the old primary loses its membership. It may have executed
-//!   commands that no other node has received.
-//! * **C5** A *forced* change may leave fewer members than C2 allows. It loses no acknowledged writes, since every
-//!   remaining member has them. The map counts forced changes, because the shard is lost if its only member
-//!   restarts.
+//!   remain. Without this rule, a shard could be left with one member, and a single restart would lose its data.
+//! * **C3** The new primary must already be a member. Only the current primary can add a member, because only the
+//!   primary knows which process has received a complete copy. A change adds at most one node, and names the
+//!   incarnation that received the copy.
+//! * **C4** In a failover, the old primary loses its membership, because it may have executed commands that no
+//!   other node has received. In a planned handover, the old primary can remain a member.
+//! * **C5** A *forced* change may leave fewer members than C2 allows. No acknowledged write is lost, since every
+//!   remaining member has them all. However, one more restart could now lose the shard, so the map counts forced
+//!   changes.
 //! * **C6** Unless it is forced, a change must not reduce a shard to a single member that is leaving the cluster.
 //!
-//! A new node can register at any time. [`Proposal::Remove`] marks a node as *leaving*. Once it is no longer a
-//! member of any shard, the node is forgotten and can't rejoin. Leaving nodes don't count toward the number of
-//! copies. One of the last two remaining nodes can therefore only start to leave after all other leaving nodes are
-//! gone. Otherwise, the map would accept a single copy while the cluster still has three nodes. This restriction
-//! doesn't apply to a node that is down ([`Proposal::Leave`]).
+//! A new node can register at any time. Removing a node takes two steps. First, [`Proposal::Remove`] marks the node
+//! as *leaving*, and its shards move to other nodes. Once the node holds no shards, [`Proposal::Forget`] removes it
+//! from the map, and it can never rejoin.
 //!
 //! [`policy`](crate::policy) decides when to propose changes. Safety doesn't depend on those decisions.
 
@@ -86,8 +85,8 @@ pub struct Map {
     pub placement: Placement,
     /// The state of async mode.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. It is encoded in the snapshot's version number, so that older releases reject a
-    /// snapshot that uses the ring.
+    /// The placement algorithm. A snapshot stores this field as part of its version number. An older release that
+    /// doesn't support the hash ring therefore rejects the snapshot of a cluster that uses the ring.
     #[serde(skip)]
     strategy: Strategy,
     /// The size of the latest rebalance. It is only used for reporting.
@@ -122,7 +121,7 @@ impl From<Traits> for NodeSpec {
 pub struct Placement {
     /// The index of the last log entry in which a node joined, started to leave or changed its traits.
     pub changed: Index,
-    /// The value of `changed` for which the homes were computed.
+    /// The value that `changed` had when `homes` was computed. If the two values differ, `homes` is outdated.
     pub of: Index,
     /// The *home* nodes of each shard. The first home node is the preferred primary.
     pub homes: Vec<Vec<NodeId>>,
@@ -148,7 +147,7 @@ pub struct Registered {
 pub struct Shard {
     /// The index of the log entry that last changed the shard.
     pub epoch: Index,
-    /// The index of the log entry that started the current primary term.
+    /// The index of the log entry that made the current process the shard's primary.
     pub since: Index,
     /// The index of the log entry that created the shard or last reset it to empty.
     pub generation: Index,
@@ -167,8 +166,9 @@ pub enum Proposal {
         node: NodeId,
         /// The incarnation of the process.
         incarnation: Incarnation,
-        /// The node's incarnation in the map at the time of the proposal. This prevents a delayed proposal from a
-        /// dead process from replacing the running process.
+        /// The incarnation that the map listed for this node when the proposal was made. If the map lists a
+        /// different incarnation by now, the proposal is ignored. A delayed proposal from a dead process therefore
+        /// can't replace the running process.
         replaces: Option<Incarnation>,
         /// The address on which the process serves clients.
         address: String,
@@ -196,7 +196,8 @@ pub enum Proposal {
         /// The node's new traits.
         traits: Traits,
     },
-    /// Starts to remove a node that is down or that Raft has already removed, even if only one node would remain.
+    /// Starts to remove a node that is down, or that is no longer a Raft member. Unlike `Remove`, this skips the
+    /// check in [`Map::may_remove`].
     Leave {
         /// The node.
         node: NodeId,
@@ -225,14 +226,15 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Records a node's async mode setting before the cluster is founded.
+    /// Records the async mode setting that a node wants. This only matters before shards are first assigned.
     WantAsync {
         /// The node.
         node: NodeId,
         /// The async window, or `None` if every reply must wait for the replicas.
         window: Option<Duration>,
     },
-    /// In async mode, reports the last record that all members have after a change of primary.
+    /// In async mode, a new primary reports the last record that it took over. Any later writes by the old primary
+    /// are lost.
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
@@ -453,8 +455,11 @@ impl Map {
         leaves
     }
 
-    /// True if a running node can start to leave now. If fewer than two nodes would remain, it must wait until all
+    /// True if a running node can start to leave now. A removal that would leave only one node must wait until all
     /// other leaving nodes are gone.
+    ///
+    /// The reason is that leaving nodes don't count toward the number of copies. If two of three nodes started to
+    /// leave together, the map would accept a single copy of each shard while all three nodes were still running.
     pub fn may_remove(&self, node: NodeId) -> bool {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
@@ -497,8 +502,9 @@ impl Map {
 
     /// Adjusts `copies` and `min_in_sync` to the number of nodes.
     ///
-    /// `min_in_sync` only increases once every shard has enough members. Otherwise, a cluster that grows from one
-    /// node would reject writes until all shards had been copied.
+    /// When a cluster grows from one node to two, each shard still has only one member. Raising `min_in_sync` right
+    /// away would block writes until the shards had been copied, so it is only raised once every shard has enough
+    /// members.
     fn count_copies(&mut self) {
         if !self.is_founded() {
             return;
@@ -594,8 +600,8 @@ impl Map {
         if *primary != old {
             let term = (change.shard, shard.since);
             (shard.since, shard.primary) = (index, Some(*primary));
-            // In async mode, a failover can lose acknowledged writes. Record the old primary so that they can be
-            // counted.
+            // In async mode, a failover can lose acknowledged writes. Remember the old primary's process, so that
+            // it can report how many writes were lost.
             if by != old && self.async_mode.replace(change.shard) {
                 let replaced = process.map(|process| (term, Replaced { process, last: None }));
                 self.async_mode.replaced.extend(replaced);

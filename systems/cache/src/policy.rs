@@ -4,30 +4,31 @@
 //! for safety: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
 //! proposed.
 //!
-//! * **A1** A peer is *silent* if it has left a batch unacknowledged for too long. Otherwise this node *hears* it.
-//!   This one test detects message loss in either direction, a lagging peer, and a peer whose map has stopped
-//!   updating.
+//! * **A1** A peer is *silent* if it has left a batch unacknowledged for too long. A node *hears* every peer that
+//!   isn't silent. This one test detects message loss in either direction, a lagging peer, and a peer whose map has
+//!   stopped updating.
 //! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a
 //!   successor: either itself or a member that it hears. Successors are chosen to balance the load
 //!   (`primaries.rs`).
-//! * **A3** A node only proposes a member set if it hears at least `min_in_sync` of those members, counting itself.
-//!   Otherwise, a node that can send but not receive could make itself primary and never find out. Such a node sees
-//!   its peers go silent one by one. A peer therefore only counts if it has acknowledged a batch that was sent well
-//!   after the other peers went silent.
+//! * **A3** A node that can send but not receive sees all of its peers go silent. Such a node must not make itself
+//!   primary, because it would never learn of the change. A node therefore only proposes a member set if it hears
+//!   at least `min_in_sync` of those members, counting itself. See also `SILENCE_MARGIN`.
 //! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that delay.
 //! * **A5** Shards are copied to their home nodes ([`Map::homes`](crate::map::Map::homes)), or to other nodes if
 //!   too few home nodes are available. A newly registered node gets its copies immediately. A node that was removed
-//!   from a shard without restarting must wait, with exponential backoff.
+//!   from a shard for being silent may go silent again, so it is added back with exponential backoff.
 //! * **A6** Each shard is handed back to its first home node, so that every node leads its share of the shards.
 //!   While that node is down, its shards are spread evenly over the surviving nodes.
-//! * **A7** During a graceful shutdown, a node waits until other nodes have enough copies, and hands over its
-//!   shards.
-//! * **A8** A member that hasn't heard from any other member of a shard for 30 seconds takes over by force (C5),
-//!   since they may never return. This still requires a Raft quorum. The wait is shorter if the other members are
-//!   leaving the cluster, or if an operator requests the takeover.
+//! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
+//!   also hands over the shards that it leads.
+//! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The remaining
+//!   member then makes itself the only member, with a forced change (C5). Like any change, this needs a Raft
+//!   quorum. The wait is shorter if the silent members are leaving the cluster, or if an operator requests the
+//!   takeover.
 //! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
-//!   ([`placement`](crate::placement)). Moving a shard takes a copy, a removal and a planned handover. A node moves
-//!   one shard at a time. After each copy, it pauses for as long as the copy took, up to one second.
+//!   ([`placement`](crate::placement)). To move a shard, its primary copies it to the new home, removes the old
+//!   member, and hands over the shard if necessary. A primary moves one shard at a time. After each copy, it pauses
+//!   for as long as the copy took, up to one second.
 
 mod primaries;
 
@@ -42,11 +43,15 @@ use crate::replication::Node;
 
 /// A peer is silent once it has left a batch unacknowledged for longer than this (A1).
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A peer that has left a batch unacknowledged for this long may be about to replace this node. This is shorter
-/// than `SILENCE_TIMEOUT`, so that clients learn that their cached values may be stale before the failover.
+/// If a peer leaves a batch unacknowledged for this long, this node may be cut off and about to be replaced as
+/// primary. The timeout is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached
+/// values before a failover happens.
 const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The margin for A3. If one peer acknowledges a batch that was sent this long after another peer went silent, this
-/// node can still receive messages, so the silent peer is at fault.
+/// The time by which one peer must outlast a silent peer before this node blames the silent peer (A3).
+///
+/// If this node stops receiving messages, all of its peers stop responding at about the same time, but they time
+/// out one by one. To rule this out, a peer only counts as heard if it has acknowledged a batch that was sent at
+/// least this long after the silent peer stopped responding.
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
 /// Once a peer has left a batch unacknowledged for this long, new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,7 +62,7 @@ const MAX_TICK_GAP: Duration = Duration::from_millis(100);
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 /// The minimum and maximum time before a member that was removed without restarting gets new copies (A5).
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
-/// A peer's backoff is reset if it isn't removed again for this long after the backoff ends.
+/// A peer's rejoin backoff returns to the minimum once the peer has stayed healthy for this long.
 const BACKOFF_RESET: Duration = Duration::from_mins(1);
 /// The time for which a member must remain a shard's preferred primary before the shard is handed to it (A6).
 const HANDOVER_DELAY: Duration = Duration::from_secs(5);
@@ -65,16 +70,18 @@ const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_COPIES: usize = 32;
 /// The time for which all other members must be silent before a node takes over a shard by force (A8).
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Replaces `TAKEOVER_TIMEOUT` for members that are leaving the cluster. It is long enough for a member that is
-/// merely slow to hand over its copies.
+/// The time before a forced takeover if the silent members are leaving the cluster. This is shorter than
+/// `TAKEOVER_TIMEOUT`, but still gives a slow member time to hand over its shards.
 const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The extra delay before a forced takeover, counted from the moment that Raft is known to be committing (A8).
+/// The time that a node waits before a forced takeover, once it has seen that Raft is committing (A8). See
+/// `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
 /// New homes are only computed once the nodes and their traits have been stable for this long.
 const REBALANCE_DELAY: Duration = Duration::from_secs(1);
 /// The time for which an operator's takeover request stays in effect.
 const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
-/// The minimum and maximum pause between shard moves (A9). The maximum matters if a fault has slowed down a copy.
+/// The minimum and maximum pause between shard moves (A9). The pause lasts as long as the previous copy took, so
+/// without a maximum, one slow copy could hold up the whole rebalance.
 const MOVE_PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 /// The maximum duration of a graceful shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -95,9 +102,8 @@ pub struct Policy {
     preferred: Vec<Option<NodeId>>,
     /// The target of each upcoming handover, and the time at which it became the shard's preferred primary.
     handovers: BTreeMap<usize, (NodeId, Duration)>,
-    /// The changes proposed in each shard's current epoch, and when each was last proposed. The key is the shard
-    /// and a flag for forced changes. A shard can have several changes pending, such as a handover and a no-op
-    /// (A8).
+    /// The changes that this node has proposed in each shard's current epoch, and when it last proposed each
+    /// change. The key is the shard number and a flag that is true for forced changes.
     proposed: BTreeMap<(usize, bool), Vec<(Change, Duration)>>,
     /// The time at which this node last proposed to register.
     registered: Option<Duration>,
@@ -119,8 +125,8 @@ pub struct Policy {
     placed: Option<Duration>,
     /// The log index of the latest change to the nodes, and the time at which this node saw it.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. Each has the epoch in which this node noticed the silence,
-    /// and the time at which it first saw a later epoch.
+    /// The shards whose other members are all silent. The value is the shard's epoch when this node noticed the
+    /// silence, and the time at which this node first saw a later epoch.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The end of the period in which an operator has requested immediate takeovers.
     takes_over: Duration,
@@ -191,9 +197,9 @@ impl Policy {
 
     /// Makes the node wait until the map uses this placement strategy before it registers.
     ///
-    /// A new cluster waits for all of its founders. A single founder that requires the ring therefore keeps the
-    /// cluster from starting with the default strategy. The caller must propose
-    /// [`Machine::select_ring`](crate::map::Machine::select_ring).
+    /// A new cluster doesn't assign shards until all of its initial nodes have registered. If one of those nodes
+    /// requires the hash ring, the cluster therefore can't start with the default strategy. To switch the map to
+    /// the ring, the caller must propose [`Machine::select_ring`](crate::map::Machine::select_ring).
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
@@ -209,8 +215,8 @@ impl Policy {
         self.leaving.get_or_insert(now);
     }
 
-    /// True if a node that is shutting down can exit now. It can exit once it holds no shards, if it has no peer to
-    /// hand them to, or when the shutdown times out.
+    /// True if a node that is shutting down can exit now. This is the case if the node holds no shards, if it hears
+    /// no peer that could take its shards, or if the shutdown has timed out.
     pub fn may_end(&self, node: &Node, now: Duration) -> bool {
         let Some(since) = self.leaving else { return false };
         let holds = node.map().shards.iter().any(|shard| shard.members.contains(&node.id()));
@@ -256,7 +262,8 @@ impl Policy {
                     let members = [own].into();
                     forced.push(Change { shard, epoch, primary: own, members, added: None });
                 } else if let Some(primary) = known.primary {
-                    // Propose a no-op change. If it advances the epoch, Raft is still committing (A8).
+                    // Before forcing a takeover, find out whether Raft is working. Propose a change that changes
+                    // nothing: if the epoch then advances, Raft is committing (A8).
                     changes.push(Change { shard, epoch, primary, members: known.members, added: None });
                 }
                 continue;
@@ -317,9 +324,9 @@ impl Policy {
 
     /// True if this node may now take over the shard by force.
     ///
-    /// Unless an operator requested the takeover, the epoch must have advanced since this node noticed the silence,
-    /// which shows that Raft is committing. The node then waits a little longer, because Raft may recover from a
-    /// network outage before the other members do.
+    /// After a network outage, Raft may recover before replication between the members does. A takeover at that
+    /// moment would remove healthy members. The node therefore waits for a new epoch, which shows that Raft is
+    /// committing, and then gives the members `TAKEOVER_GRACE` to respond. An operator's request skips both waits.
     fn may_force(&mut self, shard: usize, epoch: Index, now: Duration) -> bool {
         let (noticed, proved) = self.alone.entry(shard).or_insert((epoch, None));
         if *noticed != epoch {
@@ -410,7 +417,8 @@ impl Policy {
         if self.strategy.is_some_and(|required| required != map.strategy()) {
             return None;
         }
-        // The map needs this node's async setting first, because registering may found the cluster.
+        // This registration may be the last one that a new cluster is waiting for, and the async mode is fixed at
+        // that point. Send this node's async setting first, so that it is taken into account.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
         // A removed node can't rejoin. Any other node retries with backoff.
@@ -462,7 +470,8 @@ impl Policy {
             for sight in self.peers.values_mut() {
                 sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
             }
-            // Extend the handover timers instead of resetting them, or a busy machine would never hand shards back.
+            // Extend the handover timers by the length of the stall. If every stall reset them, a busy machine
+            // would never hand shards back.
             for (_, since) in self.handovers.values_mut() {
                 *since += now.saturating_sub(last);
             }
@@ -487,7 +496,7 @@ impl Policy {
                 (sight.waiting, sight.answered) = (None, since);
             }
             if acked > sight.sent {
-                // That batch was sent after the last tick.
+                // The acknowledged batch was sent after the previous tick, so use that tick as its send time.
                 sight.answered = last;
             }
             if sight.waiting.is_none() && acked < sent {
@@ -503,7 +512,7 @@ impl Policy {
             if *epoch == known.epoch {
                 continue;
             }
-            // Only penalize home nodes. Other nodes are also removed during normal rebalancing.
+            // Only back off from home nodes. Rebalancing removes other nodes even when they are healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(sight) = self.peers.get_mut(left)
@@ -537,8 +546,8 @@ impl Policy {
         self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// Returns the peers that may be about to replace this node as primary, or may have done so already. These are
-    /// the peers that its replies depend on and whose acknowledgments are overdue.
+    /// Returns the peers whose acknowledgments this node needs for its replies, and which are overdue. These peers
+    /// may be about to replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
@@ -702,7 +711,8 @@ impl Policy {
         members: BTreeSet<NodeId>,
         now: Duration,
     ) -> Option<Change> {
-        // A removed member isn't always silent. For example, a node that is shutting down removes itself.
+        // Find the removed members that are silent. A member can also be removed while it is healthy, for example
+        // during its own shutdown.
         let silent: Vec<NodeId> = known
             .members
             .difference(&members)

@@ -1,4 +1,4 @@
-//! The program `event-store`. Its code is in the library, so that `harness` can run it, too.
+//! The `event-store` program. Its code is in the library, so that `harness` can run it too.
 
 use std::process::ExitCode;
 

@@ -5,9 +5,9 @@
 //! memory.
 //!
 //! A subscription is a read that doesn't stop at the last event. Instead, it waits for a notification and continues
-//! from its cursor. It clears the notification before each page is read, so it can't miss an event that arrives
-//! during the read. Filtered subscriptions also send *checkpoints*, which tell the client how far the server has
-//! scanned.
+//! from its cursor. The notification is cleared *before* each page is read, so an event that arrives during the
+//! read triggers another read. Filtered subscriptions also send *checkpoints*, which tell the client how far the
+//! server has scanned.
 //!
 //! Persistent subscriptions are in `groups`.
 
@@ -43,7 +43,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The default number of events between checkpoints.
 const DEFAULT_CHECKPOINT_INTERVAL: u64 = 32;
 
-/// True if the client needs to see all previously acknowledged writes, which is the default. Otherwise, the client
+/// True if the client needs to see all previously acknowledged writes, which is the default. A client that opts out
 /// gets this node's local state, which may be stale.
 pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
     request
@@ -238,8 +238,8 @@ impl Reader {
     /// Reads the page at a cursor.
     async fn page(self, cursor: Cursor) -> Result<Read, Error> {
         let view = self.view(false).await?;
-        // If the stream was permanently deleted, a read fails immediately. A subscription first gets the remaining
-        // events.
+        // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it has
+        // delivered the remaining events.
         let end = match tombstone(&view, cursor.source()).filter(|_| !cursor.is_computed()) {
             Some(end) if !cursor.follows() => return Err(end),
             end => end,
@@ -257,8 +257,9 @@ impl Reader {
         Ok(self.shelf.read(&mut open).await?.1)
     }
 
-    /// Rejects a subscription whose checkpoint is past the end of its source. After a restore, such a checkpoint refers to
-    /// a lost event, and the subscriber would skip the new events up to it.
+    /// Rejects a subscription that resumes from a checkpoint past the end of its source. This happens when the
+    /// store is restored from a backup that is older than the checkpoint. If the subscription were accepted, the
+    /// subscriber would miss all new events up to that checkpoint.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
         // This node may just be lagging, so check again with an up-to-date view.
         let view = self.view(true).await?;

@@ -46,7 +46,7 @@ impl Recent {
         self.places.get(&(id, stream)).copied()
     }
 
-    /// True if `ids` matches a run of consecutive events that are all in this stream and that end at `last`.
+    /// True if the events that end at `last` are all in this stream, and have exactly these IDs in this order.
     pub(crate) fn is_run(
         &self,
         stream: u64,

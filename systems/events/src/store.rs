@@ -63,8 +63,8 @@ impl Store {
         Store::default()
     }
 
-    /// Creates an empty store with the given limits for its in-memory tail. The limits must be the same on all
-    /// nodes, unless the first command sets them.
+    /// Creates an empty store with the given limits on the events that it keeps in memory. All nodes must use the
+    /// same limits, either by passing the same value here or by setting them in the first command.
     pub fn with(limits: Limits) -> Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
@@ -96,7 +96,7 @@ impl Store {
     }
 
     /// Returns the limits at which an event file is full. Returns `None` until a command or snapshot has set them,
-    /// because nodes may have different limits until then.
+    /// because each node uses its own limits until then.
     pub fn limits(&self) -> Option<Limits> {
         self.view.limits()
     }
@@ -126,8 +126,8 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
-    /// Applies an append atomically. If `renews_deleted` is true, events from before a stream's deletion don't
-    /// count as duplicates.
+    /// Applies an append atomically. If `renews_deleted` is true, an event that was appended before its stream was
+    /// deleted can be appended again, and isn't treated as a retry.
     pub(crate) fn append(
         &mut self,
         entry: &Entry,
@@ -146,7 +146,7 @@ impl Store {
         if let Some(reply) = self.done_before(&writes, renews_deleted)? {
             return Ok(reply);
         }
-        // Count down the events, because the last event of an append is flagged.
+        // The last event of an append carries a flag, so keep track of how many events are left.
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
@@ -166,8 +166,8 @@ impl Store {
         Ok(Reply::Done { revisions, position: self.view.position() })
     }
 
-    /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. Otherwise, a client that
-    /// reads, modifies and writes back the metadata would delete the stream again.
+    /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. If the marker stayed, a
+    /// client that read the metadata and wrote it back would delete the stream again.
     fn reopen(&mut self, entry: &Entry, stream: &Bytes) {
         if let State::Deleted(last) = self.view.state(stream) {
             self.truncate(entry, stream, last + 1, None, false);
@@ -177,7 +177,8 @@ impl Store {
     /// Applies an atomic append to multiple streams.
     fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
         let streams = append.streams();
-        // Detect a retry before checking the conditions, which the first attempt may have made false.
+        // Check for a retry first. The original attempt has changed the streams, so a retry could fail its own
+        // conditions.
         if let Some(reply) = self.retried(&append, &streams)? {
             return Ok(reply);
         }
@@ -223,8 +224,8 @@ impl Store {
 
     /// Returns the original reply if the event IDs show that this append has already been applied.
     ///
-    /// This doesn't cover appends that expect an exact revision. Their retries fail the revision check, because the
-    /// first attempt changed the revision. The server then looks for the events with [`View::done_before`].
+    /// An append that expects an exact revision never gets this far when it is retried, because the first attempt
+    /// changed the revision. The server recognizes those retries afterward, with [`View::done_before`].
     fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
@@ -269,7 +270,8 @@ impl Store {
         });
         let ids = write.events.iter().map(|event| event.id);
         match places.last() {
-            // If a write repeats an ID, the lookup only finds its last occurrence, so compare the ID sequence too.
+            // A write can contain the same ID twice. The lookup above then finds only the later event, so also
+            // compare the whole sequence of IDs.
             Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
             _ => Known::Partly,
         }

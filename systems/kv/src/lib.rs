@@ -25,9 +25,9 @@
 //! A [`watch`] streams the history as events. A [`Lease`] deletes its keys unless it is renewed, and an [`Alarm`]
 //! blocks writes. The history stays in memory until a client or a [`Compactor`] compacts it.
 //!
-//! In two cases, the store follows etcd's documentation rather than etcd's behavior. First, a put conflicts with an
-//! open-ended range delete that covers its key in the same transaction. Second, a sort target without a sort order
-//! is applied before the limit.
+//! In two cases, this store follows etcd's documentation where etcd itself doesn't. This store rejects a
+//! transaction that puts a key and also deletes an open-ended range containing that key. It also sorts a range
+//! before applying the limit, even if the request names a sort target but no sort order.
 #![forbid(unsafe_code)]
 
 mod alarm;

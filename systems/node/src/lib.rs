@@ -6,19 +6,21 @@
 //!
 //! # Event loop
 //! A single task owns each replica. In each iteration, the task collects a limited number of ready events, and only
-//! *then* reads the clock. That way, an expired lease can't look valid after the process was paused. The task
-//! passes the events to the replica, flushes once, and sends the resulting messages and replies. Under load,
-//! hundreds of calls share one write, one sync and one message per peer. A busy leader also delays writes briefly
-//! to form larger batches (`batching`). An idle leader doesn't delay them.
+//! *then* reads the clock. If it read the clock first, a process pause between the two steps could make an expired
+//! lease look valid.
+//!
+//! The task passes the events to the replica, flushes once, and sends the resulting messages and replies. Under
+//! load, hundreds of calls share one write, one sync and one message per peer. A busy leader also delays writes
+//! briefly to form larger batches (`batching`).
 //!
 //! All tasks run on the async runtime that calls [`start`]. Our servers use a single-threaded runtime. On small
-//! machines, this is up to 1.7 times faster than two threads, because passing a request between threads costs more
-//! than serving it. Only the disk has its own thread, so that a slow sync doesn't delay heartbeats.
+//! machines, one thread is up to 1.7 times faster than two, because passing a request between threads costs more
+//! than serving it. Disk writes run on their own thread, so that a slow sync doesn't delay heartbeats.
 //!
 //! # Bounded queues
-//! Client calls and peer messages share one bounded queue. When the queue is full, a call fails immediately, but a
-//! peer connection waits. The peer's send queue then fills up, and the peer drops and counts its oldest messages.
-//! There are no other queues.
+//! Client calls and peer messages share one bounded queue. When that queue is full, a new client call fails
+//! immediately, and the node stops reading from its peers. Each peer's send queue then fills up, and the peer drops
+//! its oldest messages.
 //!
 //! # Members
 //! Member addresses are stored in the log as part of the membership, and connections are updated to match

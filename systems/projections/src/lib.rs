@@ -21,8 +21,8 @@
 //! count = "received"
 //! ```
 //!
-//! A [`Fold`] applies events to the state. If an event lacks data that a rule needs, the fold [fails](Failure). It
-//! then stops, and keeps the state from before that event.
+//! A [`Fold`] applies events to the state. If an event lacks data that a rule needs, the fold stops with a
+//! [`Failure`], and keeps the state from before that event.
 //!
 //! A fold doesn't have to start at the first event. It can resume from a state that [`state_file`] has saved.
 //!

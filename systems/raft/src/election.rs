@@ -1,8 +1,9 @@
 //! Leader election (§5.2, §5.4.1), with pre-vote and check-quorum.
 //!
-//! Two rules make elections safe. A node votes once per term, so a term has at most one leader. It only votes for a
-//! candidate whose log is at least as up to date as its own, so a leader has all committed entries. Votes are
-//! persisted before they are sent. Vote requests wait for the disk too, because a candidate votes for itself.
+//! Two rules make elections safe. First, a node votes once per term, so a term has at most one leader. Second, a
+//! node only votes for a candidate whose log is at least as up to date as its own, so a leader has all committed
+//! entries. A vote is persisted before it is sent, so that a restart can't undo it. A candidate votes for itself,
+//! so its vote requests wait for the disk too.
 //!
 //! Three more rules keep other nodes from disrupting a working leader:
 //! - *Pre-vote* (dissertation §9.6): before it increments its term, a node asks its peers whether it would win.
@@ -10,8 +11,8 @@
 //!   reconnects.
 //! - A node that has recently heard from a leader ignores pre-vote and vote requests (dissertation §4.2.3). See
 //!   `Raft::must_ignore`.
-//! - Only voters start elections. The exception is a node whose removal is still *uncommitted*. It may be the only
-//!   node that has that entry, in which case no other node can win.
+//! - A node that has been removed doesn't start elections once its removal is committed. See
+//!   `Raft::may_run_for_election`.
 //!
 //! *Check-quorum* (dissertation §6.2) makes a leader step down if it hasn't heard from a quorum for an election
 //! timeout. Such a leader can't commit anything, but its heartbeats could still keep other nodes from starting an
@@ -48,14 +49,14 @@ impl Raft {
         }
     }
 
-    /// True if this node is a voter, or was a voter until a membership change that may still be uncommitted. In the
-    /// second case, the cluster may need this node as leader, because no other node may have that entry
-    /// (dissertation §4.2.2).
+    /// True if this node is a voter, or was a voter until a membership change that may still be uncommitted.
     ///
-    /// This checks the membership just before the change, not the membership at the commit index. A node that has
-    /// just restarted has an outdated commit index, which may predate the entry that added the node.
+    /// For example, the leader of a two-node cluster appends its own removal and restarts before sending it. The
+    /// other node has a shorter log and can't win, so the removed node must run again (dissertation §4.2.2).
     fn may_run_for_election(&self) -> bool {
         let own = self.config.id;
+        // Check the membership just before the latest change, not the membership at the commit index. After a
+        // restart, the commit index is outdated, and may even predate the entry that added this node.
         let since = self.log.membership_since();
         let before = if since > self.commit { self.log.checkpoint(since.previous()) } else { None };
         self.membership.votes(own) || before.is_some_and(|before| before.membership.votes(own))

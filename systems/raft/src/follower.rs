@@ -1,8 +1,8 @@
 //! The follower's side of log replication (§5.3).
 //!
 //! Each append identifies the entry that precedes its new entries. If the follower has that entry, the two logs
-//! match up to that point. The follower then deletes any conflicting entries and adds the missing entries.
-//! Otherwise it rejects the append, and tells the leader the last entry at which the logs could match.
+//! match up to that point, so the follower deletes any conflicting entries and adds the missing entries. If the
+//! follower lacks that entry, it rejects the append and tells the leader where the logs could match.
 //!
 //! A delayed or duplicated append never truncates the log, because only *conflicting* entries are deleted.
 //! Committed entries are never deleted either. If a leader tries to overwrite a committed entry, some node has lost
@@ -11,24 +11,24 @@
 //! # Detecting lost entries
 //!
 //! A node can lose entries that it has acknowledged, for example if its disk is restored from a backup or ignores
-//! an fsync. The leader has counted those entries toward a quorum, so the node must stop, and in particular must
-//! not vote. Heartbeats reveal the loss. Their commit index never exceeds the index that this follower
-//! acknowledged, so a shorter log must have lost entries. A delayed heartbeat is harmless, because it only has a
-//! lower commit index. The leader can't detect the loss from a rejected append, since the rejection may predate the
-//! acknowledgment.
+//! an fsync. The leader has counted those entries toward a quorum, so the node must halt before it can vote.
 //!
-//! The loss is usually detected before the node votes. After it restarts or hears from a leader, a node grants no
-//! votes for the minimum election timeout, and heartbeats are more frequent than that. Detection can come too late
-//! if the leader takes longer to reach the node, or has lost its quorum.
+//! Heartbeats reveal the loss. The commit index in a heartbeat never exceeds the last index that the follower has
+//! acknowledged. A follower whose log ends before that commit index must therefore have lost entries. This holds
+//! even if the heartbeat was delayed, because an older heartbeat has a lower commit index.
+//!
+//! The loss is usually detected in time. A restarted node waits one minimum election timeout before it votes, and a
+//! healthy leader sends several heartbeats during that wait. If no heartbeat arrives by then, the node may vote
+//! with an incomplete log.
 //!
 //! Heartbeats don't detect these cases:
 //! - The lost entries are uncommitted. The loss only shows once they are committed.
-//! - The log has a different entry at the index of a lost entry. The node may apply the wrong entry before the next
-//!   append conflicts with it and halts the node.
+//! - The log has a different entry at the index of a lost entry. The node may then apply the wrong entry. It only
+//!   halts when an append reveals the conflict.
 //! - The entries were acknowledged to an earlier leader, so the current leader doesn't know that the node had them.
 //!
-//! If a node that lost entries helps elect a leader, a committed entry can be lost. A node that knows that the
-//! entry was committed then halts instead of deleting it.
+//! If a node that lost entries helps elect a leader, the new leader may lack a committed entry. A follower that
+//! knows that the entry was committed halts when the new leader tries to overwrite it.
 
 use crate::entry::Suffix;
 use crate::ids::{EntryId, Index, NodeId, Wall};
@@ -68,7 +68,7 @@ impl Raft {
         let after = suffix.after();
         // The new entries only fit if both logs have the same preceding entry (§5.3).
         if !self.rules().logs_match(self.log.term_at(after.index), after.term) {
-            // Every leader has all committed entries, so a mismatch there means that data was lost.
+            // Every leader has all committed entries, so a mismatch at a committed index means that data was lost.
             if after.index <= self.commit {
                 self.fence(from, after.index, out);
                 return;

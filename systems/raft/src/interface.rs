@@ -132,15 +132,16 @@ pub enum Answer {
         /// The log entry that holds the request.
         entry: EntryId,
     },
-    /// The request was forwarded to the leader, and won't be retried. If a proposal is committed, it appears in
-    /// `apply`. A lost message isn't reported.
+    /// The request was forwarded to the leader. If a forwarded proposal is committed, it appears in `apply`. If the
+    /// message is lost, the core neither retries it nor reports the loss.
     Forwarded {
         /// The request.
         id: RequestId,
         /// The node that the request was forwarded to.
         to: NodeId,
     },
-    /// The request was rejected. If it was forwarded earlier, a duplicate message may still be in flight.
+    /// The request was rejected. A forwarded proposal may still be committed, because the network could deliver a
+    /// duplicate of the forwarded message.
     Refused {
         /// The request.
         id: RequestId,

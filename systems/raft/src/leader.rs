@@ -248,12 +248,13 @@ impl Raft {
         }
     }
 
-    /// Sends an empty append to pass on the commit index. The follower rejects it if an earlier append was lost,
-    /// which makes the leader resend the missing entries.
+    /// Sends an append without entries, which tells the follower the commit index. If an earlier append was lost,
+    /// the follower rejects the empty append, and the leader then resends the missing entries.
     pub(crate) fn send_empty_append(&self, to: NodeId, out: &mut Output) {
         let Standing::Leader(leader) = &self.standing else { return };
         let Some(progress) = leader.followers.get(&to) else { return };
-        // A follower behind the compacted log is offered a snapshot instead.
+        // If the follower's next entry has been compacted, no append can match. `send_append` offers a snapshot in
+        // that case.
         let Some(after) = self.log.id_at(progress.next.previous()) else { return };
         let nothing = Suffix::new(after, Vec::new()).expect("no entries continue any entry");
         self.send_now(to, Message::Append { suffix: nothing, commit: self.commit }, out);
@@ -265,7 +266,8 @@ impl Raft {
         if self.leader_state().is_none() {
             return;
         }
-        // A follower can only acknowledge entries that this leader sent. A higher index means that data was lost.
+        // A follower can only acknowledge entries that this leader sent. An index past the end of the leader's log
+        // means that data was lost.
         if upto > last {
             Raft::halt(Diverged::AcknowledgedTooMuch { peer: from, upto, last }, out);
             return;
@@ -287,7 +289,7 @@ impl Raft {
     /// Handles a rejected append by retrying from an earlier entry. `probe` is the follower's last entry that could
     /// match the leader's log.
     pub(crate) fn on_diverged(&mut self, from: NodeId, after: EntryId, probe: EntryId, out: &mut Output) {
-        // If the leader has compacted that entry, no append can match, and the follower needs a snapshot.
+        // If the leader has compacted the entry at `probe`, no append can match, and the follower needs a snapshot.
         let compacted = probe.index < self.log.base().index();
         let candidate = if compacted { probe.index } else { self.log.agree(probe).index };
         let Some(progress) = self.leader_state().and_then(|leader| leader.followers.get_mut(&from)) else {
@@ -328,8 +330,8 @@ impl Raft {
         self.finish_change(out);
     }
 
-    /// Sends the new commit index to the followers immediately, because their clients are waiting for it. If there
-    /// are no entries to send with it, sends an empty append.
+    /// Sends the new commit index to the followers immediately, because their clients are waiting for the commit. A
+    /// follower that needs no new entries gets an empty append.
     fn broadcast_commit(&mut self, out: &mut Output) {
         for follower in self.followers() {
             let before = out.send_now.len();
@@ -352,7 +354,7 @@ impl Raft {
     }
 
     /// Handles a heartbeat reply. If the follower is behind and hasn't acknowledged any entries since its previous
-    /// reply, an append may have been lost, so the leader sends another.
+    /// reply, an append may have been lost. The leader then sends a new append.
     pub(crate) fn on_heartbeat_reply(&mut self, from: NodeId, round: u64, out: &mut Output) {
         let base = self.log.base().index();
         let last = self.log.last().index;

@@ -16,9 +16,12 @@
 //! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty log
 //! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
 //!
-//! Node IDs are never reused, so a removed node must rejoin with a new ID and an empty disk. This lets a node tell
-//! whether it hasn't been added *yet* or has been *removed*. Don't start a new node until the change that adds it
-//! is committed. Before that, the change could be lost and its ID assigned to another node.
+//! Node IDs are assigned in increasing order and never reused. A node that isn't a member can therefore tell from
+//! its ID whether it was *removed* or hasn't been added *yet*. A removed node must rejoin with a new ID and an
+//! empty disk.
+//!
+//! Don't start a new node until the change that adds it is committed. An uncommitted change can be lost, and the
+//! same ID could then be assigned to another node.
 //!
 //! ```
 //! use raft::{Change, Membership, NodeId};
@@ -80,9 +83,8 @@ pub enum Change {
         /// Application data about the member, such as its address.
         context: Bytes,
     },
-    /// A precondition for the other changes in the request: the current membership must come from the entry at this
-    /// index, where 0 means the initial membership. This lets a caller read the membership and then change it, like
-    /// a compare-and-swap.
+    /// Makes the other changes in the request conditional, like a compare-and-swap. They only apply if the current
+    /// membership comes from the log entry at this index. Index 0 stands for the initial membership.
     Since(Index),
 }
 

@@ -5,12 +5,12 @@
 //! 2. Confirms that it is still the leader, by sending a heartbeat and waiting for replies from a quorum.
 //! 3. Serves the read once the state machine has applied the read index.
 //!
-//! Each heartbeat broadcast has an increasing *round* number. A read is only confirmed by a round that started
-//! after the read arrived. One round therefore confirms all earlier reads, and a delayed reply can't confirm a
-//! newer read.
+//! Each heartbeat broadcast has an increasing *round* number. A read can only be confirmed by a round that started
+//! after the read arrived, so a delayed reply to an older round doesn't count. One round confirms all reads that
+//! arrived before it.
 //!
 //! A new leader doesn't know the commit index yet, so reads wait until it has committed an entry in its own term. A
-//! follower asks the leader for the read index, without retrying, and serves the read after applying that index.
+//! follower can serve reads too: it asks the leader for the read index, and waits until it has applied that index.
 //!
 //! If [leases](crate::lease) are enabled, they replace step 2 with a bound on clock drift.
 
@@ -78,8 +78,9 @@ impl Raft {
         }
     }
 
-    /// Handles the leader's response to forwarded reads. `index` was a leader's commit index at some point after
-    /// the reads began. That remains true in later terms, so the message's term doesn't matter.
+    /// Handles the leader's response to forwarded reads. `index` was the commit index at some point after the reads
+    /// began, so it is a valid read index even if the leader has changed since. The message's term is therefore not
+    /// checked.
     pub(crate) fn on_read_at(&mut self, ids: Vec<RequestId>, index: Index, out: &mut Output) {
         self.release_reads(None, ids, index, out);
     }
@@ -157,7 +158,8 @@ impl Raft {
         let reached = self.membership.reached(|voter| {
             if voter == own { round } else { followers.get(&voter).map_or(0, |progress| progress.heard) }
         });
-        // The lease runs from the time that round was sent, because no follower can have received it earlier.
+        // A quorum has acknowledged a heartbeat, so extend the lease. Count from when the heartbeat was sent,
+        // because the leader doesn't know when the followers received it.
         if let Some(lease) = self.config.lease
             && let Some(sent) = leader.lease.answered(reached)
         {

@@ -1,16 +1,18 @@
 //! Writes attachments to disk. An attachment is an immutable part of the state that is stored in its own file.
 //!
 //! The state machine provides the next attachment ([`StateMachine::unstored`]), and keeps it in memory until its
-//! file is durable. The file shares the disk with the log, so it is written one chunk at a time. A log write then
-//! waits for at most one chunk. Each chunk is at least 64 KiB, and at least twice the size of the entries applied
-//! since the previous chunk. Even on a slow disk, an attachment is therefore stored well before the next attachment
-//! is ready.
+//! file is durable. The file is on the same disk as the log. It is written one chunk at a time, so that a log write
+//! never waits for more than one chunk.
+//!
+//! Attachments must be written faster than new data arrives, or they would pile up in memory. Each chunk is
+//! therefore at least twice as large as the entries that were applied since the previous chunk, and at least 64
+//! KiB.
 //!
 //! A snapshot waits for pending attachments, so that it doesn't have to include their data. [`Rule`](crate::Rule)
 //! limits that wait.
 //!
-//! Attachments aren't opened at startup. If an attachment was written but isn't part of a snapshot yet, it is
-//! simply written again with the same contents.
+//! After a restart, a node only relies on the attachments that its snapshot lists. Replaying the log produces any
+//! later attachments again, with the same contents.
 
 use bytes::Bytes;
 use raft::machine::{Attachment, Content};
@@ -29,13 +31,14 @@ pub(crate) struct Storing {
     content: Option<Content>,
     /// The number of bytes applied since the previous chunk.
     pub(crate) executed: u64,
-    /// The index to apply before retrying a failed attempt. The retry happens sooner if enough bytes are applied to
-    /// trigger a snapshot.
+    /// After a failed write, the replica doesn't try again until it has applied this index, or has applied enough
+    /// bytes to trigger a snapshot.
     not_before: Index,
 }
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// Starts to store the next attachment, unless there is none or another attachment is in progress.
+    /// Starts to store the next attachment, if there is one. Does nothing while another attachment is in progress
+    /// or a retry isn't due yet.
     pub(crate) fn store(&mut self) {
         let is_busy = self.storing.content.is_some() || self.wal.files_attachment(Source::Taken);
         let storing = &self.storing;
@@ -84,7 +87,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.wal.sync_attachment(Source::Taken);
         } else {
             self.storing.content = None;
-            // This fails only for fetched attachments.
+            // Only an attachment that was fetched from a peer can be rejected here, so ignore the result.
             let _ = self.wal.finish_attachment(Source::Taken, None);
             if self.config.bugs.has(Bug::SnapshotBeforeFiles)
                 && let Some(whole) = self.wal.whole_attachment(Source::Taken)

@@ -42,8 +42,8 @@ struct Write {
     /// The calls that are waiting for this write. There are several if the client retried the request.
     calls: Vec<CallId>,
     place: Place,
-    /// The deadline of this attempt. `deadlines` may still contain the deadline of an earlier attempt with the same
-    /// ID.
+    /// The deadline of the current attempt. If the client has used this request ID before, `deadlines` may also
+    /// contain an older deadline for it.
     deadline: Mono,
 }
 
@@ -116,8 +116,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Adds a deadline. Timeouts aren't checked while no calls are pending, so this also clears any leftover
-    /// deadlines.
+    /// Adds the deadline of a new call. If no other call is pending, all queued deadlines belong to completed
+    /// calls, so they are discarded first.
     fn add_deadline(&mut self, deadline: Mono, id: RequestId) {
         if self.count == 0 {
             self.deadlines.clear();

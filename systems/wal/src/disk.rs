@@ -52,8 +52,9 @@ pub enum Edit {
 
 /// A data directory. All paths are names of files directly in that directory.
 ///
-/// An implementation must provide either [`request`](Disk::request), or the six methods from `write_at` to
-/// `sync_dir`. Their default implementations call each other.
+/// An implementation must override either [`request`](Disk::request), or the six methods from `write_at` to
+/// `sync_dir`. By default, `request` calls those methods and they call `request`, so overriding neither would
+/// recurse forever.
 pub trait Disk {
     /// Returns the names of the files in the directory, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
@@ -124,8 +125,7 @@ pub trait Disk {
     /// when there is no other work to do. The result may also be reported in the usual way.
     ///
     /// # Errors
-    /// Returns an error if the change failed. The result of a change to a draft is only kept until the next draft
-    /// is opened.
+    /// Returns an error if the change failed. Opening a new [draft](DRAFT) discards the errors of earlier drafts.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 }
 

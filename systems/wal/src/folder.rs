@@ -5,8 +5,10 @@
 //!
 //! Once a change fails, all later changes fail with the same error without being attempted. In particular, a failed
 //! sync must not be retried. The kernel marks the pages that it couldn't write as clean, so a second sync would
-//! succeed even though the data is lost. Failures of drafts are the exception, because nothing depends on a draft
-//! and it can be rewritten from scratch.
+//! succeed even though the data is lost.
+//!
+//! The exception is a failed change to a temporary file (a *draft*). Nothing depends on a draft yet, so the disk
+//! stays usable and the draft can be rewritten from scratch.
 
 // The only file in this crate, besides `lossy.rs`, that does real I/O.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a real disk")]
@@ -78,8 +80,8 @@ enum Job {
 }
 
 impl Job {
-    /// Classifies the job for fault injection. An injected sync failure puts no bytes at risk, because the kernel
-    /// still has the written data after the process exits.
+    /// Classifies the job for fault injection. An injected sync failure loses no data here, because the kernel
+    /// keeps the written data even if the process exits. `at_risk` is therefore 0.
     fn request(&self) -> Request {
         match self {
             Job::Edit(_, Edit::Write(..)) => Request::Write,
@@ -128,7 +130,8 @@ struct Progress {
 struct State {
     done: Option<Ticket>,
     failures: Failures,
-    /// True if a caller is waiting. The worker skips the notification otherwise, which saves a system call.
+    /// True if a caller is waiting. If no caller is waiting, the worker skips the notification to save a system
+    /// call.
     is_awaited: bool,
 }
 
@@ -267,7 +270,8 @@ fn sync_directory(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs the worker thread. Reporting a result wakes the disk's owner, so a batch's results are reported together.
+/// Runs the worker thread. Each report wakes the disk's owner, so the worker finishes a whole batch before it
+/// reports the results.
 fn work(
     batches: &Receiver<Vec<Queued>>,
     progress: &Progress,
@@ -317,8 +321,8 @@ fn execute(job: Job, hardware: &Hardware, draft: bool) -> io::Result<()> {
     }
 }
 
-/// Removes a file. Freeing a large file's space is slow, and happens when its last handle is closed. This function
-/// therefore keeps the file open, and closes it on another thread.
+/// Removes a file without waiting for its space to be freed, which is slow for a large file. The kernel frees the
+/// space when the last handle is closed, so this function holds a handle and closes it on another thread.
 fn remove(path: &Path) -> io::Result<()> {
     let file = File::open(path);
     std::fs::remove_file(path)?;

@@ -16,7 +16,7 @@
 //!   those entries, so it must not vote as if it had never had them.
 //!
 //! The term and vote are stored in a separate small file ([`hard`]). That file also has a *mark*, which records how
-//! far the log has been synced. The mark reveals corruption in the last group, which no later group could reveal.
+//! far the log has been synced. Damage before the mark is corruption too, even if no later group follows it.
 //!
 //! Segments are deleted once a [`snapshot`] covers all of their entries ([`Wal::forget`]). When a node fetches a
 //! snapshot from a peer, it starts a new log after that snapshot.

@@ -4,10 +4,10 @@
 //! every reply, even for a read, until all members have acknowledged the batch that produced it.** Everything that
 //! a client has seen is therefore on every node that could become the next primary.
 //!
-//! This also keeps a deposed primary from replying, without relying on clocks. Its successor was a member or was
-//! being added (D4), so the old primary needs the successor's acknowledgment. The successor has a newer
-//! [map](crate::map), so the old primary can't process that acknowledgment until it has read the same map (D1).
-//! That map tells it that it has been replaced.
+//! The same rule stops a deposed primary from replying, without relying on clocks. A new primary is always a node
+//! that the old primary's replies wait for (D3, D4). Its acknowledgments carry the version of the [map](crate::map)
+//! that records the failover, and the old primary must read that map before it processes them (D1). The old primary
+//! therefore learns that it was replaced before it can send another reply.
 //!
 //! A *batch* is everything that a process sends to its peers in one pass of its event loop. A *record* holds the
 //! changes that one pass made to one shard. A *primary term* is an uninterrupted period in which one process is a
@@ -18,17 +18,17 @@
 //!
 //! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, it
 //!   is queued in order.
-//! * **D2** A replica buffers incoming records in a *tail*, and applies them when the primary that sent them
-//!   confirms them. A confirmation from a different primary doesn't count, because each process numbers its batches
-//!   independently.
+//! * **D2** A replica buffers incoming records in a *tail*. It applies them once their sender confirms that all
+//!   members have the batch. A confirmation from a different primary doesn't count, because each process numbers
+//!   its batches independently.
 //! * **D3** A reply waits for all current members, and for a node that is being added. Writes need at least
 //!   `min_in_sync` members.
 //! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies wait for
-//!   that node too. The primary proposes it as a member when all nodes in the new member set have acknowledged that
-//!   batch.
+//!   the new node too. When the new node and the remaining members have acknowledged the batch with that piece, the
+//!   primary proposes the new node as a member.
 //! * **D5** A new primary applies its tail, and sends it to the members before anything else.
 //! * **D6** A primary has been replaced if the map shows a different primary, *or a later primary term on the same
-//!   node*.
+//!   node*. A later term means that another node was the primary in between.
 //! * **D7** A planned handover pauses the shard until the map shows the outcome.
 //! * **D8** A node keeps a shard's data while it is a member, or while it is receiving a copy from the current
 //!   primary.
@@ -96,7 +96,7 @@ pub struct Node {
     /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
     memory: memory::Memory,
-    /// In async mode, the batch that peers must have acknowledged before replies can be sent early.
+    /// In async mode, replies can only be sent early if the peers have acknowledged this batch.
     trusted: u64,
     /// In async mode, the writes that were acknowledged to clients early.
     answered: early::Answered,
@@ -107,10 +107,11 @@ pub struct Node {
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// The last batch of this process's most recently ended primary term. Replies that are still waiting for this
-    /// batch or an earlier batch are never sent.
+    /// The number of the latest batch at the time when this process last stopped being the shard's primary. Replies
+    /// that are still waiting for this batch or an earlier batch are never sent.
     ended: u64,
-    /// In async mode, the last batch that all members had acknowledged when that primary term ended.
+    /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
+    /// shard's primary.
     ended_with: u64,
     /// In async mode, the last batch that may have been lost in one of this process's older primary terms.
     unsure: u64,
@@ -156,8 +157,8 @@ struct Lead {
     proposed: Option<Change>,
     /// True if new commands are rejected because their replies would wait for an unresponsive node.
     is_stalled: bool,
-    /// In async mode, true until the map records which writes this primary took over (E2). The shard is paused
-    /// until then.
+    /// In async mode, true until the map records the last record that this new primary took over (rule E2 in
+    /// `early.rs`). The shard is paused until then.
     is_unreported: bool,
 }
 
@@ -195,9 +196,10 @@ struct Peer {
     taken: u64,
     /// True if this process owes the peer an acknowledgment.
     is_owed: bool,
-    /// The fraction of its data that the peer has asked to have evicted, in millionths.
+    /// The fraction of each shard's data that the peer has asked this process to evict, in millionths. A peer asks
+    /// for evictions when it exceeds its memory limit.
     share: u32,
-    /// The fraction that this process last asked the peer to evict, in millionths.
+    /// The fraction of each shard's data that this process last asked the peer to evict, in millionths.
     told: u32,
     /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
@@ -262,8 +264,8 @@ impl Node {
         }
     }
 
-    /// Sets the target size of each piece of a shard copy, in bytes. A piece ends with the key that reaches this
-    /// size.
+    /// Sets the target size of each piece of a shard copy, in bytes. Keys are added to a piece until it reaches
+    /// this size.
     #[must_use]
     pub fn with_pieces_of(self, piece: usize) -> Node {
         Node { piece, ..self }
@@ -369,7 +371,7 @@ impl Node {
         self.awaited.contains(&peer)
     }
 
-    /// True if a shard is being copied, handed over or taken over. Any pass may then be able to take the next step.
+    /// True if a shard is being copied, handed over or taken over.
     pub fn is_changing(&self) -> bool {
         let is_paused = |holding: &Holding| holding.lead.as_ref().is_some_and(Lead::is_paused);
         !self.joining.is_empty() || self.shards.iter().any(is_paused)
