@@ -12,9 +12,9 @@
 //!   checkers instead of models.
 //! - `span`: ops as time intervals, and the meaning of each outcome (`ok`, `fail`, `info`) for a checker.
 //! - `linearizable`: the checker for any data type that has a model.
-//! - `engine`: the algorithms that find an order. Prechecks catch simple contradictions, and `rules` avoids a
-//!   search for the data types that allow it. `frontier` is the general search, and `wgl` is a simple reference for
-//!   testing it.
+//! - `engine`: the algorithms that find an order. Prechecks catch simple contradictions, and `rules` checks some
+//!   data types without a search. `frontier` is the general search, and `wgl` is a simpler search that tests
+//!   compare it with.
 //! - `evidence`: verifies orders, reduces a contradiction to a few ops, and describes and renders the result.
 //! - `testing`: history generators, a brute-force checker, and deliberate checker bugs.
 //!

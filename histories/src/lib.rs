@@ -24,9 +24,8 @@
 //! how ambiguous lines are interpreted. See [`Untimed`] for transaction histories without timestamps.
 //! [`Writer::edn`] and [`write_porcupine`] export histories.
 //!
-//! Two formats can't be read. Jepsen's binary `test.jepsen` files aren't supported, but the accompanying
-//! `history.edn` has the same ops. The JSON export for Porcupine is write-only, because it omits errors and nemesis
-//! events.
+//! Jepsen's binary `test.jepsen` files can't be read. Use the `history.edn` from the same test, which has the same
+//! ops. The JSON export for Porcupine can't be read back either, because it omits errors and nemesis events.
 #![forbid(unsafe_code)]
 
 mod ahead;

@@ -15,11 +15,9 @@
 //! * **Concurrent faults don't interfere.** Each fault [claims](fault::Claim) the resources that it affects, so
 //!   healing one fault never undoes another.
 //!
-//! A node is a fixed slot in the cluster, with a name, an address and a disk. One kind of fault replaces the member
-//! in a slot with a new member. Its evidence records the IDs that the system assigned to both.
-//!
-//! Permanently resizing a cluster is out of scope. A slot that a fault empties is always refilled, so schedules,
-//! roles and proxies know all nodes from the start.
+//! The set of nodes is fixed for the whole run. Each node is a slot with a name, an address and a disk. The
+//! `membership` fault removes the cluster member in a slot, and then adds a new member in the same slot.
+//! Permanently resizing a cluster is out of scope.
 #![forbid(unsafe_code)]
 
 pub mod aim;

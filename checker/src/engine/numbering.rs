@@ -5,8 +5,8 @@
 //! of once per data type.
 //!
 //! Histories tend to repeat the same ops. Ops with equal arguments and equal results form a *class* and share an
-//! ID. For example, all reads of a register that returned 3 are in one class. If the model depends on time, each op
-//! gets its own class.
+//! ID. For example, all reads of a register that returned 3 are in one class. In a model that depends on time,
+//! equal ops can behave differently at different times, so each op gets its own class.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
@@ -86,7 +86,8 @@ impl<'a, M: Model> Numbering<'a, M> {
         let (op, ret) = (&span.attempt.op, span.ret());
         let mut classes = self.classes.borrow_mut();
         let same = |class: &Class<M>| !M::TIMED && class.op == *op && class.ret.as_ref() == ret;
-        // In a timed model, each op has its own class. Hash the new ID instead, so that equal ops don't collide.
+        // In a timed model, equal ops belong to different classes. Hashing the op would put all of those classes in
+        // one bucket, so hash the ID that the new class will get.
         let hash = if M::TIMED { hash_of(&classes.all.len()) } else { hash_of(&(op, ret)) };
         let class = if let Some(known) = classes.find(hash, same) {
             known
@@ -217,7 +218,7 @@ impl<'m, T> Numbers<'m, T> {
     }
 }
 
-/// The exclusive upper bound on IDs. Transition tables reserve the higher values for other purposes.
+/// The exclusive upper bound on IDs. The search's transition tables give higher values a special meaning.
 const ID_LIMIT: u32 = 1 << 31;
 
 fn hash_of(item: &impl Hash) -> u64 {

@@ -15,8 +15,8 @@ pub struct Synopsis {
     /// Complete sentences that describe the observed behavior, followed by the faults and leader changes around
     /// that time.
     pub sentences: Vec<String>,
-    /// Preformatted lines, such as a timeline of operations or a stack trace. The last lines may be omitted when
-    /// displayed.
+    /// Preformatted lines, such as a timeline of operations or a stack trace. A summary with little room shows only
+    /// the first lines.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub figure: String,
     /// A suggestion for what the user should change or try next.
@@ -30,8 +30,8 @@ impl Synopsis {
         Synopsis { headline: headline.into(), ..Synopsis::default() }
     }
 
-    /// Adds a message as a sentence, with a final period. The first word is capitalized if it is a common English
-    /// word, so that a name such as `n1` keeps its case.
+    /// Adds a message as a sentence, with a final period. Only common English words are capitalized at the start,
+    /// because the first word could be a name such as `n1`.
     pub fn add_sentence(&mut self, message: &str) {
         if !message.is_empty() {
             self.sentences.push(as_sentence(message));

@@ -5,17 +5,17 @@
 //! T1 read. A cycle of these dependencies is an *anomaly*, and its edge types determine which levels it violates.
 //! This part follows Elle (Kingsbury and Alvaro, 2020).
 //!
-//! Finding no cycle doesn't prove that a history is valid, because register reads only reveal part of the write
-//! order. A *valid* verdict needs a witness: an order of the transactions that explains every read. A search either
-//! finds such an order or proves that none exists.
+//! Finding no cycle doesn't prove that a history is valid. Reads of a register reveal only part of the order of its
+//! writes, so some dependencies stay hidden. A *valid* verdict therefore needs a witness: an order of the
+//! transactions that explains every read. A search either finds such an order or proves that none exists.
 //!
 //! `check` uses the modules in this order:
 //! - `greedy` tries to build a witness for lists without searching. It works on the compact representation in
 //!   `packed`.
 //! - `inferred`, `lists`, `registers` and `time` infer dependencies, and find reads that no write explains.
 //! - `graph` and `cycles` find dependency cycles.
-//! - `search` handles the remaining histories, and `uncommitted` handles the weakest level. `decide` picks the
-//!   searches.
+//! - `search` looks for a witness if the earlier steps reached no verdict, and `uncommitted` checks the weakest
+//!   level. `decide` chooses which searches to run.
 //! - `replay` verifies a witness, and `explain` describes an anomaly in a sentence.
 //! - `durability` finds commits that are missing at the end of the history, regardless of the level.
 //!

@@ -13,8 +13,9 @@
 //! Start reading at `tracer`, which traces the processes. `tracer::patch` injects the code in `stubs.s` into a
 //! process. All `unsafe` code is in `sys`.
 //!
-//! Only x86-64 is supported. The offset doesn't affect the monotonic clock or programs that make the system call
-//! directly. The kernel also keeps using the real time, for example for file timestamps and absolute timeouts.
+//! Only x86-64 is supported. The offset doesn't affect the monotonic clock, or programs that bypass the vDSO and
+//! read the time with a system call. The kernel also keeps using the real time, for example for file timestamps and
+//! absolute timeouts.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 

@@ -4,8 +4,9 @@
 //! such as "T1 read x before T2 wrote it". Transactions are numbered in the order in which they were invoked. The
 //! data is collected while the sentence is written, so both describe the same dependencies.
 //!
-//! To keep the sentence short, consecutive edges of a transitive order are merged, and very long paths are
-//! abbreviated. This module doesn't detect anomalies. It only describes them.
+//! To keep the sentence short, a chain such as "T1 ended before T2 began, and T2 ended before T3 began" becomes "T1
+//! ended before T3 began". Very long paths are abbreviated. This module only describes anomalies that other modules
+//! have detected.
 
 mod cases;
 
@@ -143,8 +144,9 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Writes a sentence using the names that [`Witness::name_of`] returns. Names are assigned in invocation order,
-    /// so a first pass has to find out which transactions the sentence mentions.
+    /// Writes a sentence in which transactions are called T1, T2 and so on, as in [`Witness::name_of`]. Only the
+    /// transactions that the sentence mentions get a number, so the sentence is written twice: once to find those
+    /// transactions, and once with their final names.
     fn write(
         keys: &'a [&'a Key],
         transactions: &'a [&'a Transaction],
@@ -261,7 +263,8 @@ fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
     let mut steps = steps.to_vec();
     steps.rotate_left(first);
     let beginning = steps[0].transaction;
-    // Keep the last step separate if all steps would merge. Otherwise the sentence would say that T1 precedes T1.
+    // If every step is of the same kind, merging would collapse the cycle into "T1 precedes T1". Keep the last step
+    // separate to avoid that.
     if steps.windows(2).all(|pair| continues(pair[0], pair[1])) {
         let last = steps.pop().expect("a cycle has steps");
         return listed(vec![names.path(&steps, last.transaction), names.step(last, beginning)]);
