@@ -94,8 +94,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         return exit;
     }
 
-    // Remove secrets from the arguments before any message can print them. That code looks for `--system`, so
-    // shorthands must be expanded first.
+    // Remove secrets from the arguments before any message can print them. `passwords::take` looks for secrets in
+    // `--system`, so first expand any shorthand for that flag.
     command_line::expand_shorthands(&mut arguments);
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
@@ -112,7 +112,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         return search::process::run_case();
     }
 
-    // A partial build doesn't know the flags of its missing commands, so switch to the full build before parsing.
+    // A build without the `full` feature lacks some commands, and can't parse their flags. If the user asked for
+    // one of those commands, switch to the full build before parsing.
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);

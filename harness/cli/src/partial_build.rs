@@ -1,8 +1,8 @@
 //! Handles the commands and servers that are missing from a build without the `full` feature.
 //!
-//! `cargo harness` builds without that feature, which halves the time to the first verdict. When the user asks for a
-//! missing part, this module runs Cargo to build the full program, and then replaces the current process with it. An
-//! installed binary never builds anything.
+//! `cargo harness` builds without that feature, which halves the wait for the first test result. When the user asks
+//! for a missing part, this module runs Cargo to build the full program, and then replaces the current process with
+//! it. An installed binary never builds anything.
 
 use std::env;
 use std::ffi::OsStr;
@@ -41,7 +41,8 @@ enum Build {
 impl Build {
     /// Chooses the build for a command line. The first word is the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
-        // Benchmark results from the quick build would be misleading, but any build can print the help for `bench`.
+        // The quick build is too slow for meaningful benchmarks, so `bench` gets the release build. Printing its
+        // help doesn't need that.
         let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
         let is_benchmark = command(words) == Some("bench") && !is_help;
         if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
@@ -79,8 +80,8 @@ pub(crate) fn server(plan: &Plan) -> Option<&str> {
 
 /// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
 pub(crate) fn build_and_continue(part: &str) -> Refusal {
-    // Cargo sets these variables for every program that it starts. If they describe a different package, then that
-    // package's tests are running an installed harness, which must not build anything.
+    // Only build if Cargo started this program from its own package. Cargo's variables can also be inherited from
+    // another package whose tests run an installed harness, so check the package name too.
     let is_ours = env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME"));
     let (Some(cargo), Some(package), true) =
         (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"), is_ours)

@@ -2,8 +2,8 @@
 //!
 //! The program runs on a disk that records every operation. Crash states are then built by replaying that recording:
 //!
-//! 1. `record` runs the program, and `states` chooses the states to check. It takes all of them if possible, and
-//!    otherwise a sample that covers each group of similar crash points (see `moments`).
+//! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to check
+//!    them all, it samples from each group of similar crash points (see `moments`).
 //! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
 //! 3. `shrink` reduces one example from each group, so that it loses as little data as possible. `remedy` then finds
 //!    the syncs that would prevent the failure.

@@ -65,7 +65,7 @@ pub enum Kind {
     Restart,
     /// The system made too little progress.
     Liveness,
-    /// The run saw something suspicious that it couldn't prove, or its check didn't finish. It may hide a violation.
+    /// The checks could neither confirm nor rule out a violation, for example because a checker didn't finish.
     Undecided,
     /// The run tested nothing: all checks passed, but they could not have failed.
     Inconclusive,
@@ -100,7 +100,8 @@ impl Finding {
         synopsis
     }
 
-    /// True if the signature, or a former one, contains this string. This is how `--ignore` selects findings.
+    /// True if the current signature or any former signature contains `pattern`. This is how `--ignore` selects
+    /// findings.
     pub fn matches(&self, pattern: &str) -> bool {
         iter::once(&self.signature).chain(&self.former_signatures).any(|name| name.contains(pattern))
     }
@@ -127,8 +128,9 @@ pub struct Outcome {
     /// The remaining findings. [`Outcome::set_findings`] fills both fields.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The known findings that the run was compared with, keyed by their directory. A finding that matches one of
-    /// them is recorded here instead of in `finding` or `other_findings`.
+    /// The findings that the user already knows about, keyed by the directory in which each was saved. If this run
+    /// repeats a known finding, its seed is recorded here, and the finding is left out of `finding` and
+    /// `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
     /// The number of client operations.
@@ -139,7 +141,7 @@ pub struct Outcome {
     pub requested_faults: BTreeSet<String>,
     /// The faults and situations that the run exercised.
     pub coverage: Coverage,
-    /// Additional counters that are summed over a series, but are not part of the coverage.
+    /// Additional counters, which are summed over all runs of a series but don't count as coverage.
     pub situations: BTreeMap<String, u64>,
     /// Messages to show even if the series is valid. Each key is a signature, and its value is the message.
     pub notes: BTreeMap<String, String>,

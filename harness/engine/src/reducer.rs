@@ -4,9 +4,10 @@
 //! candidate, keeps it if it still fails, and stops when the budget is spent. A case is kept only after it has been
 //! seen to fail, so the result is always a real failure. It is not necessarily the smallest one possible.
 //!
-//! A candidate can pass by chance: removing something changes later random choices, and runs of real processes never
-//! repeat exactly. A candidate may therefore get several tries. If more than one fails, the reducer keeps the try
-//! with the lowest number, so the result doesn't depend on which thread finishes first.
+//! A candidate that still has the bug can pass by chance. Removing something changes later random choices, and runs
+//! of real processes never repeat exactly. A candidate may therefore get several numbered tries, which can run in
+//! parallel. The reducer keeps the failing try with the lowest number, so the result doesn't depend on which thread
+//! finishes first.
 
 use std::ops::ControlFlow;
 
@@ -36,8 +37,8 @@ pub trait Reducible: Sync {
     /// True if the reduction was interrupted.
     fn is_stopped(&self) -> bool;
 
-    /// Varies a case for the given try, counting from 0. A deterministic engine adds the number to the seed, because
-    /// every try would otherwise be identical.
+    /// Varies a case between tries, which are numbered from 0. A deterministic engine adds the try number to the
+    /// seed, because every try would otherwise be identical.
     fn vary(&self, _case: &mut Self::Case, _try_number: u64) {}
 
     /// The number of tries that may run concurrently.
@@ -115,7 +116,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
             (case, run)
         };
 
-        // A candidate that fails usually does so on the first try. Run that try alone to avoid wasting parallel runs.
+        // If a candidate fails at all, it usually fails on the first try. Run that try alone, and only start the
+        // other tries if it passes.
         for batch in [0..1, 1..tries] {
             if self.is_done() {
                 break;

@@ -7,8 +7,8 @@
 //! verdict from the resulting [`Record`].
 //!
 //! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and replayed.
-//! - `schedule` generates the faults, `variation` the settings, and `workloads` the operations. Each uses its own
-//!   random stream.
+//! - `schedule` generates the faults, `variation` generates the settings, and `workloads` generates the operations.
+//!   Each uses its own random stream.
 //! - `activity` watches the messages to decide where and when to inject a fault.
 //! - `message` parses the nodes' messages, `router` delays or drops them, and `journal` records them.
 //! - `clients` and `services` implement the other participants in the network.

@@ -2,8 +2,8 @@
 //!
 //! Reducing a failure works best if runs are repeatable. In `maelstrom-core`, a run depends only on its seed and on
 //! the nodes' output. Under `virtual-time`, a node's output depends only on a seed and on its input. The `place`
-//! module connects the two, so a [`Case`] fully determines its [`Run`]. [`shrink`] can therefore find out which
-//! operations and faults a failure needs.
+//! module connects those two crates, so a [`Case`] fully determines its [`Run`]. [`shrink`] can therefore find out
+//! which operations and faults a failure needs.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -12,7 +12,8 @@
 //! - `raft_model/node.rs` models one node and its disk.
 //! - `search.rs` is the search, and explains why we don't use a search from `stateright`.
 //! - `intern.rs` keeps states small.
-//! - `raft_model/stale_messages.rs` removes messages that no node reacts to, and later verifies that this was sound.
+//! - `raft_model/stale_messages.rs` drops messages that no node reacts to, which reduces the number of states. It
+//!   later verifies that no node would have reacted to them in a later state either.
 //!
 //! The model doesn't cover behavior beyond the bounds, crashes in the middle of a step, or the layers above the core
 //! (sessions, replies and the on-disk log). Only the lease profiles model the passage of time. See

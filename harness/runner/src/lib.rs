@@ -7,9 +7,9 @@
 //! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the bottom up:
 //!
 //! * `settings` holds the configuration of a run, [`folder`] manages its files, and `logs` handles the nodes' output.
-//! * [`cluster`] starts, kills and connects nodes, and is the target of faults. It also defines the interfaces for a
-//!   [`system`] and a [`protocol`]. A protocol's client sends each operation once, and records `fail` only for a
-//!   fixed list of errors.
+//! * [`cluster`] starts, kills and connects nodes, and is the target of faults. It also defines the interfaces for
+//!   a [`system`] and a [`protocol`]. A protocol's client sends each operation once, and records `fail` only for
+//!   errors that prove that the operation had no effect.
 //! * `execution` runs the phases of a test. [`drive`] hands operations to clients, [`recorder`] writes the history,
 //!   and [`play`] injects the faults. Code that is generic over the workload is confined to `ops.rs` and
 //!   `open_op.rs`, because it is compiled once per workload.

@@ -4,9 +4,9 @@
 //! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
 //! ```
 //!
-//! [`parse()`] rejects anything that could not work in any run, and reports the line number. This crate doesn't know
-//! which clients and networks exist, so the caller lists them in a [`ParseContext`]. The only other files that it
-//! reads are the templates that the system file names, and the files needed to resolve its URLs.
+//! [`parse()`] rejects a file that could not work in any run, and reports the line number of the problem. This
+//! crate doesn't know which clients and networks exist, so the caller lists them in a [`ParseContext`]. Besides the
+//! system file, the crate only reads the templates that the file names, and any files needed to resolve its URLs.
 //!
 //! The `runner` crate finds a system by name, handles includes and starts the nodes.
 #![forbid(unsafe_code)]

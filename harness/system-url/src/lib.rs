@@ -1,9 +1,10 @@
 //! Parses the URL of an external cluster: `SCHEME://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?NAME=VALUE`.
 //!
-//! A URL must select the same server, database and user as it would in the system's own client. Otherwise it is
-//! rejected. Parsing therefore has two steps. [`WrittenUrl`] holds the URL as the user wrote it.
-//! [`WrittenUrl::resolve`] then applies the environment variables, configuration files and defaults of
-//! [the system's client](clients), and returns a fully specified [`Url`].
+//! A URL must select the same server, database and user here as it does in the system's own client, such as `psql`.
+//! Such clients fill in missing parts from their environment, so parsing has two steps. [`WrittenUrl`] holds the
+//! URL as the user wrote it. [`WrittenUrl::resolve`] then applies the environment variables, configuration files
+//! and defaults of [the system's client](clients), and returns a fully specified [`Url`]. If the client's behavior
+//! can't be reproduced, the URL is rejected.
 //!
 //! In a malformed URL, the password could be anywhere. For that reason, error messages never quote any part of the
 //! URL.

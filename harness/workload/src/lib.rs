@@ -12,8 +12,9 @@
 //! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner and the
 //! simulator translate into their own messages.
 //!
-//! [`ClientSlots`] tracks the client processes of a run: which are free, which node each one uses, how long it backs
-//! off, and which process replaces it.
+//! [`ClientSlots`] tracks the client processes of a run. It knows which processes are free, which node each process
+//! uses, and how long a process backs off after an error. It also replaces a process whose operation ended with
+//! `info`.
 #![forbid(unsafe_code)]
 
 pub mod application;

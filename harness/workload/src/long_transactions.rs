@@ -1,16 +1,18 @@
 //! Transactions that stay open while many others commit, for [`ListAppend`](crate::ListAppend) on SQL databases.
 //!
-//! To detect that two transactions each missed the other's write, a database must remember the reads of a committed
-//! transaction for as long as an overlapping transaction is open. Its memory is limited, so it merges or discards old
-//! entries, and a bug can make it discard too much. Two transactions on a pair of keys expose such a bug:
+//! A serializable database must notice when two concurrent transactions each miss the other's write. To do so, it
+//! remembers what a committed transaction has read for as long as any overlapping transaction is open. Memory is
+//! limited, so the database merges or discards old read records, and a bug can make it discard too many. Two
+//! transactions on a pair of keys expose such a bug:
 //!
 //! ```text
 //! long:   reads a ·················· many others commit ·················· appends to b
 //! short:           reads b, appends to a
 //! ```
 //!
-//! If both commit, no serial order explains what they read, because each missed the other's append. No other client
-//! uses these keys in the meantime. Otherwise the long transaction could abort for an unrelated reason.
+//! If both transactions commit, no serial order explains what they read, because each missed the other's append.
+//! The two keys are reserved for these transactions, so that conflicts with other clients can't abort the long
+//! transaction.
 //!
 //! A long transaction can be recognized in the history, because the value that it appends is a multiple of [`MARK`].
 
@@ -36,8 +38,9 @@ pub(crate) fn commits(txn: &Txn, longest: u32) -> u32 {
         MicroOp::Append(_, value) if value % MARK == 0 => u32::try_from(value / MARK).ok(),
         _ => None,
     });
-    // The fractional parts of multiples of the golden ratio are spread evenly between 0 and 1. Using one as the
-    // exponent gives a log-uniform distribution without a random number generator.
+    // Derive the count from the appended value, so that no random number generator is needed. The fractional parts
+    // of multiples of the golden ratio are spread evenly between 0 and 1. Raising `longest` to such a fraction
+    // gives a log-uniform distribution.
     let share = |number: u32| (f64::from(number) * 0.618_033_988_749_895).fract();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 1 to `longest`")]
     marked.filter(|_| longest > 0).map_or(0, |number| f64::from(longest).powf(share(number)).round() as u32)

@@ -1,7 +1,8 @@
 //! Loads the cases and run directories of earlier releases, which recorded command lines instead of data.
 //!
-//! This is the only code that parses a command that the harness printed. Earlier releases didn't record which flags
-//! the user chose and which were generated, so the flags are treated as the user's choices.
+//! This is the only code that parses a command that the harness printed. A case distinguishes the flags that the
+//! user chose from the flags that were generated. Earlier releases didn't record that distinction, so their flags
+//! are treated as chosen.
 
 use std::path::Path;
 
@@ -32,7 +33,8 @@ pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
     let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
 
-    // Prefer the command that replays the same faults, because it has absolute paths and the user's command may not.
+    // A run records two commands. Prefer `same_faults`, which has absolute paths. The paths in `repeat` may be
+    // relative to an unknown directory.
     let command = commands.same_faults.as_ref().unwrap_or(&commands.repeat);
     let words = shlex::split(command).ok_or_else(not_a_run)?;
     let position = words.iter().take(3).position(|word| word == "run").ok_or_else(not_a_run)?;
@@ -45,8 +47,8 @@ pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
         case.schedule =
             Some(schedule.map_err(|error| Refusal::wrong(format_args!("{}: {error}", path.display())))?);
         case.chosen.common.schedule = Some(path);
-        // That command includes the client and node counts even if they were defaults. Mark them as generated, so
-        // that the reducer may lower them.
+        // `same_faults` includes the client and node counts even if the user didn't choose them. Mark them as
+        // generated, so that the reducer may lower them.
         case.generated.common.concurrency = case.chosen.common.concurrency.take();
         case.generated.common.node_counts = std::mem::take(&mut case.chosen.common.node_counts);
     }

@@ -38,9 +38,9 @@ const TRACED: &str = "harness-traced";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The files that must be identical in two runs of the same seed.
 const COMPARED_FILES: [&str; 2] = ["history.jsonl", "nodes.log"];
-/// Environment variables that describe a terminal or a login session, and so differ between shells. They are removed,
-/// because even a program that only copies its environment runs differently when the environment changes. A name that
-/// ends in `_` is a prefix, except for `_` itself.
+/// Environment variables that describe a terminal or a login session. They differ between shells, and any change to
+/// the environment can change how a traced program runs, so they are removed. An entry such as `SSH_` matches every
+/// variable with that prefix.
 const SHELL_VARIABLES: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 
@@ -104,7 +104,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     Ok(finished)
 }
 
-/// Rejects paths under [`FILES`]. The machine has its own copy of that directory, which hides the real one.
+/// Rejects paths under [`FILES`]. The machine replaces that directory with a private one, so the run couldn't reach
+/// the user's files there.
 fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
@@ -129,8 +130,8 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     for (name, _) in env::vars_os().filter(|(name, _)| is_shell_variable(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-    // The machine exits when its standard input closes. It has its own process group, so Ctrl-C reaches only this
-    // process, which then closes the pipe.
+    // The machine exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches only
+    // this process. The loop below then stops the machine by closing the pipe.
     command
         .stdin(Stdio::piped())
         .stdout(output.try_clone().map_err(broken)?)
@@ -222,8 +223,8 @@ fn describe(
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
     let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
-    // `--check` must report whether the system is repeatable. A normal run only shows its checksum, and notes if that
-    // differs from the checksum in the replayed case.
+    // `--check` reports whether the second run matched the first. A normal run only prints its checksum. A replay
+    // also adds a note if the checksum differs from the checksum that was saved with the case.
     let mut lines = Lines::default();
     let mut notes = Vec::new();
     if executor.job.is_trial {
@@ -249,7 +250,8 @@ fn describe(
         text.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }
 
-    // The traced process wrote `results.json` before any of this was known, so write the file again.
+    // The traced process wrote `results.json` before the checksum and the second run's result were known, so write
+    // the file again.
     finished.object["virtual_time"] = json!({
         "checksum": checksum,
         "repeated": repetition.map(Result::is_ok),

@@ -84,8 +84,8 @@ impl Crash {
         &self.trace
     }
 
-    /// True for a fatal signal, a panic, a sanitizer report or a fatal error of the runtime. False for any other error
-    /// exit, including an uncaught exception, because that is how many servers reject a setting.
+    /// True for a fatal signal, a panic, a sanitizer report or a fatal error of the runtime. False for an error
+    /// exit code or an uncaught exception, which may just be the server's way of rejecting an invalid setting.
     pub fn is_signal_or_panic(&self) -> bool {
         self.is_signal_or_panic
     }
@@ -106,7 +106,7 @@ fn to_signature(name: &str) -> String {
     if name.chars().count() <= MAX_SIGNATURE_CHARS {
         return safe.collect();
     }
-    // This is FNV-1a. The standard library's hash may change between releases.
+    // Use FNV-1a, because signatures must stay stable and the standard library's hash may change between releases.
     let hash =
         name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let suffix = format!("... {hash:08x}");

@@ -1,14 +1,18 @@
 //! Decides whether a saved finding is fixed, for any engine.
 //!
-//! One passing replay proves nothing, because any change to a system produces a different run. Instead, the engine
-//! supplies [`Variations`] of the failing case, and the decision is statistical:
+//! One passing replay doesn't prove a fix, because any change to the system changes the run, and the new run may
+//! just miss the bug. Instead, the engine supplies [`Variations`] of the failing case, and the decision is
+//! statistical:
 //!
 //! 1. When a finding is saved, [`SavedFinding::measure`] records how often its variations fail.
 //! 2. Later, [`SavedFinding::recheck`] runs the same variations on the changed system. It stops when one fails, or
 //!    when so many have passed that an unfixed system would almost certainly have failed.
 //!
-//! Both steps count a passing run only if it could have exposed the bug, which means that it reached a verdict and
-//! the required faults took effect. A change that only makes the bug much rarer can still pass.
+//! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict, and
+//! the faults that the bug needs must have taken effect.
+//!
+//! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be reported
+//! as a fix.
 
 mod rate;
 mod report;
@@ -39,8 +43,8 @@ const MIN_MEASURED_RUNS: u64 = 5;
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have shown the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many suspicious runs. One is enough to rule out the result "fixed", but a few more
-/// runs may turn the suspicion into a finding.
+/// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After one such run,
+/// the recheck can no longer report a fix. It continues briefly, because another run may reproduce the bug clearly.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
 /// A failing case, and an unlimited supply of similar cases.
@@ -73,7 +77,8 @@ enum Evidence {
     Passed,
     /// The run could not have exposed the bug. The string explains why.
     Uncounted(String),
-    /// The run may hide a violation. The string explains why.
+    /// The run could neither confirm nor rule out a violation, for example because it timed out. The string
+    /// explains why.
     Suspicious(String),
 }
 
@@ -124,8 +129,8 @@ impl SavedFinding {
         Ok(())
     }
 
-    /// Runs the case and its variations until the result is clear or `budget` runs out. Keeps at most one run in
-    /// `directory`, namely the run that explains the result.
+    /// Runs the case and its variations until the result is clear or `budget` runs out. Only the run that explains
+    /// the result is kept in `directory`.
     pub fn recheck(
         &self,
         variations: &dyn Variations,
@@ -173,10 +178,10 @@ impl SavedFinding {
             ending.map_or(ControlFlow::Continue(()), ControlFlow::Break)
         });
         board.end();
-        // Return an error before the cleanup below, because `harness heal` may need the files of a run.
+        // After an error, return without deleting the run directories, because `harness heal` may need their files.
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
-        // A later run may have failed while the loop was waiting for the run that ended the recheck. That failure
-        // still counts.
+        // Runs execute in parallel, so a run with a higher number may have failed before the loop above stopped.
+        // The loop never saw that failure, so count it now.
         if let Some((number, outcome)) =
             first_failure.into_inner().filter(|_| recheck.verdict() != Verdict::Invalid)
         {
@@ -226,8 +231,8 @@ impl SavedFinding {
             }
             Evidence::Passed => {
                 *streak = 0;
-                // The failure rate was measured without the saved case, so a pass of that case doesn't count here
-                // either.
+                // Variation 0 is the saved case itself. The failure rate was measured without it, so it doesn't
+                // count toward the required passes either.
                 recheck.passed += u64::from(number > 0);
             }
             Evidence::Uncounted(why) => {
@@ -266,7 +271,8 @@ impl SavedFinding {
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
         } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
-            // Timeouts don't qualify. Even a timeout that was blamed on an overloaded machine could be this bug.
+            // The run tested nothing, so it is no evidence either way. A run that timed out goes to the next branch
+            // instead, because the bug may have caused the timeout.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())

@@ -1,8 +1,8 @@
 //! Runs an [`Engine`] on a range of seeds, and combines the results into one verdict. This is called a *series*.
 //!
-//! `--part` splits a series across processes or machines. Parts never communicate, because the number of a [`Part`]
-//! determines its seeds. Each part saves its totals as it goes, so it can resume after being killed. `harness merge`
-//! then combines the parts.
+//! `--part` splits a series across processes or machines. Each [`Part`] computes its seeds from its own number, so
+//! parts never need to communicate. A part saves its totals as it goes, and can resume after being killed.
+//! `harness merge` then combines the parts.
 //!
 //! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. Whole
 //! series, parts and `harness merge` all compute their verdicts with the same code, so they can't disagree.
@@ -62,7 +62,8 @@ pub trait Engine: Sync {
     /// ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Repeats a failed run that has no directory yet, reduces it, saves it in `out`, and updates the example.
+    /// Reduces the example run of a finding, saves the reduced run in `out`, and updates `example`. This is only
+    /// called for runs that haven't been saved to a directory yet.
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
@@ -100,8 +101,8 @@ impl Series {
         Ok(series)
     }
 
-    /// Sets the command that the HTML report shows for repeating the whole series. Unlike the [`Definition`], the
-    /// command may contain paths.
+    /// Sets the command that the HTML report shows for repeating the whole series. The command is only displayed,
+    /// so it may contain paths that are specific to this machine.
     pub fn set_command(&mut self, command: String) {
         self.record.repeat = Some(command);
     }
@@ -234,7 +235,8 @@ impl Series {
         self.save()
     }
 
-    /// Updates the example run that has this seed, after the run was saved or reduced.
+    /// Updates the run with this seed if it is the example for a group of runs. Call this after saving or reducing
+    /// the run.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -258,8 +260,8 @@ impl Series {
         self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
     }
 
-    /// Reduces the smallest failure of each group. An interrupted reduction is not saved, so a resumed part repeats
-    /// it.
+    /// Reduces the smallest failing run of each finding. If a reduction is interrupted, its result isn't saved, and
+    /// a resumed part starts that reduction again.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;

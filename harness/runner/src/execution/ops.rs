@@ -5,8 +5,9 @@
 //! the [`Ops`] trait object.
 //!
 //! The runner gets an operation from [`Ops::next`], has a client execute it, and returns it to [`Ops::end`]. The
-//! invocation is recorded before the client starts, and the outcome after it finishes, so the recorded interval
-//! always contains the real one. At the end of the run, [`Ops::check`] passes the history to the workload's checkers.
+//! invocation is recorded before the client starts, and the outcome after the client finishes. The recorded time
+//! interval therefore always covers the operation's real execution. At the end of the run, [`Ops::check`] passes
+//! the history to the workload's checkers.
 
 use std::any::Any;
 use std::path::PathBuf;
@@ -58,7 +59,8 @@ pub(crate) trait Ops: Send {
     /// Switches to the final reads. Called after all faults have been healed.
     fn conclude(&mut self);
 
-    /// True if the workload can read a single key. Otherwise there are no unsettled keys, and a round of reads is empty.
+    /// True if the workload has an operation that reads a single key. If it has none, [`Ops::unsettled_keys`]
+    /// returns nothing, and [`Ops::begin_read_round`] reads nothing.
     fn can_read_keys(&self) -> bool;
 
     /// Returns the [keys that must be read again](Writes::unsettled_keys) before a write to them counts as lost.
@@ -114,7 +116,8 @@ pub(crate) trait AnyOp: PendingOp + Any {
 pub(crate) struct Checked {
     /// The verdict of each checker.
     pub(crate) checks: Vec<Check>,
-    /// True if the system was allowed to lose data from some point on, and no violation was found before that point.
+    /// True if any violation may be due to permitted data loss. This means that the system was allowed to lose data
+    /// from some line on, and the history before that line has no violation.
     pub(crate) is_excused: bool,
     /// The time that the checkers took.
     pub(crate) took: Duration,
@@ -132,7 +135,8 @@ pub(crate) struct Checked {
     pub(crate) history: Box<dyn AnyHistory>,
     /// Statistics for the whole history. Set only if `history` holds just a subset of the keys.
     pub(crate) totals: Option<Totals>,
-    /// The fate of the writes, such as how many were lost. Set if only a checker can determine it.
+    /// Counts of the writes that were kept and lost. Only set for workloads in which a checker computes these
+    /// counts.
     pub(crate) fates: Option<Fates>,
     /// The isolation anomaly that each entry of `checks` found, if any.
     pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
@@ -252,8 +256,8 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// A lookup function and the flags to pass to it. The flags may select a different checker from the workload's
-    /// own.
+    /// The user's workload flags can replace the default checkers. This holds those flags, and the function that
+    /// returns the replacement checker if the flags ask for one.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
@@ -346,16 +350,16 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             None => response,
         });
 
-        // An invalid response leaves the outcome unknown. Otherwise, the workload may reinterpret the client's
-        // outcome.
+        // If the response was invalid, the outcome is unknown. For any other response, the workload can adjust the
+        // client's outcome. For example, the lock workload turns a failed release into `info`.
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
-        // The workload may have turned `fail` into `info`, which retires the process. The cause of the failure then
-        // no longer applies.
+        // `cause` explains why the client recorded `fail`. If the workload has just turned that `fail` into `info`,
+        // the operation no longer counts as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
         let is_conflict = has_failed && cause == Some(Cause::Conflict);
         let is_refused = match &outcome {

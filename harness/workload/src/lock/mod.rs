@@ -5,9 +5,10 @@
 //! that pauses for longer than the expiry time, for example during garbage collection, still believes that it holds
 //! the lock after another client has acquired it. The `pause` fault makes clients pause like this occasionally.
 //!
-//! Fencing tokens are the standard solution. Each holder receives a higher token than all previous holders, and sends
-//! it with its writes to a register that rejects lower tokens. With `--fencing`, holders may overlap. The checker
-//! instead verifies that tokens increase, and that no write with an old token succeeds.
+//! Fencing tokens are the standard solution. Each holder receives a higher token than all previous holders. The
+//! holder sends its token with each write to a shared register, which rejects tokens lower than the highest it has
+//! seen. With `--fencing`, the checker allows holders to overlap. It verifies instead that tokens increase, and
+//! that no write with an old token succeeds.
 
 mod redis;
 mod store;
@@ -92,15 +93,15 @@ impl Workload for Locks {
                     "with --fencing, `acquire` must return the number of the holder in `result`".to_owned()
                 );
             }
-            // The expiry timer starts when the server grants the lock, which may have been right after the request
-            // was sent. If half of that time has already passed, the client can't rely on holding the lock.
+            // The lock's expiry timer may have started right after the request was sent. If the response took more
+            // than half of the expiry time, the lock could expire before the client is done with it.
             (Op::Acquire(_), Outcome::Ok(Ret::Done | Ret::Token(_)))
                 if 2 * took > Duration::from_millis(self.expiry_ms) =>
             {
                 Outcome::Info("the response arrived so late that the lock may have expired".to_owned())
             }
-            // The client stops using the lock even if the release failed, so the checker must not treat it as the
-            // holder.
+            // The client stops using the lock even if the release failed. A `fail` would tell the checker that the
+            // client still holds the lock, so record `info` instead.
             (Op::Release(_), Outcome::Fail(why)) => Outcome::Info(why),
             (_, outcome) => outcome,
         })
@@ -144,7 +145,7 @@ struct Holder {
     lock: Hold,
     /// The time at which the client sends its next operation, which is a write or the release.
     until: u64,
-    /// True if the client is paused until then.
+    /// True if the client is paused until its next operation.
     stands_still: bool,
     /// The fencing token, if the client has not yet written with it.
     token: Option<u64>,
@@ -188,8 +189,8 @@ impl Generator for Clients {
             return Next::Invoke { process, key: Some(key.clone()), op };
         }
 
-        // An idle client first cleans up an abandoned lock, which could block everyone else. Otherwise it acquires a
-        // lock.
+        // An abandoned lock could block every client, so idle clients release abandoned locks before they acquire
+        // new locks.
         let mut until = end.map(|(at, _)| at);
         for process in now.free.iter().copied().filter(|process| !self.held.contains_key(process)) {
             let at = self.idle_until.get(&process).copied().unwrap_or(0);
@@ -225,7 +226,7 @@ impl Generator for Clients {
                     Ret::Token(token) if self.locks.fencing => Some(*token),
                     _ => None,
                 };
-                // The first holder always pauses, so that even a short run tests a pause.
+                // With the `pause` fault, the first holder always pauses, so that even a short run tests a pause.
                 let is_first = !std::mem::replace(&mut self.has_had_holder, true);
                 let pauses = self.locks.clients_pause && (self.rng.random_ratio(1, PAUSE_ONE_IN) || is_first);
                 let hold_time = self.rng.random_range(if pauses { PAUSE_TIME } else { HOLD_TIME });

@@ -35,8 +35,8 @@ struct Format {
 enum Writing {
     /// Append to the file.
     Append,
-    /// Replace the file. The function recognizes our own output from the start of a file, so that the overwrite check
-    /// can protect the user's files.
+    /// Replace the file. The function takes the start of the existing file, and returns true if the harness wrote
+    /// it. This protects the user's own files from being overwritten by mistake.
     Replace(fn(&str) -> bool),
 }
 
@@ -142,7 +142,7 @@ fn check_append(path: &Path) -> io::Result<()> {
     let existed = path.exists();
     append(path, "")?;
     if !existed {
-        // The file is created again when there is a result to write.
+        // Don't leave an empty file behind. The file is created again when there is a result to write.
         let _ = fs::remove_file(path);
     }
     Ok(())

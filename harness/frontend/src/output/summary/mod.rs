@@ -164,7 +164,7 @@ fn one_line(text: impl Display) -> String {
 /// Returns the link in the output directory that points to this run or search, if there is one.
 fn link_to(directory: &Path) -> Option<PathBuf> {
     let target = directory.canonicalize().ok()?;
-    // A run is two levels below the output directory, and a search is one or two.
+    // The links are in the output directory, which is at most two levels above a run or a search.
     let parents = directory.ancestors().skip(1).take(2);
     let mut links =
         parents.flat_map(|parent| [Folder::LATEST, Folder::LATEST_SEARCH].map(|name| parent.join(name)));

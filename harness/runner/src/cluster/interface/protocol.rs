@@ -47,7 +47,8 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the supported workloads that have a [`Name`](workload::Name). The first one is the default.
+    /// Returns the supported workloads, starting with the default. This list can only contain workloads that have a
+    /// [`Name`](workload::Name). To support other workloads, override [`serves`](Protocol::serves).
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
     }
@@ -77,8 +78,8 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// True if each client is a separate program that takes time to start. The run then waits for the first response
-    /// before it starts the faults and the time limit.
+    /// True if each client is a separate program that takes time to start. The run then doesn't inject faults or
+    /// count toward its time limit until the first response arrives.
     fn starts_programs(&self) -> bool {
         false
     }
@@ -96,8 +97,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Explains why the prepared nodes can't be tested with this plan, if they can't. The run then ends with a usage
-    /// error.
+    /// Checks the prepared nodes against the plan. If they can't be tested with this plan, returns the reason, and
+    /// the run ends with a usage error.
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -122,8 +123,8 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the requests that a client sent for this operation, in readable form. The list is empty if it would
-    /// add nothing to the operation itself.
+    /// Returns the requests that a client sent for this operation, in readable form. The list is empty if the
+    /// requests are obvious from the operation.
     fn sent(&self, _op: &WitnessOp, _plan: &Plan) -> Vec<String> {
         Vec::new()
     }
@@ -232,7 +233,8 @@ pub trait PendingOp: Send {
     /// Records `info`: the operation may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 
-    /// Records `info` because a check inside the client failed. The run can then no longer be valid.
+    /// Records `info` because a check inside the client was inconclusive. The run's verdict is then at best
+    /// unknown.
     fn doubted(&mut self, why: String) {
         self.unknown(why);
     }

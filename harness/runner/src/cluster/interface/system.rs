@@ -1,8 +1,8 @@
 //! The interface between the runner and a system under test.
 //!
-//! A [`System`] only describes: it says how to launch a node, which protocol clients use, and which faults apply. The
-//! runner starts, kills and connects the nodes itself, with the same code for every system. Most methods have a
-//! default, so an implementation overrides only what is unusual about its system.
+//! A [`System`] is only a description. It says how to launch a node, which protocol clients use, and which faults
+//! apply. The runner starts, kills and connects the nodes itself, with the same code for every system. Most methods
+//! have a default, so an implementation overrides only what is unusual about its system.
 //!
 //! Talking to a running node is the job of the [`Protocol`].
 
@@ -131,8 +131,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// True if a node loses its data when its process exits. Faults then stop only one node at a time, and wait until
-    /// all nodes are serving again. Otherwise they could destroy the last copy of the data.
+    /// True if a node loses its data when its process exits. To avoid destroying the last copy of the data, the
+    /// nemesis then stops only one node at a time, and waits until all nodes are serving before it stops the next.
     fn loses_data(&self) -> bool {
         false
     }
@@ -143,7 +143,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// Returns the time needed to replace a member, if that takes longer than an ordinary fault.
+    /// Returns the time that the system needs to replace a member. The fault schedule leaves at least this much
+    /// time for a replacement before the next fault starts.
     fn replacement(&self) -> Duration {
         Duration::ZERO
     }
@@ -223,8 +224,8 @@ pub trait System: Send + Sync {
         url(map.nodes[&node].peer)
     }
 
-    /// Adapts the start command of a removed member, so that its replacement joins the running cluster. The other
-    /// members stay the same.
+    /// Returns the command that starts the replacement for a removed member. `launch` is the removed member's
+    /// command, which must be changed to join the running cluster instead of creating a new cluster.
     fn joining(&self, mut launch: Launch) -> Launch {
         launch.arguments.extend(["--initial-cluster-state", "existing"].map(OsString::from));
         launch

@@ -35,12 +35,14 @@ impl Capabilities {
         if traced::is_selected(overrides) { traced::CAPABILITIES } else { ORDINARY }
     }
 
-    /// True if the place can inject this kind of fault. The system or the machine may still rule it out.
+    /// True if this kind of fault can be injected in this place. The system under test or the host machine may have
+    /// further restrictions.
     pub fn supports(self, fault: Kind) -> bool {
         self.faults.is_none_or(|faults| faults.contains(&fault))
     }
 
-    /// Returns the default for `--rate` in operations per second, if the place is too slow for the usual default.
+    /// Returns the default for `--rate` in operations per second, or `None` to use the general default. Virtual
+    /// time needs a low rate, because its clock barely advances while clients keep the nodes busy.
     pub fn default_rate(self) -> Option<f64> {
         self.default_rate
     }
@@ -50,8 +52,8 @@ impl Capabilities {
         self.repeats_exactly
     }
 
-    /// True if the clock stops while a node computes or waits for a core. A run then never idles, and a busy host
-    /// can't cause a timeout.
+    /// True if the nodes use a virtual clock, which stands still while they compute and skips ahead while they
+    /// wait. A run then keeps a CPU core busy, and an overloaded host can't cause a timeout.
     pub fn has_own_clock(self) -> bool {
         self.has_own_clock
     }

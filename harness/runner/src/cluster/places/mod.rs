@@ -73,8 +73,8 @@ pub(crate) trait Place: Send + Sync {
         Duration::ZERO
     }
 
-    /// True if the node addresses remain valid after the run. Only then is it safe for `harness heal` to rerun a
-    /// command.
+    /// True if the nodes' addresses still refer to the same machines after the run has ended. `harness heal` undoes
+    /// leftover faults by running commands with those addresses, which is only safe if this is true.
     fn addresses_outlive_run(&self) -> bool {
         true
     }
@@ -120,8 +120,8 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the reason why the place can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// Describes a feature that a node needed and this place lacks, if any. The node's behavior is then not reported
-    /// as a finding.
+    /// Describes a feature that a node needed and this place lacks, if any. The node may have misbehaved only
+    /// because of the missing feature, so its behavior isn't reported as a finding.
     fn obstacle(&self) -> Option<String> {
         None
     }
@@ -154,7 +154,7 @@ fn choose(run: Opening<'_>) -> &'static PlaceEntry {
     if traced::is_selected(&run.settings.overrides) {
         return &traced::ENTRY;
     }
-    // An external cluster always uses this place, regardless of `--network`.
+    // The harness doesn't control the network of an external cluster, so `--network` doesn't apply.
     if run.settings.layout.has_running_nodes() {
         return &running::ENTRY;
     }
