@@ -15,9 +15,9 @@
 //! * **Concurrent faults don't interfere.** Each fault [claims](fault::Claim) the resources that it affects, so
 //!   healing one fault never undoes another.
 //!
-//! The set of nodes is fixed for the whole run. Each node is a slot with a name, an address and a disk. The
-//! `membership` fault removes the cluster member in a slot, and then adds a new member in the same slot.
-//! Permanently resizing a cluster is out of scope.
+//! The set of nodes is fixed for the whole run. Each node has a name, an address and a disk. The `membership` fault
+//! removes a node from the cluster, and then adds the same node back as a new member. Permanently resizing a
+//! cluster is out of scope.
 #![forbid(unsafe_code)]
 
 pub mod aim;

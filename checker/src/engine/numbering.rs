@@ -87,7 +87,7 @@ impl<'a, M: Model> Numbering<'a, M> {
         let mut classes = self.classes.borrow_mut();
         let same = |class: &Class<M>| !M::TIMED && class.op == *op && class.ret.as_ref() == ret;
         // In a timed model, equal ops belong to different classes. Hashing the op would put all of those classes in
-        // one bucket, so hash the ID that the new class will get.
+        // one hash bucket, so hash the new class's ID instead.
         let hash = if M::TIMED { hash_of(&classes.all.len()) } else { hash_of(&(op, ret)) };
         let class = if let Some(known) = classes.find(hash, same) {
             known

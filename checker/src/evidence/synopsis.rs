@@ -15,8 +15,8 @@ pub struct Synopsis {
     /// Complete sentences that describe the observed behavior, followed by the faults and leader changes around
     /// that time.
     pub sentences: Vec<String>,
-    /// Preformatted lines, such as a timeline of operations or a stack trace. A summary with little room shows only
-    /// the first lines.
+    /// Preformatted lines, such as a timeline of operations or a stack trace. If space is limited, only the first
+    /// lines are shown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub figure: String,
     /// A suggestion for what the user should change or try next.
@@ -30,8 +30,8 @@ impl Synopsis {
         Synopsis { headline: headline.into(), ..Synopsis::default() }
     }
 
-    /// Adds a message as a sentence, with a final period. Only common English words are capitalized at the start,
-    /// because the first word could be a name such as `n1`.
+    /// Adds a message as a sentence, and ends it with a period. The first word is only capitalized if it is a
+    /// common English word, so that a name such as `n1` keeps its case.
     pub fn add_sentence(&mut self, message: &str) {
         if !message.is_empty() {
             self.sentences.push(as_sentence(message));

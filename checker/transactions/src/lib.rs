@@ -3,7 +3,7 @@
 //! The definitions come from Adya, Liskov and O'Neil (2000). The values that clients read reveal dependencies
 //! between transactions. T1 must precede T2 if T2 overwrote T1's write, read T1's write, or overwrote a value that
 //! T1 read. A cycle of these dependencies is an *anomaly*, and its edge types determine which levels it violates.
-//! This part follows Elle (Kingsbury and Alvaro, 2020).
+//! Cycle detection follows Elle (Kingsbury and Alvaro, 2020).
 //!
 //! Finding no cycle doesn't prove that a history is valid. Reads of a register reveal only part of the order of its
 //! writes, so some dependencies stay hidden. A *valid* verdict therefore needs a witness: an order of the

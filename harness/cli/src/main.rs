@@ -1,8 +1,8 @@
 //! The `harness` binary, which tests distributed systems under faults and checks what their clients saw.
 //!
-//! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to be. For example, the
-//! runner starts a Raft node by running this binary under the name `raft-node`. A run therefore needs only this one
-//! file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
+//! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to run. For example,
+//! the runner starts a Raft node by running this binary under the name `raft-node`. A run therefore needs only this
+//! one file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
 //! `harness maelstrom`.
 //!
 //! A panic is a failure of the harness, not a verdict, and has its own exit code.
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         return code;
     }
 
-    // Under the name of a built-in server, run that server instead of the harness.
+    // If this binary was invoked under the name of a built-in server, run that server instead of the harness.
     let called = arguments.first().map(Path::new).and_then(Path::file_name);
     match called.and_then(OsStr::to_str) {
         Some("raft-node") => return raft_node::main_from(arguments),

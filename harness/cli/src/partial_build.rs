@@ -18,7 +18,7 @@ use runner::Plan;
 
 use crate::quick_build::IS_QUICK_BUILD;
 
-/// The commands that a partial build can't even parse, with their descriptions for `--help`.
+/// The commands that are compiled out of a partial build, with their descriptions for `--help`.
 pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("maelstrom", "Test node programs that were written for Maelstrom, with the same flags"),
     ("challenge", "Grade a solution of a Gossip Glomers challenge"),
@@ -29,7 +29,7 @@ pub(crate) const COMMANDS: [(&str, &str); 7] = [
     ("completions", "Print a shell completion script"),
 ];
 
-/// A way to build the full program.
+/// The Cargo configuration with which to build the full program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Build {
     /// Reuses the libraries that were compiled for the partial build and for the tests.
@@ -41,8 +41,8 @@ enum Build {
 impl Build {
     /// Chooses the build for a command line. The first word is the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
-        // The quick build is too slow for meaningful benchmarks, so `bench` gets the release build. Printing its
-        // help doesn't need that.
+        // The quick build is too slow for meaningful benchmarks, so `bench` gets the release build. `bench --help`
+        // measures nothing, so the quick build is enough.
         let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
         let is_benchmark = command(words) == Some("bench") && !is_help;
         if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
@@ -64,13 +64,14 @@ impl Build {
     }
 }
 
-/// Returns the missing command that this command line runs or requests help for, if any.
+/// Returns the command that this command line runs or requests help for, if that command is missing from this
+/// build.
 pub(crate) fn command(words: &[String]) -> Option<&str> {
     let mut words = words.iter().skip(1).map(String::as_str).skip_while(|word| *word == "help");
     words.next().filter(|first| COMMANDS.iter().any(|(name, _)| name == first))
 }
 
-/// Returns the missing server or client that this plan needs.
+/// Returns the name of a server or client that the plan needs and this build lacks, if any.
 pub(crate) fn server(plan: &Plan) -> Option<&str> {
     if plan.bin.is_none() && ["cache", "event-store"].contains(&plan.system.as_str()) {
         return Some(&plan.system);

@@ -1,4 +1,4 @@
-//! `harness crash`: checks the states in which a power failure can leave a program's files.
+//! `harness crash`: checks that a program's files can survive a power failure at any point.
 //!
 //! The program runs on a disk that records every operation. Crash states are then built by replaying that recording:
 //!

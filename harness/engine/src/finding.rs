@@ -128,8 +128,8 @@ pub struct Outcome {
     /// The remaining findings. [`Outcome::set_findings`] fills both fields.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The findings that the user already knows about, keyed by the directory in which each was saved. If this run
-    /// repeats a known finding, its seed is recorded here, and the finding is left out of `finding` and
+    /// The findings that the user saved earlier, keyed by the directory of each saved finding. If this run hits one
+    /// of them again, the run's seed is recorded here, and the finding is left out of `finding` and
     /// `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
@@ -143,11 +143,11 @@ pub struct Outcome {
     pub coverage: Coverage,
     /// Additional counters, which are summed over all runs of a series but don't count as coverage.
     pub situations: BTreeMap<String, u64>,
-    /// Messages to show even if the series is valid. Each key is a signature, and its value is the message.
+    /// Messages to show even if all runs are valid, keyed by a short name that identifies each message.
     pub notes: BTreeMap<String, String>,
     /// A checksum of the run's events. Only meaningful for a deterministic run.
     pub checksum: u32,
-    /// The command that repeats the run. Only a run with a finding needs it.
+    /// The command that reproduces the run. It is only needed if the run has a finding.
     pub repeat: String,
     /// The directory that holds the run's files, if there is one.
     pub folder: Option<PathBuf>,

@@ -15,7 +15,7 @@ use delta_debugging::minimise;
 
 use crate::seeds::run_seeds;
 
-/// An engine, together with the failure that reduction must preserve.
+/// An engine whose failing cases can be reduced. The implementation also knows which failure to look for.
 pub trait Reducible: Sync {
     /// The complete input of a run.
     type Case: Clone + Send + Sync;
@@ -30,8 +30,8 @@ pub trait Reducible: Sync {
     /// True if this run shows the failure that is being reduced.
     fn fails_alike(&self, run: &Self::Run) -> bool;
 
-    /// Returns the amount to charge to the budget for this run. Counting work instead of time gives the same result
-    /// on any machine.
+    /// Returns the amount to charge to the budget for this run. If the cost measures work instead of elapsed time,
+    /// the reduction gives the same result on any machine.
     fn cost(&self, run: &Self::Run) -> u64;
 
     /// True if the reduction was interrupted.

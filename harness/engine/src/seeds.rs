@@ -38,7 +38,8 @@ pub fn run_seeds<R: Send, B>(
             let unstarted = &unstarted;
             scope.spawn(move || {
                 while let Some((seed, result)) = claim(unstarted, &queue) {
-                    // Sending fails if the loop below has already stopped, and the result is then no longer needed.
+                    // The send fails if the caller has stopped collecting results. This result isn't needed in that
+                    // case.
                     let _ = result.send(run(seed));
                 }
             });

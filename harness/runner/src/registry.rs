@@ -1,10 +1,10 @@
-//! Looks up the three components of a run by name: a workload, a client, and a place for the nodes to run.
+//! Looks up the three components of a run by name: a workload, a client, and a network environment for the nodes.
 //!
 //! The components are independent of each other. `harness list`, `--help`, system files and the error messages for
 //! unknown names all use these lists, so a new entry appears everywhere.
 //!
 //! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered in
-//! [`workload::registry`], and places in `cluster/places`.
+//! [`workload::registry`], and environments in `cluster/places`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,12 +58,12 @@ pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }
 
-/// Returns the places that `--network` can select.
+/// Returns the network environments that `--network` can select: a private network, or proxies.
 pub fn places() -> &'static [PlaceEntry] {
     NETWORKS
 }
 
-/// Returns the place with this name.
+/// Returns the network environment with this name.
 pub fn place(name: &str) -> Option<&'static PlaceEntry> {
     NETWORKS.iter().find(|entry| entry.name() == name)
 }

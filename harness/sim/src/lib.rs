@@ -1,8 +1,8 @@
 //! A deterministic simulator that runs a whole cluster in one thread, with a virtual clock, network and disks.
 //!
-//! Tests with real processes are slow and don't repeat exactly. In the simulator, a node is a value and a message is
-//! an entry in an event queue, so a minute of virtual time takes about a tenth of a second. Every random choice comes
-//! from a seed, so a failure can be reproduced exactly on any machine.
+//! Tests with real processes are slow and can't be reproduced exactly. In the simulator, a node is a value and a
+//! message is an entry in an event queue, so a minute of virtual time takes about a tenth of a second. Every random
+//! choice comes from a seed, so a failure can be reproduced exactly on any machine.
 //!
 //! The nodes run the production code: `replica` with `raft`, `wal`, recovery, sessions and pending calls, and `kv` or
 //! `events` on top. Only the sockets and the event loop of `node` are replaced.

@@ -88,7 +88,8 @@ impl LongTransactions {
             return Some(vec![MicroOp::Read(b), MicroOp::Append(a, value(false))]);
         }
 
-        // Otherwise start a long transaction if the limit allows. Use an idle pair of keys, or create a new pair.
+        // No short transaction is due, so start a long transaction if the limit allows. Use an idle pair of keys,
+        // or create a new pair.
         if self.pairs.iter().filter(|pair| pair.open.is_some()).count() >= max_open {
             return None;
         }

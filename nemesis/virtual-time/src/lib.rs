@@ -16,10 +16,10 @@
 //! Start reading at `scheduler`, which decides which thread runs, keeps the virtual time and does no I/O. `tracer`
 //! traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
 //!
-//! Only x86-64 is supported. Threads only switch at system calls, so a race between two system calls is never
-//! explored. The `rdrand` instruction and the contents of files, including `/proc`, aren't virtualized. File
-//! timestamps are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the calls that are known to expose
-//! real time or randomness.
+//! Only x86-64 is supported. Threads only switch at system calls, so races in the code that runs between system
+//! calls are never explored. The `rdrand` instruction and the contents of files, including `/proc`, aren't
+//! virtualized. File timestamps are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the calls that are
+//! known to expose real time or randomness.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 

@@ -1,5 +1,5 @@
 //! Skews the wall clock of programs that read the time without a shared libc, such as Go programs and static
-//! binaries. The caller chooses the faults.
+//! binaries. The caller decides when to skew the clock, and by how much.
 //!
 //! `LD_PRELOAD` has no effect on such programs. However, they look up the clock functions in the vDSO, a small
 //! library that the kernel maps into every process. A tracer stops the process at `exec`, before its first

@@ -6,7 +6,8 @@
 //!
 //! In a cluster, a second thread runs a Raft node that replicates the cluster map (`control`). Raft and data
 //! replication share one peer port. The first bytes of a connection tell them apart: Raft uses HTTP/2, and a
-//! replication stream starts with its own greeting. With `tls`, client handshakes run on another thread.
+//! replication stream starts with its own greeting. If TLS is enabled, client handshakes run on another thread
+//! (`tls`).
 #![forbid(unsafe_code)]
 
 mod admin;

@@ -85,11 +85,11 @@ pub struct Map {
     pub placement: Placement,
     /// The state of async mode.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. A snapshot stores this field as part of its version number. An older release that
-    /// doesn't support the hash ring therefore rejects the snapshot of a cluster that uses the ring.
+    /// The placement algorithm. Snapshots encode it in their format version instead of in a field, so that an older
+    /// release without the hash ring rejects the snapshot of a cluster that uses the ring.
     #[serde(skip)]
     strategy: Strategy,
-    /// The size of the latest rebalance. It is only used for reporting.
+    /// The amount of shard movement in the latest rebalance. It is only used for reporting.
     #[serde(skip)]
     last_rebalance: Option<Rebalance>,
 }
@@ -166,9 +166,9 @@ pub enum Proposal {
         node: NodeId,
         /// The incarnation of the process.
         incarnation: Incarnation,
-        /// The incarnation that the map listed for this node when the proposal was made. If the map lists a
-        /// different incarnation by now, the proposal is ignored. A delayed proposal from a dead process therefore
-        /// can't replace the running process.
+        /// The incarnation of the node's previous process, which this process replaces. The proposal is ignored
+        /// unless the map still lists that incarnation, so a delayed proposal from a dead process can't replace the
+        /// running process.
         replaces: Option<Incarnation>,
         /// The address on which the process serves clients.
         address: String,
@@ -216,7 +216,7 @@ pub enum Proposal {
     },
     /// Pauses (`true`) or resumes (`false`) rebalancing.
     Pause(bool),
-    /// Resets shards to empty because all of their members are leaving and unreachable.
+    /// Discards the data of shards whose members are all leaving and unreachable, and reassigns those shards.
     Abandon {
         /// The numbers of the shards.
         shards: Vec<usize>,
@@ -226,15 +226,16 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Records the async mode setting that a node wants. This only matters before shards are first assigned.
+    /// Records a node's requested async mode setting. Requests have no effect once shards have been assigned.
     WantAsync {
         /// The node.
         node: NodeId,
-        /// The async window, or `None` if every reply must wait for the replicas.
+        /// The async window (the time limit on replication lag), or `None` if every reply must wait for the
+        /// replicas.
         window: Option<Duration>,
     },
-    /// In async mode, a new primary reports the last record that it took over. Any later writes by the old primary
-    /// are lost.
+    /// In async mode, reports the last record that a new primary had received when it took over. Any later writes
+    /// by the old primary are lost.
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
@@ -292,7 +293,7 @@ impl Map {
         self.strategy
     }
 
-    /// Returns the size of the rebalance that followed the latest change of nodes, weights or zones.
+    /// Returns the amount of shard movement caused by the latest change of nodes, weights or zones.
     pub fn last_rebalance(&self) -> Option<Rebalance> {
         self.last_rebalance
     }
@@ -455,8 +456,8 @@ impl Map {
         leaves
     }
 
-    /// True if a running node can start to leave now. A removal that would leave only one node must wait until all
-    /// other leaving nodes are gone.
+    /// True if a running node can start to leave now. If only one node would remain, the removal must wait until
+    /// all earlier removals have finished.
     ///
     /// The reason is that leaving nodes don't count toward the number of copies. If two of three nodes started to
     /// leave together, the map would accept a single copy of each shard while all three nodes were still running.
@@ -464,8 +465,8 @@ impl Map {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
 
-    /// Resets a shard to empty on a remaining node, if all of its members are leaving. Returns true if it was
-    /// reset.
+    /// If all members of a shard are leaving the cluster, discards the shard's data and reassigns the shard to a
+    /// node that is staying. Returns true if the shard was reassigned.
     fn abandon(&mut self, index: Index, shard: usize) -> bool {
         let next = self.homes(shard).chain(self.staying()).find(|home| !self.leaving.contains(home));
         let (Some(next), Some(known)) = (next, self.shards.get_mut(shard)) else { return false };
@@ -621,7 +622,7 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 
 impl Shard {
     /// Removes a member whose process has exited. Returns true if that member had the last copy, in which case the
-    /// shard is reset to empty on the same node.
+    /// data is lost and the restarted node keeps the shard, now empty.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {

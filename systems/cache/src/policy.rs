@@ -47,34 +47,35 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
 /// primary. The timeout is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached
 /// values before a failover happens.
 const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
-/// The time by which one peer must outlast a silent peer before this node blames the silent peer (A3).
+/// A safety margin that helps a node tell a peer's failure from a failure of its own network connection (A3).
 ///
-/// If this node stops receiving messages, all of its peers stop responding at about the same time, but they time
-/// out one by one. To rule this out, a peer only counts as heard if it has acknowledged a batch that was sent at
-/// least this long after the silent peer stopped responding.
+/// If this node stops receiving messages, all of its peers seem to stop responding at about the same time. They
+/// time out one by one, though, so at first only one peer appears to have failed. Before this node proposes to
+/// remove a silent peer, the remaining members must therefore have acknowledged a batch that was sent at least this
+/// long after the silent peer stopped responding.
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
 /// Once a peer has left a batch unacknowledged for this long, new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest gap between ticks after which a node still trusts its measurements of its peers (A4).
+/// A gap between ticks that is longer than this means that the node's own event loop has stalled (A4).
 const MAX_TICK_GAP: Duration = Duration::from_millis(100);
 /// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
 /// halves when the map changes, so that retries don't flood a slow Raft log.
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
-/// The minimum and maximum time before a member that was removed without restarting gets new copies (A5).
+/// The minimum and maximum delay before a peer that was removed from a shard for being silent is added back (A5).
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// A peer's rejoin backoff returns to the minimum once the peer has stayed healthy for this long.
 const BACKOFF_RESET: Duration = Duration::from_mins(1);
-/// The time for which a member must remain a shard's preferred primary before the shard is handed to it (A6).
+/// A shard is only handed over to its preferred primary once the preference has been stable for this long (A6).
 const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of shards that a node copies to its peers concurrently.
 const MAX_CONCURRENT_COPIES: usize = 32;
 /// The time for which all other members must be silent before a node takes over a shard by force (A8).
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time before a forced takeover if the silent members are leaving the cluster. This is shorter than
-/// `TAKEOVER_TIMEOUT`, but still gives a slow member time to hand over its shards.
+/// Replaces `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is shorter, but still gives a slow
+/// member time to hand over its shards.
 const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time that a node waits before a forced takeover, once it has seen that Raft is committing (A8). See
-/// `Policy::may_force`.
+/// The extra time that silent members get to respond after Raft has resumed committing, before a forced takeover
+/// (A8). See `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
 /// New homes are only computed once the nodes and their traits have been stable for this long.
 const REBALANCE_DELAY: Duration = Duration::from_secs(1);
@@ -125,10 +126,10 @@ pub struct Policy {
     placed: Option<Duration>,
     /// The log index of the latest change to the nodes, and the time at which this node saw it.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. The value is the shard's epoch when this node noticed the
-    /// silence, and the time at which this node first saw a later epoch.
+    /// The shards whose other members are all silent. Each value holds the shard's epoch when the silence was
+    /// noticed, and the time at which that epoch advanced, if it has. See `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
-    /// The end of the period in which an operator has requested immediate takeovers.
+    /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,
     /// The shard that this node is moving, and the time at which the move began.
     moving: Option<(usize, Duration)>,
@@ -244,7 +245,7 @@ impl Policy {
         if !node.is_registered() {
             return self.register(node, now).into_iter().collect();
         }
-        // Reject commands that would wait for a stalled peer, instead of letting them pile up.
+        // Reject commands whose replies would have to wait for a stalled peer, instead of letting them pile up.
         let stalled = self.stalled(now);
         node.stall(|peer| stalled.contains(&peer));
         self.end_move(node, now);
@@ -262,8 +263,8 @@ impl Policy {
                     let members = [own].into();
                     forced.push(Change { shard, epoch, primary: own, members, added: None });
                 } else if let Some(primary) = known.primary {
-                    // Before forcing a takeover, find out whether Raft is working. Propose a change that changes
-                    // nothing: if the epoch then advances, Raft is committing (A8).
+                    // Before forcing a takeover, check that Raft is working by proposing a no-op change. If the
+                    // shard's epoch then advances, Raft is committing entries (A8).
                     changes.push(Change { shard, epoch, primary, members: known.members, added: None });
                 }
                 continue;
@@ -417,8 +418,8 @@ impl Policy {
         if self.strategy.is_some_and(|required| required != map.strategy()) {
             return None;
         }
-        // This registration may be the last one that a new cluster is waiting for, and the async mode is fixed at
-        // that point. Send this node's async setting first, so that it is taken into account.
+        // A new cluster decides whether to use async mode when its last initial node registers. That may be this
+        // node, so propose this node's async setting before registering.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
         // A removed node can't rejoin. Any other node retries with backoff.
@@ -505,14 +506,15 @@ impl Policy {
             sight.sent = sent;
         }
         self.peers.retain(|peer, _| node.map().nodes.contains_key(peer));
-        // Back off from peers that were removed without restarting, so that a flaky peer isn't added straight back
-        // (A5).
+        // Delay new copies to a peer that was removed from a shard while its process kept running. Such a peer may
+        // be flaky, so it shouldn't be added straight back (A5).
         for (shard, known) in node.map().shards.iter().enumerate() {
             let (epoch, members) = self.members.entry(shard).or_default();
             if *epoch == known.epoch {
                 continue;
             }
-            // Only back off from home nodes. Rebalancing removes other nodes even when they are healthy.
+            // Only home nodes get this delay. Any other node may have been removed by a rebalance, even though it
+            // is healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(sight) = self.peers.get_mut(left)
@@ -546,8 +548,8 @@ impl Policy {
         self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// Returns the peers whose acknowledgments this node needs for its replies, and which are overdue. These peers
-    /// may be about to replace this node as primary, or may have done so already.
+    /// Returns the peers that this node's replies depend on, and whose acknowledgments are overdue. These peers may
+    /// be about to replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
@@ -617,8 +619,8 @@ impl Policy {
             }
             return None;
         }
-        // Add a copy if the shard has too few or a home node lacks it (A5). A node that is shutting down does this
-        // too, because it can't exit until its peers have enough copies.
+        // Copy the shard to another node if it is under-replicated or missing from a home node (A5). A node that is
+        // shutting down also starts copies, because it can't exit until its peers have enough of them.
         let homes: Vec<NodeId> = node.map().homes(shard).collect();
         let is_under_replicated = heard < node.map().copies;
         // Shards move off a leaving node even while rebalancing is paused.
@@ -638,7 +640,7 @@ impl Policy {
                 return None;
             }
         }
-        // No copy can be started now, but the load on the primaries can still be balanced (A6).
+        // No copy can be started now, but the shard can still be handed to its preferred primary (A6).
         if is_under_replicated {
             if self.leaving.is_none() && !is_paused {
                 self.hand_to_preferred(node, shard, now);
@@ -684,7 +686,8 @@ impl Policy {
     /// Returns the change, if any, that this node should propose for a shard in which it is a replica.
     fn follow(&self, node: &Node, shard: usize, known: &Shard, now: Duration) -> Option<Change> {
         let primary = known.primary?;
-        // Replace a silent primary (A2), which also loses its membership (C4).
+        // Propose a successor for a silent primary (A2). The old primary is also removed from the shard's members
+        // (C4).
         if !self.hears(primary, now) {
             let next = self.preferred[shard]?;
             let mut members = known.members.clone();

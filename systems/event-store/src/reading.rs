@@ -261,7 +261,8 @@ impl Reader {
     /// store is restored from a backup that is older than the checkpoint. If the subscription were accepted, the
     /// subscriber would miss all new events up to that checkpoint.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
-        // This node may just be lagging, so check again with an up-to-date view.
+        // The checkpoint may only seem to be past the end because this node is lagging, so check again with an
+        // up-to-date view.
         let view = self.view(true).await?;
         let last = self.last_place(&view, source.clone()).await?;
         if last >= Some(checkpoint) {
@@ -402,8 +403,8 @@ type Messages = Box<dyn Iterator<Item = Result<ReadResp, Status>> + Send>;
 impl Reading {
     /// Reads the next page.
     fn read(&mut self) -> impl Future<Output = Result<Read, Error>> + Send + use<> {
-        // Clear the notification before taking the view, so that any event missing from the view wakes the
-        // subscription.
+        // Clear the notification before taking the view. An event that arrives too late for the view then sets the
+        // notification again, and wakes the subscription.
         if let Some(follower) = &mut self.follower {
             follower.news.mark_unchanged();
         }
@@ -424,7 +425,8 @@ impl Reading {
             if !is_last {
                 self.ahead = Some(AbortOnDropHandle::new(tokio::spawn(self.read())));
             }
-            // Subscriptions report their progress, both between the events and after them.
+            // A subscription also sends progress messages: checkpoints between the events, and a checkpoint or a
+            // "caught up" message after them.
             let mut reports = Vec::new();
             let mut due = BTreeMap::new();
             if let Some(follower) = &mut self.follower {

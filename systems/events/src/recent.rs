@@ -46,7 +46,7 @@ impl Recent {
         self.places.get(&(id, stream)).copied()
     }
 
-    /// True if the events that end at `last` are all in this stream, and have exactly these IDs in this order.
+    /// True if `ids` matches a sequence of consecutive events in this stream, the last of which is at `last`.
     pub(crate) fn is_run(
         &self,
         stream: u64,

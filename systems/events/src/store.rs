@@ -95,8 +95,8 @@ impl Store {
         }
     }
 
-    /// Returns the limits at which an event file is full. Returns `None` until a command or snapshot has set them,
-    /// because each node uses its own limits until then.
+    /// Returns the limits at which an event file counts as full, as set by a command or a snapshot. Returns `None`
+    /// if no limits have been replicated yet, in which case each node uses its own.
     pub fn limits(&self) -> Option<Limits> {
         self.view.limits()
     }
@@ -146,7 +146,7 @@ impl Store {
         if let Some(reply) = self.done_before(&writes, renews_deleted)? {
             return Ok(reply);
         }
-        // The last event of an append carries a flag, so keep track of how many events are left.
+        // The last event of an append is flagged as such, so count down the remaining events.
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
@@ -192,7 +192,8 @@ impl Store {
             return Err(self.view.unexpected(stream));
         }
 
-        // Reopening adds metadata events. Do it first, so that the appended events get consecutive positions.
+        // Reopening a soft-deleted stream adds a metadata event. Reopen all streams first, so that the appended
+        // events get consecutive positions.
         for stream in &streams {
             self.reopen(entry, stream);
         }
@@ -239,7 +240,8 @@ impl Store {
                 }
                 Known::Partly => return Err(self.view.unexpected(&write.stream)),
             }
-            // Appends are atomic, so a mix of new and existing writes can't be a retry.
+            // An append is atomic, so a real retry finds all of its writes already applied. Reject a mix of new and
+            // existing writes.
             if is_new && !revisions.is_empty() {
                 return Err(self.view.unexpected(&write.stream));
             }
@@ -312,7 +314,7 @@ impl Store {
         self.add_next(entry, describing(stream), event, is_last);
     }
 
-    /// Builds the reply to a rejected command, which normally doesn't consume a position.
+    /// Builds the reply to a rejected command. A rejected command must not use up a position in `$all`.
     /// `Bug::RefusedTakesPosition` breaks this rule by adding an invisible event.
     fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
         if self.view.bugs.has(Bug::RefusedTakesPosition) {

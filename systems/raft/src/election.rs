@@ -52,7 +52,8 @@ impl Raft {
     /// True if this node is a voter, or was a voter until a membership change that may still be uncommitted.
     ///
     /// For example, the leader of a two-node cluster appends its own removal and restarts before sending it. The
-    /// other node has a shorter log and can't win, so the removed node must run again (dissertation §4.2.2).
+    /// other node has a shorter log and can't win an election, so the removed node must become leader again to
+    /// commit the change (dissertation §4.2.2).
     fn may_run_for_election(&self) -> bool {
         let own = self.config.id;
         // Check the membership just before the latest change, not the membership at the commit index. After a

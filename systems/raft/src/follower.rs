@@ -73,7 +73,8 @@ impl Raft {
                 self.fence(from, after.index, out);
                 return;
             }
-            // Tell the leader where the logs could match, so that it needn't back up one entry at a time.
+            // Tell the leader where the logs could match, so that it doesn't have to search backward one entry at a
+            // time.
             let before = EntryId { index: after.index.previous(), term: after.term };
             let probe = self.log.agree(before);
             self.send_in_term(from, Message::Diverged { after, probe }, out);

@@ -73,7 +73,7 @@ pub enum Input {
     Read(Vec<RequestId>),
     /// A request to transfer leadership (dissertation §3.10).
     Transfer {
-        /// The request ID, which the result refers to.
+        /// The request ID, which identifies this request in the result.
         id: RequestId,
         /// The new leader, or `None` to pick the voter with the longest log.
         to: Option<NodeId>,
@@ -110,8 +110,8 @@ pub struct Output {
     pub install: Option<Checkpoint>,
     /// Committed entries to apply to the state machine, in order. Each entry is output once.
     pub apply: Vec<Entry>,
-    /// A snapshot to download, store and then report with [`Input::Fetched`]. A new offer replaces the previous
-    /// offer. If the download fails, the leader repeats its offer.
+    /// A snapshot that the caller should download, store and then report with [`Input::Fetched`]. A new offer
+    /// replaces the previous offer. If the download fails, the leader repeats its offer.
     pub fetch: Option<Offer>,
     /// Results for this node's clients.
     pub answer: Vec<Answer>,
@@ -140,8 +140,8 @@ pub enum Answer {
         /// The node that the request was forwarded to.
         to: NodeId,
     },
-    /// The request was rejected. A forwarded proposal may still be committed, because the network could deliver a
-    /// duplicate of the forwarded message.
+    /// The request was rejected. If it was a forwarded proposal, it may still be committed: the network may have
+    /// duplicated the message, and the leader may accept the other copy.
     Refused {
         /// The request.
         id: RequestId,

@@ -92,7 +92,7 @@ impl Raft {
     }
 
     /// Appends forwarded proposals if this node is the leader, and rejects them otherwise. Forwarding them again
-    /// could make them bounce between two nodes that each take the other for the leader.
+    /// could make them bounce between two nodes that each believe the other is the leader.
     pub(crate) fn on_forward(&mut self, from: NodeId, proposals: Vec<Proposal>, out: &mut Output) {
         if self.leader_state().is_some() {
             self.append_proposals(Some(from), proposals, out);
@@ -135,7 +135,8 @@ impl Raft {
             return;
         }
         let entries = self.append(accepted, out);
-        // Tell local clients where their entries are. A forwarding node finds out when it applies them.
+        // Report the new entry IDs to local clients. Forwarded proposals need no response, because the forwarding
+        // node sees their entries when it applies the log.
         if origin.is_none() {
             out.answer.extend(entries.iter().filter_map(|(entry, request)| {
                 request.map(|request| Answer::Accepted { id: request.id, entry: *entry })
@@ -230,7 +231,8 @@ impl Raft {
         }
         let mut messages = Vec::new();
         while progress.open(self.config.window) {
-            // A probe is useful even without entries, because it finds the point where the logs match.
+            // While probing for the point where the two logs match, send an append even if there are no new
+            // entries.
             let probing = !progress.replicates();
             if !probing && progress.next > self.log.last().index {
                 break;
@@ -301,13 +303,14 @@ impl Raft {
         }
     }
 
-    /// Commits up to the last index that a quorum has on disk, if that entry is of the current term (§5.4.2).
+    /// Commits up to the last index that a quorum has on disk, if that entry is from the current term (§5.4.2).
     pub(crate) fn advance_commit(&mut self, out: &mut Output) {
         let rules = self.rules();
         let own = self.config.id;
         let own_match = rules.own_match(self.durable(), self.log.last().index);
         let Standing::Leader(leader) = &self.standing else { return };
-        // Find the highest index that a quorum has on disk. The leader's own log only counts once it is synced.
+        // Find the highest index that a quorum has on disk. The leader only counts its own entries once they are
+        // synced.
         let matched = |voter: NodeId| match leader.followers.get(&voter) {
             Some(progress) => progress.matched,
             None if voter == own => own_match,
@@ -365,7 +368,8 @@ impl Raft {
         progress.heard = progress.heard.max(round);
         let behind = progress.silent() && progress.matched < last;
         let replicates = progress.replicates();
-        // The send window may have been full for so long that the follower's next entry has been compacted.
+        // While the follower's send window was full, the leader may have compacted the entries that the follower
+        // needs next.
         let compacted = progress.next.previous() < base;
         // The follower is reachable, so it is worth resending anything that may have been lost.
         progress.retry();

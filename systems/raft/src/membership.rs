@@ -76,7 +76,7 @@ pub enum Change {
     Demote(NodeId),
     /// Removes a member permanently.
     Remove(NodeId),
-    /// Replaces the context of a member.
+    /// Replaces a member's context, which is application data such as its address.
     Describe {
         /// The member.
         node: NodeId,
@@ -115,7 +115,8 @@ pub enum Unfit {
 }
 
 impl Membership {
-    /// Creates the initial membership of a cluster with these voters. The members have no contexts.
+    /// Creates the initial membership of a cluster with these voters. The members start without application data
+    /// (contexts).
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let voters = Voters::new(voters);
         let last = voters.iter().last().unwrap_or_default();
@@ -179,7 +180,7 @@ impl Membership {
         self.voters.iter().chain(before).chain(self.learners.iter().copied()).collect()
     }
 
-    /// The context of a member, if it has one.
+    /// Returns a member's context (application data such as its address), if it has one.
     pub fn context(&self, node: NodeId) -> Option<&Bytes> {
         self.contexts.get(&node)
     }
@@ -311,7 +312,7 @@ impl Membership {
         self.contexts.retain(|node, _| nodes.contains(node));
     }
 
-    /// The contexts, ordered by node.
+    /// Returns each member's context (application data such as its address), ordered by node ID.
     pub fn contexts(&self) -> &BTreeMap<NodeId, Bytes> {
         &self.contexts
     }

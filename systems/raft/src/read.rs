@@ -51,7 +51,7 @@ impl Reads {
         self.early.into_iter().chain(self.waiting.into_iter().map(|(.., batch)| batch))
     }
 
-    /// Removes and returns the reads that `round` confirms, with their index.
+    /// Removes and returns the reads that `round` confirms, along with their read indexes.
     fn confirmed(&mut self, round: u64) -> Vec<(Index, Batch)> {
         let count = self.waiting.partition_point(|(needs, ..)| *needs <= round);
         self.waiting.drain(..count).map(|(_, index, batch)| (index, batch)).collect()
@@ -106,8 +106,8 @@ impl Raft {
             leader.reads.early.push((origin, ids));
             return;
         }
-        // Wait for the next heartbeat round. If a round is already in flight for other reads, `confirm_reads`
-        // starts the next round later, so that concurrent reads share it.
+        // Queue the reads for the next heartbeat round. If no round is in flight, start one now. Otherwise
+        // `confirm_reads` starts the next round later, so that concurrent reads can share it.
         let idle = leader.reads.waiting.is_empty();
         let needs = rules.confirming_round(leader.reads.round, !idle);
         leader.reads.waiting.push((needs, commit, (origin, ids)));
@@ -165,7 +165,7 @@ impl Raft {
         {
             leader.lease.extend(rules.lease_end(sent, now, timeout, lease));
         }
-        // A round also confirms the reads of all earlier rounds.
+        // Once a quorum has acknowledged a round, all reads that need that round or an earlier round are confirmed.
         let confirmed = leader.reads.confirmed(reached);
         let more = leader.reads.waiting.first().is_some_and(|(needs, ..)| *needs > round);
         for (index, (origin, ids)) in merge(confirmed) {

@@ -31,8 +31,8 @@ pub(crate) struct Storing {
     content: Option<Content>,
     /// The number of bytes applied since the previous chunk.
     pub(crate) executed: u64,
-    /// After a failed write, the replica doesn't try again until it has applied this index, or has applied enough
-    /// bytes to trigger a snapshot.
+    /// The index at which to retry after a failed write. The replica retries sooner if it applies enough bytes to
+    /// trigger a snapshot.
     not_before: Index,
 }
 
@@ -87,7 +87,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.wal.sync_attachment(Source::Taken);
         } else {
             self.storing.content = None;
-            // Only an attachment that was fetched from a peer can be rejected here, so ignore the result.
+            // This call can only reject an attachment that was fetched from a peer. This attachment was created
+            // locally, so ignore the result.
             let _ = self.wal.finish_attachment(Source::Taken, None);
             if self.config.bugs.has(Bug::SnapshotBeforeFiles)
                 && let Some(whole) = self.wal.whole_attachment(Source::Taken)

@@ -173,8 +173,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Handles a committed entry, and fails any pending write that had a different entry at the same index. The
-    /// write was only proposed at that index, so it can never be committed now.
+    /// Handles a committed entry. If this node had appended a different entry at the same index, the write in that
+    /// entry has failed: it was proposed only once, so it can never be committed now.
     pub(crate) fn committed<R: Clone>(&mut self, entry: &Entry, replies: &mut Replies<R>) {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id

@@ -80,8 +80,8 @@ enum Job {
 }
 
 impl Job {
-    /// Classifies the job for fault injection. An injected sync failure loses no data here, because the kernel
-    /// keeps the written data even if the process exits. `at_risk` is therefore 0.
+    /// Classifies the job for fault injection. `at_risk` is the amount of data that an injected sync failure would
+    /// lose. On a real disk it is 0, because the kernel keeps written data even if the process exits.
     fn request(&self) -> Request {
         match self {
             Job::Edit(_, Edit::Write(..)) => Request::Write,
@@ -270,8 +270,8 @@ fn sync_directory(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs the worker thread. Each report wakes the disk's owner, so the worker finishes a whole batch before it
-/// reports the results.
+/// Runs the worker thread. Reporting a result wakes the caller's thread. To save wakeups, the worker finishes a
+/// whole batch before it reports any results.
 fn work(
     batches: &Receiver<Vec<Queued>>,
     progress: &Progress,

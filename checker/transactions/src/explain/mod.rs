@@ -126,7 +126,8 @@ fn witness_op(attempt: &Transaction) -> WitnessOp {
     }
 }
 
-/// Names the transactions of a sentence, and collects the dependencies that the sentence states.
+/// Assigns names (T1, T2, ...) to the transactions in an explanation, and collects the dependencies that it
+/// mentions.
 struct Names<'a> {
     /// The transactions that the sentence has mentioned so far.
     known: Vec<Node>,
@@ -137,7 +138,7 @@ struct Names<'a> {
     /// The dependencies of the cycle that is being described.
     path: Vec<Dependency>,
     cycles: Vec<Vec<Dependency>>,
-    /// The fact that a proof by cases starts from.
+    /// The starting assumption, if the anomaly is proved by case analysis.
     premise: Option<String>,
     keys: &'a [&'a Key],
     transactions: &'a [&'a Transaction],
@@ -263,8 +264,8 @@ fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
     let mut steps = steps.to_vec();
     steps.rotate_left(first);
     let beginning = steps[0].transaction;
-    // If every step is of the same kind, merging would collapse the cycle into "T1 precedes T1". Keep the last step
-    // separate to avoid that.
+    // `path` merges consecutive steps of the same kind. If all steps are of one kind, that would collapse the cycle
+    // into "T1 precedes T1". Keep the last step separate to avoid that.
     if steps.windows(2).all(|pair| continues(pair[0], pair[1])) {
         let last = steps.pop().expect("a cycle has steps");
         return listed(vec![names.path(&steps, last.transaction), names.step(last, beginning)]);

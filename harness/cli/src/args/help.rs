@@ -1,8 +1,8 @@
 //! The layout of `--help` and `-h`, and the aliases of flags.
 //!
-//! A concept has the same flag in every command. The tables in this module therefore refer to flags by name, and
-//! apply to every command that has the flag. `--help` lists all flags under headings. For the larger commands, `-h`
-//! lists only the flags that a new user needs.
+//! Commands use consistent flag names. For example, `--seed` means the same thing everywhere. The tables in this
+//! module can therefore identify a flag by its name alone. `--help` lists all flags under headings. For the larger
+//! commands, `-h` lists only the flags that a new user needs.
 
 use std::fmt::Write as _;
 
@@ -66,11 +66,12 @@ const SPELLINGS: &[&[&str]] = &[
     &["link-delay", "latency"],
     &["interval", "nemesis-interval"],
     &["isolation", "consistency-models"],
-    // In `maelstrom test`, `--nodes` has Maelstrom's meaning, and takes names.
+    // In `maelstrom test`, `--nodes` takes node names instead of a count, as it does in Maelstrom.
     &["nodes", "node-count"],
 ];
 
-/// The aliases that the help lists: our own names for Maelstrom's flags, and the terms that our output uses.
+/// The aliases that appear in the help text. They are our own names for Maelstrom's flags, and terms that our
+/// output uses.
 const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
 
 /// The commands that accept the value of `--system` without the flag, as in `harness run postgres`.
@@ -133,7 +134,8 @@ fn with_headings(mut command: Command) -> Command {
 
 fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     let flag = arg.get_long()?;
-    // These two flags mean something else in `crash`: the user's check command, and the time limit of the program.
+    // In `crash`, these flags set the user's check command and the program's time limit, so their usual headings
+    // don't fit.
     if command == "crash" && has_flag("check time-limit", flag) {
         return None;
     }

@@ -33,15 +33,15 @@ pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
     let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
 
-    // A run records two commands. Prefer `same_faults`, which has absolute paths. The paths in `repeat` may be
-    // relative to an unknown directory.
+    // An old run directory records two command lines. Prefer `same_faults`, because its paths are absolute. The
+    // paths in `repeat` may be relative to an unknown directory.
     let command = commands.same_faults.as_ref().unwrap_or(&commands.repeat);
     let words = shlex::split(command).ok_or_else(not_a_run)?;
     let position = words.iter().take(3).position(|word| word == "run").ok_or_else(not_a_run)?;
     let mut case = Case { chosen: parse_flags(&words[position + 1..])?, ..Case::default() };
 
     if commands.same_faults.is_some() {
-        // The directory may have moved since the command was printed.
+        // Use the schedule in the run directory instead of the recorded path, because the directory may have moved.
         let path = run.join(SCHEDULE);
         let schedule = history::read_text(&path);
         case.schedule =

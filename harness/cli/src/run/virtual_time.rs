@@ -54,7 +54,8 @@ struct Request {
 /// The result of a run. The error explains why the run could not finish under the tracer.
 type Ended = Result<Finished, String>;
 
-/// Executes a run in virtual time. Repeats it for `--check`, or if it found a bug and the job asks for a repeat.
+/// Executes a run in virtual time. The run is executed a second time, to verify that it is reproducible, if
+/// `--check` was given or if the run found a bug and the job has `repeats_failures` set.
 pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
     reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
@@ -90,8 +91,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     }
     finished.outcome.checksum = checksum(folder.path()).map_err(broken)?;
 
-    // Before promising that the seed reproduces this run, verify that it does. An interrupted second run proves
-    // nothing.
+    // Verify that the seed really reproduces this run before telling the user so. If the second run is interrupted,
+    // ignore its result.
     let mut repetition = None;
     if executor.job.is_trial || finished.has_found_bug && executor.job.repeats_failures {
         let repeated = repeat(executor, &request, &folder)?;
@@ -104,8 +105,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     Ok(finished)
 }
 
-/// Rejects paths under [`FILES`]. The machine replaces that directory with a private one, so the run couldn't reach
-/// the user's files there.
+/// Rejects paths under [`FILES`]. The tracer process replaces that directory with a private directory, so the run
+/// couldn't reach the user's files there.
 fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
@@ -130,8 +131,8 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     for (name, _) in env::vars_os().filter(|(name, _)| is_shell_variable(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-    // The machine exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches only
-    // this process. The loop below then stops the machine by closing the pipe.
+    // The machine process (the tracer) exits when its standard input closes. Give it its own process group, so that
+    // Ctrl-C reaches only this process. The loop below then stops the machine by closing the pipe.
     command
         .stdin(Stdio::piped())
         .stdout(output.try_clone().map_err(broken)?)
@@ -141,7 +142,7 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     let mut machine = command.spawn().map_err(broken)?;
     let mut input = machine.stdin.take();
     if let Some(input) = &mut input {
-        // If the machine has already exited, its output explains why.
+        // Ignore a failed write. If the child process has already exited, its output explains why.
         let _ = writeln!(input, "{request}");
     }
     while machine.try_wait().map_err(broken)?.is_none() {
@@ -151,7 +152,7 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
 
     let mut text = String::new();
     output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(broken)?;
-    // The machine prints its result as JSON. Missing output is an error, unless the user interrupted the run.
+    // The child process prints its result as JSON. Missing output is an error, unless the user interrupted the run.
     match serde_json::from_str::<Result<Ended, Failure>>(&text) {
         Ok(ended) => ended,
         Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
@@ -243,7 +244,7 @@ fn describe(
         finished.text.insert_str(0, &lines.to_string());
     }
 
-    // Tell the reader of each finding whether the second run reproduced it.
+    // Add a note to each finding that says whether the second run reproduced it.
     let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
     let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
     for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {
@@ -263,7 +264,8 @@ fn describe(
     folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)
 }
 
-/// Acts as the machine or the traced process if the arguments name one of those roles. Otherwise returns `None`.
+/// Runs this process as the tracer (the *machine*) or as the traced process, if the arguments name one of those
+/// roles. Otherwise returns `None`.
 pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     let ended = match words {
         [_, role] if role == MACHINE => match run_machine() {

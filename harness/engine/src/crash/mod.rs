@@ -55,7 +55,8 @@ impl Crash {
             return crash;
         }
 
-        // Otherwise use an error message. If there is none, only the exit status identifies the crash.
+        // Without a stack trace, look for an error message. If there is none, only the exit status identifies the
+        // crash.
         let Some(lines) = blame::find_message(&outputs, exit) else {
             let lines = outputs.iter().find(|lines| !lines.is_empty());
             let last_lines = lines.map(|lines| blame::last_lines(lines)).unwrap_or_default();

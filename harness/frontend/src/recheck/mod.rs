@@ -43,8 +43,8 @@ const MIN_MEASURED_RUNS: u64 = 5;
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have shown the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After one such run,
-/// the recheck can no longer report a fix. It continues briefly, because another run may reproduce the bug clearly.
+/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. A
+/// single undecided run already prevents the result "fixed", but a few more runs may still reproduce the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
 /// A failing case, and an unlimited supply of similar cases.
@@ -129,8 +129,8 @@ impl SavedFinding {
         Ok(())
     }
 
-    /// Runs the case and its variations until the result is clear or `budget` runs out. Only the run that explains
-    /// the result is kept in `directory`.
+    /// Runs the case and its variations until the result is clear or `budget` runs out. Only the run that supports
+    /// the result, such as the run that failed, is kept in `directory`.
     pub fn recheck(
         &self,
         variations: &dyn Variations,
@@ -189,7 +189,7 @@ impl SavedFinding {
                 self.count(&mut recheck, number, outcome, &mut 0).expect("a failure ends a recheck");
         }
 
-        // Delete every run except the one that explains the result. A successful recheck needs no explanation.
+        // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is kept.
         if recheck.verdict() == Verdict::Valid {
             recheck.kept = None;
         }
@@ -208,8 +208,8 @@ impl SavedFinding {
         Ok(recheck)
     }
 
-    /// Adds a run to a recheck. Returns the ending if this run decides the recheck. `streak` is the number of
-    /// consecutive runs that didn't count.
+    /// Adds a run's result to a recheck. If the recheck should now stop, returns the reason. `streak` is the number
+    /// of consecutive runs that could not have exposed the bug.
     fn count(
         &self,
         recheck: &mut Recheck,
@@ -271,8 +271,8 @@ impl SavedFinding {
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
         } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
-            // The run tested nothing, so it is no evidence either way. A run that timed out goes to the next branch
-            // instead, because the bug may have caused the timeout.
+            // The run tested nothing, so it is not evidence for or against a fix. Timeouts are excluded from this
+            // branch, because the bug itself may have caused them.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())

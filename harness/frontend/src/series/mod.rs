@@ -41,7 +41,8 @@ use crate::flags::count;
 use crate::signals::is_interrupted;
 use crate::{Board, Output, threads};
 
-/// The minimum time between two periodic saves of a part's totals. A part that is killed repeats its unsaved runs.
+/// The minimum time between two periodic saves of a part's totals. If the process is killed, the runs since the
+/// last save are repeated when the part resumes.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// The width of the progress bar, in characters.
 const BAR_WIDTH: u64 = 24;
@@ -62,8 +63,8 @@ pub trait Engine: Sync {
     /// ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Reduces the example run of a finding, saves the reduced run in `out`, and updates `example`. This is only
-    /// called for runs that haven't been saved to a directory yet.
+    /// Reduces the run that serves as a finding's example. Saves the reduced run in `out`, and updates `example`.
+    /// This is only called for runs that haven't been saved to a directory yet.
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
@@ -82,7 +83,7 @@ pub struct Series {
     out: PathBuf,
     /// The directory in which a part saves its progress. `None` without `--part`.
     part_folder: Option<PartFolder>,
-    /// The instant up to which elapsed time has been added to `record`.
+    /// The time of the last save. Any time that has passed since then hasn't been added to `record` yet.
     saved: Instant,
 }
 
@@ -132,7 +133,8 @@ impl Series {
         &self.record.totals
     }
 
-    /// Returns a line that lists the seeds of a part and its earlier progress. Without `--part`, the string is empty.
+    /// Returns a startup message that lists this part's seeds, and how many runs it finished before it was resumed.
+    /// Without `--part`, the string is empty.
     pub fn announcement(&self) -> String {
         if !self.is_part() {
             return String::new();
@@ -153,7 +155,8 @@ impl Series {
         self.run_on(&Board::new(), engine, take)
     }
 
-    /// Runs the remaining seeds like [`Series::run`], but shows progress on a `board` that the engine also prints to.
+    /// Runs the remaining seeds like [`Series::run`], but shows progress on the given `board`, so that the engine
+    /// can share the display.
     pub fn run_on<E: Engine>(
         &mut self,
         board: &Board,
@@ -235,8 +238,8 @@ impl Series {
         self.save()
     }
 
-    /// Updates the run with this seed if it is the example for a group of runs. Call this after saving or reducing
-    /// the run.
+    /// Each group of similar runs keeps one run as its example. This applies `change` to the example with this
+    /// seed, if there is one. Call it after saving or reducing the run.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -245,7 +248,8 @@ impl Series {
         }
     }
 
-    /// Changes the example of the finding with this signature. One run can be the example of several findings.
+    /// Applies `change` to the example run of the finding with this signature. The lookup is by signature because
+    /// one run can be the example for several findings.
     pub fn update_finding(&mut self, signature: &str, change: impl FnOnce(&mut Example)) {
         if let Some(group) = self.record.totals.failures.get_mut(signature) {
             change(&mut group.smallest);

@@ -4,8 +4,8 @@
 //! expired timer becomes an [`Input`]. The core returns an [`Output`], which lists the messages to send, the timers
 //! to set and the log entries to apply.
 //!
-//! Writes and compare-and-set operations go through the Raft log. A read doesn't. Instead, the core returns a log
-//! index, and the node responds once it has applied the log up to that index.
+//! Writes and compare-and-set operations go through the Raft log. Reads bypass the log. For a read, the core
+//! returns a log index, and the node responds once it has applied the log up to that index.
 //!
 //! The node has no disk, so it doesn't survive the `kill` fault. Snapshots and client sessions are also out of scope.
 
@@ -114,8 +114,8 @@ impl Node {
         self.raft.step(now, input, &mut output);
 
         // The core halts if it detects a broken invariant, which only happens when a bug is enabled. A real server
-        // would stop permanently. This node restarts from its log instead, so that the checker has to find the bug in
-        // the clients' history.
+        // would stop permanently. This node restarts from its log instead, so that the run continues and the
+        // checker can detect the bug in the clients' history.
         if output.halt.is_some() {
             let restored = Restored { hard: self.raft.hard(), log: self.raft.log().clone() };
             output = Output::default();

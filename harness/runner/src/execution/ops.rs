@@ -66,7 +66,7 @@ pub(crate) trait Ops: Send {
     /// Returns the [keys that must be read again](Writes::unsettled_keys) before a write to them counts as lost.
     fn unsettled_keys(&mut self) -> Vec<(Key, Duration)>;
 
-    /// Suspends the workload for a [`ReadRound`] of these keys. No operation may be in progress.
+    /// Suspends the workload and starts a [`ReadRound`], which reads these keys. No operation may be in progress.
     fn begin_read_round(&mut self, keys: &[Key], max_failures: u32);
 
     /// Resumes the workload after a round of reads.
@@ -81,7 +81,7 @@ pub(crate) trait Ops: Send {
     /// Returns the workload's remark for the report, given how many times clients were paused.
     fn remark_on_pauses(&self, times: usize) -> Option<Remark>;
 
-    /// Returns the client slots.
+    /// Returns the client slots, which track the state of each client process.
     fn slots(&mut self) -> &mut Slots;
 
     /// True if the final reads should be repeated after killing and restarting all nodes.
@@ -96,8 +96,8 @@ pub(crate) trait Ops: Send {
 
     /// Checks the whole history.
     ///
-    /// `may_lose_from` is the first line from which the system is allowed to lose data. `agreed_from` is the line
-    /// after which the nodes hold the same data and only final reads remain.
+    /// Both optional arguments are line numbers in the history. From `may_lose_from` onward, the system is allowed
+    /// to lose data. After `agreed_from`, the nodes hold the same data and only final reads remain.
     fn check(
         self: Box<Self>,
         online: OnlineCheck,
@@ -116,8 +116,9 @@ pub(crate) trait AnyOp: PendingOp + Any {
 pub(crate) struct Checked {
     /// The verdict of each checker.
     pub(crate) checks: Vec<Check>,
-    /// True if any violation may be due to permitted data loss. This means that the system was allowed to lose data
-    /// from some line on, and the history before that line has no violation.
+    /// True if any violation could be explained by data loss that the system doesn't promise to prevent. This is
+    /// the case if data loss was allowed after some point in the history, and there is no violation before that
+    /// point.
     pub(crate) is_excused: bool,
     /// The time that the checkers took.
     pub(crate) took: Duration,
@@ -135,8 +136,7 @@ pub(crate) struct Checked {
     pub(crate) history: Box<dyn AnyHistory>,
     /// Statistics for the whole history. Set only if `history` holds just a subset of the keys.
     pub(crate) totals: Option<Totals>,
-    /// Counts of the writes that were kept and lost. Only set for workloads in which a checker computes these
-    /// counts.
+    /// Counts of the writes that were kept and lost, if the workload's checker computes them.
     pub(crate) fates: Option<Fates>,
     /// The isolation anomaly that each entry of `checks` found, if any.
     pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
@@ -243,7 +243,7 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     clients: ClientSlots<BoxedGenerator<'a, W>>,
     /// The number of nodes that clients talk to.
     nodes: usize,
-    /// The workload's own generator, which is stored here during a round of reads.
+    /// The workload's normal generator, which is saved here while a `ReadRound` temporarily replaces it.
     suspended: Option<BoxedGenerator<'a, W>>,
     /// The part of the history that is in memory.
     pub(super) history: Pairing<W::Op, W::Ret>,
@@ -256,8 +256,8 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// The user's workload flags can replace the default checkers. This holds those flags, and the function that
-    /// returns the replacement checker if the flags ask for one.
+    /// The function that selects a replacement for the default checkers, and the user's workload flags that it
+    /// bases the choice on.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
@@ -371,8 +371,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
-        // Record the outcome, and then tell the client slots about anything that affects the process's next
-        // operation.
+        // Record the outcome. Also report a conflict or a logout to the client slots, because either affects the
+        // process's next operation.
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());

@@ -26,8 +26,8 @@ use crate::clients::Counts;
 use crate::shrink::recorded_ops::{ReplayOp, record};
 use crate::system::{Machine, Next, QueryOf, ReplyOf, Responder, Simulated};
 
-/// The step limit for checking one history, which is about half a minute on a laptop. Unlike a time limit, it gives
-/// the same result on any machine.
+/// The step limit for checking one history. This many steps take about half a minute on a laptop. Unlike a time
+/// limit, a step limit gives the same result on any machine.
 const CHECK_STEPS: u64 = 50_000_000;
 /// The memory limit for checking one history, in bytes. It is low because every core may be running a checker.
 const CHECK_MEMORY: usize = 256 << 20;
@@ -80,7 +80,7 @@ pub(crate) trait ClientHistory {
     /// Records that the current operation of a process ended with `fail` or `info`.
     fn end(&mut self, time: u64, process: Process, outcome: Outcome<Infallible>);
 
-    /// Returns the last event for display, and true if that event is an `info` outcome.
+    /// Returns the last event for display, and a flag that is true if that event is an `info` outcome.
     fn last(&self) -> (&dyn Debug, bool);
 
     /// Switches to the final reads, which go to these nodes.

@@ -132,7 +132,7 @@ impl Workload for Locks {
 const HOLD_TIME: Range<u64> = 1_000_000..20_000_000;
 /// The time for which a paused client holds a lock, in nanoseconds.
 const PAUSE_TIME: Range<u64> = 500_000_000..2_000_000_000;
-/// With the `pause` fault, one in this many lock holders pauses, on average.
+/// With the `pause` fault, each lock holder pauses with a probability of 1 in this number.
 const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
@@ -161,8 +161,8 @@ struct Clients {
     /// The clients that currently hold a lock.
     held: BTreeMap<Process, Holder>,
     idle_until: BTreeMap<Process, u64>,
-    /// Locks that may still be held, because an operation on them had an unknown outcome. Any idle client releases
-    /// them.
+    /// Locks that may still be held, because an operation on them had an unknown outcome. The next idle client will
+    /// release them.
     abandoned: Vec<Hold>,
     has_had_holder: bool,
     concluded: bool,
@@ -235,7 +235,7 @@ impl Generator for Clients {
                     Holder { lock: (key, number), until: time + hold_time, stands_still: pauses, token },
                 );
             }
-            // An `info` outcome retires the process, so another client has to release its lock.
+            // A process is never used again after an `info` outcome, so another client has to release its lock.
             (Op::Write(_), Kind::Info(_)) => {
                 self.abandoned.extend(self.held.remove(&process).map(|holder| holder.lock));
             }

@@ -99,7 +99,7 @@ impl Registry for Vec<Entry> {
     }
 }
 
-/// Runs a visitor when the workload with this name is added.
+/// Finds a workload by name. It is offered every workload definition, and runs the visitor on the one that matches.
 struct Search<V: Visitor> {
     name: &'static str,
     visitor: Option<V>,

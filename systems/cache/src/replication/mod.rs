@@ -87,7 +87,7 @@ pub struct Node {
     confirmed: u64,
     /// The peers that must acknowledge batches before this process can reply, across all shards that it leads.
     awaited: BTreeSet<NodeId>,
-    /// The shards for which the current pass has something to send.
+    /// The shards that have data to send at the end of the current event loop pass.
     touched: BTreeSet<usize>,
     /// The total size of the keys and values changed in the current pass, in bytes.
     changed: usize,
@@ -96,9 +96,9 @@ pub struct Node {
     /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
     memory: memory::Memory,
-    /// In async mode, replies can only be sent early if the peers have acknowledged this batch.
+    /// In async mode, the batch that the peers must have acknowledged before any reply can be sent early.
     trusted: u64,
-    /// In async mode, the writes that were acknowledged to clients early.
+    /// In async mode, the writes that were acknowledged to clients before they were fully replicated.
     answered: early::Answered,
 }
 
@@ -107,13 +107,14 @@ pub struct Node {
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// The number of the latest batch at the time when this process last stopped being the shard's primary. Replies
-    /// that are still waiting for this batch or an earlier batch are never sent.
+    /// The latest batch number at the time when this process last lost its role as the shard's primary. Any replies
+    /// that were still waiting for that batch, or for an earlier batch, are never sent.
     ended: u64,
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
     /// shard's primary.
     ended_with: u64,
-    /// In async mode, the last batch that may have been lost in one of this process's older primary terms.
+    /// In async mode, the last batch whose writes may have been lost when an earlier primary term of this process
+    /// ended.
     unsure: u64,
 }
 
@@ -157,8 +158,8 @@ struct Lead {
     proposed: Option<Change>,
     /// True if new commands are rejected because their replies would wait for an unresponsive node.
     is_stalled: bool,
-    /// In async mode, true until the map records the last record that this new primary took over (rule E2 in
-    /// `early.rs`). The shard is paused until then.
+    /// In async mode, true while a new primary waits for the map to record how much data it inherited (rule E2 in
+    /// `early.rs`). The shard is paused during that wait.
     is_unreported: bool,
 }
 
@@ -221,7 +222,7 @@ pub enum Fault {
         from: NodeId,
         /// The last record that this process has.
         has: u64,
-        /// The record number that the sender continued with.
+        /// The record number at which the sender's data resumes.
         next: u64,
     },
     /// Another process has registered as the same node.

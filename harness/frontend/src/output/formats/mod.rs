@@ -30,13 +30,13 @@ struct Format {
     render: fn(&str, &[TestCase]) -> String,
 }
 
-/// The way to handle an output file that already exists.
+/// The policy for an output file that already exists.
 #[derive(Debug)]
 enum Writing {
     /// Append to the file.
     Append,
-    /// Replace the file. The function takes the start of the existing file, and returns true if the harness wrote
-    /// it. This protects the user's own files from being overwritten by mistake.
+    /// Replace the file, but only if the harness wrote it, so that the user's own files aren't overwritten by
+    /// mistake. The function checks this by looking at the start of the existing file.
     Replace(fn(&str) -> bool),
 }
 

@@ -87,8 +87,8 @@ impl TerminalSummary {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }
 
-    /// Adds preformatted lines. They use the rows that are left after the sentences, and are truncated if they don't
-    /// fit.
+    /// Adds preformatted lines. Sentences take priority, so these lines are truncated if the section runs out of
+    /// rows.
     pub fn figure(&mut self, lines: &str) {
         let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();
         if !rows.is_empty() {
@@ -148,7 +148,7 @@ impl TerminalSummary {
     }
 }
 
-/// Writes the complete summary without colors, as a script would read it.
+/// Formats the complete summary without colors, in the same form that is written to a pipe.
 impl Display for TerminalSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = self.render(Screen { is_terminal: false, columns: None, is_complete: true });

@@ -78,8 +78,8 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// True if each client is a separate program that takes time to start. The run then doesn't inject faults or
-    /// count toward its time limit until the first response arrives.
+    /// True if each client is a separate program that takes time to start. If so, the runner waits for the first
+    /// response before it injects faults or starts counting down the time limit.
     fn starts_programs(&self) -> bool {
         false
     }
@@ -97,8 +97,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Checks the prepared nodes against the plan. If they can't be tested with this plan, returns the reason, and
-    /// the run ends with a usage error.
+    /// Checks that the plan can run on these nodes, after [`prepare`](Protocol::prepare). If it can't, returns the
+    /// reason, and the run ends with a usage error.
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -117,8 +117,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Returns a warning to show with an invalid history, if the plan checks a stronger guarantee than these servers
-    /// offer.
+    /// Returns a warning if the plan checks a stronger guarantee than these servers promise. The warning is shown
+    /// if the history turns out to be invalid.
     fn caveat(&self, _plan: &Plan) -> Option<String> {
         None
     }
@@ -139,7 +139,7 @@ pub trait Protocol: Send + Sync {
     }
 
     /// Compares the nodes' data at the end of a run, and describes the first difference or any lost data. Implement
-    /// this only if all nodes must hold the same data by then.
+    /// this only if the system guarantees that its nodes have converged by then.
     fn disagreement<'a>(
         &'a self,
         _addresses: &'a BTreeMap<NodeId, SocketAddr>,
@@ -201,8 +201,8 @@ pub enum ClientError {
     Program(String),
 }
 
-/// An operation in progress, from any workload. The trait can express the operation in each protocol, and a client
-/// calls only the methods for its own protocol.
+/// An operation in progress, from any workload. The trait has methods that translate the operation for each
+/// protocol, and a client calls only the methods for its own protocol.
 pub trait PendingOp: Send {
     /// Returns the key and the operation as they appear in the history.
     fn asked(&self) -> (Option<&Key>, Asked);

@@ -79,7 +79,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// True if the nodes inject faults into themselves, as instructed by the files in [`Endpoints::faults`].
+    /// True if the nodes have built-in fault injection, which the harness controls through the files in
+    /// [`Endpoints::faults`].
     fn reads_fault_dir(&self) -> bool {
         self.is_bundled()
     }
@@ -180,7 +181,8 @@ pub trait System: Send + Sync {
         !self.is_bundled()
     }
 
-    /// Returns settings that suit testing better than the system's own defaults. The plan's settings take precedence.
+    /// Returns settings that override the system's own defaults to make it easier to test. Any settings in the plan
+    /// take precedence over these.
     fn settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
@@ -213,8 +215,8 @@ pub trait System: Send + Sync {
     /// Returns the command that starts this node. The cluster adds the files that capture its output.
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch;
 
-    /// Returns the path of the program under test. This differs from the program in `launch` if a script starts the
-    /// server.
+    /// Returns the path of the program under test. If a wrapper script starts the server, `launch` names the
+    /// script, and this method returns the server's path.
     fn program(&self, launch: &Launch) -> PathBuf {
         launch.program.clone()
     }

@@ -1,16 +1,16 @@
-//! The capabilities of a place, which is the environment in which nodes run. Other code queries these capabilities
-//! instead of checking for a specific place.
+//! The capabilities of the environment in which nodes run, such as ordinary processes or virtual time. Other code
+//! queries these capabilities instead of checking for a specific environment.
 
 use nemesis::Kind;
 
 use super::traced;
 use crate::settings::overrides::Overrides;
 
-/// The properties of the place where the nodes run.
+/// The properties of the environment in which the nodes run.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct Capabilities {
-    /// The faults that the place supports, or `None` if it has no restriction.
+    /// The faults that the environment supports, or `None` if it has no restriction.
     pub(super) faults: Option<&'static [Kind]>,
     pub(super) default_rate: Option<f64>,
     pub(super) repeats_exactly: bool,
@@ -19,7 +19,7 @@ pub struct Capabilities {
     pub(super) has_own_network: bool,
 }
 
-/// The capabilities of every place that runs nodes as ordinary processes.
+/// The capabilities of every environment that runs nodes as ordinary processes.
 const ORDINARY: Capabilities = Capabilities {
     faults: None,
     default_rate: None,
@@ -30,13 +30,13 @@ const ORDINARY: Capabilities = Capabilities {
 };
 
 impl Capabilities {
-    /// Returns the capabilities of the place that these overrides select.
+    /// Returns the capabilities of the environment that these overrides select.
     pub fn of(overrides: &Overrides) -> Capabilities {
         if traced::is_selected(overrides) { traced::CAPABILITIES } else { ORDINARY }
     }
 
-    /// True if this kind of fault can be injected in this place. The system under test or the host machine may have
-    /// further restrictions.
+    /// True if this kind of fault can be injected in this environment. The system under test or the host machine
+    /// may have further restrictions.
     pub fn supports(self, fault: Kind) -> bool {
         self.faults.is_none_or(|faults| faults.contains(&fault))
     }
@@ -58,12 +58,12 @@ impl Capabilities {
         self.has_own_clock
     }
 
-    /// True if the whole run must execute inside the virtual-time machine, which has its own view of the file system.
+    /// True if the whole run must execute under the virtual-time tracer, which has its own view of the file system.
     pub fn has_own_machine(self) -> bool {
         self.has_own_machine
     }
 
-    /// True if the place provides its own network, so `--network` doesn't apply.
+    /// True if the environment provides its own network, so `--network` doesn't apply.
     pub(crate) fn has_own_network(self) -> bool {
         self.has_own_network
     }

@@ -1,7 +1,7 @@
-//! The interface for a *place*, which is the environment in which the nodes of a cluster run.
+//! The environments in which the nodes of a cluster can run.
 //!
-//! A place starts node processes, assigns their addresses and injects network faults. The rest of the runner uses the
-//! [`Place`] trait, and so works the same way in all four places:
+//! An environment starts node processes, assigns their addresses and injects network faults. Each environment
+//! implements the [`Place`] trait, so the rest of the runner works the same way in all four:
 //!
 //! - [`proxies`]: nodes run on the loopback interface, and their traffic passes through proxies.
 //! - [`private`]: nodes run in a private network, where each has its own address.
@@ -32,13 +32,14 @@ use crate::folder::Folder;
 use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
 
-/// The places that `--network` can select.
+/// The network environments that `--network` can select.
 pub(crate) static NETWORKS: &[PlaceEntry] = &[private::ENTRY, proxies::ENTRY];
 
-/// Opens a place, and writes the addresses of all nodes to the map.
+/// Sets up an environment for the nodes, and writes their addresses to the map.
 type Open = for<'a> fn(Opening<'a>, &'a mut ClusterMap) -> BoxFuture<'a, Result<Box<dyn Place>, Error>>;
 
-/// The registry entry for a place. `--network` and the `network` key of a system file select an entry by name.
+/// The registry entry for a network environment. `--network` and the `network` key of a system file select an entry
+/// by name.
 #[derive(Debug)]
 pub struct PlaceEntry {
     name: &'static str,
@@ -47,7 +48,7 @@ pub struct PlaceEntry {
 }
 
 impl PlaceEntry {
-    /// Returns the name of the place.
+    /// Returns the name of the environment.
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -58,12 +59,14 @@ impl PlaceEntry {
     }
 }
 
-/// Starts and connects the nodes, and injects network faults. The methods that inject faults are blocking.
+/// An environment in which nodes run. It starts and connects the nodes, and injects network faults. The methods
+/// that inject faults are blocking.
 pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
 
-    /// True if the harness starts and stops this node's process. Otherwise it only waits until the node is serving.
+    /// True if the harness starts and stops this node's process. If false, the node is managed externally, and the
+    /// harness only waits until it is serving.
     fn controls(&self, _node: NodeId) -> bool {
         true
     }
@@ -84,12 +87,12 @@ pub(crate) trait Place: Send + Sync {
         node.to_string()
     }
 
-    /// Explains why this node doesn't start or serve clients, and suggests a fix if the place knows one.
+    /// Explains why this node doesn't start or serve clients, and suggests a fix if one is known.
     fn explain(&self, _node: NodeId, refusal: &str) -> String {
         refusal.to_owned()
     }
 
-    /// Tells the place that this node now runs as the process `pid`.
+    /// Records that this node now runs as the process `pid`.
     fn announce(&self, _node: NodeId, _pid: u32) {}
 
     /// Returns the addresses on which a node is known to accept connections.
@@ -106,31 +109,33 @@ pub(crate) trait Place: Send + Sync {
     /// Applies network conditions, such as delay or packet loss, to these links.
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()>;
 
-    /// Returns the number of packets that the conditions affected on each link. Empty if the place can't see packets.
+    /// Returns the number of packets on each link that were affected by injected conditions, such as packet loss.
+    /// The map is empty if this environment doesn't work at the packet level.
     fn packets(&self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         Ok(BTreeMap::new())
     }
 
-    /// Removes the conditions from these links, and returns their effect on connections.
+    /// Removes the injected network conditions from these links, and returns statistics on their effect on
+    /// connections.
     fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>>;
 
     /// Adds a comment to the packet capture, if there is one.
     fn comment(&self, _line: &str) {}
 
-    /// Returns the reason why the place can no longer inject network faults, or `None` if it still can.
+    /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// Describes a feature that a node needed and this place lacks, if any. The node may have misbehaved only
+    /// Describes a feature that a node needed and this environment lacks, if any. The node may have misbehaved only
     /// because of the missing feature, so its behavior isn't reported as a finding.
     fn obstacle(&self) -> Option<String> {
         None
     }
 
-    /// Closes the place after all nodes have stopped. Returns notes for the report.
+    /// Shuts down the environment after all nodes have stopped. Returns notes for the report.
     fn close(&mut self) -> Vec<String>;
 }
 
-/// The run for which a place is opened.
+/// The details of a run that are needed to set up its environment.
 #[derive(Clone, Copy)]
 pub(crate) struct Opening<'a> {
     pub(super) system: &'a dyn System,
@@ -138,7 +143,7 @@ pub(crate) struct Opening<'a> {
     pub(super) folder: &'a Folder,
 }
 
-/// Opens the place of a run, and gives each node its addresses.
+/// Sets up the environment in which a run's nodes execute, and gives each node its addresses.
 pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap), Error> {
     let mut map = ClusterMap {
         token: token(run.folder),
