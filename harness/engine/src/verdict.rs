@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::exhaustive_enums, reason = "the exit codes allow no other verdict")]
 pub enum Verdict {
-    /// The test was able to detect a violation, and found none.
+    /// No violation was found, and the test was thorough enough that it could have found one.
     Valid,
     /// No violation was found, but the evidence is too weak to call the system correct.
     Unknown,

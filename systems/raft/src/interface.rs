@@ -164,7 +164,7 @@ pub enum Answer {
     },
 }
 
-/// The reason that a proposal, read or leadership transfer was rejected.
+/// The reason why a proposal, read or leadership transfer was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Refusal {
     /// This node doesn't know of a leader.
@@ -193,7 +193,7 @@ pub enum Refusal {
     Untransferred,
 }
 
-/// The reason that a membership change was rejected.
+/// The reason why a membership change was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Unchanged {
     /// The change itself is invalid.

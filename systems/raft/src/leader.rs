@@ -144,7 +144,7 @@ impl Raft {
         }
     }
 
-    /// Converts a client's request to an entry payload, or returns the reason that the leader can't accept it now.
+    /// Converts a client's request to an entry payload, or returns the reason why the leader can't accept it now.
     fn payload_for(&self, wanted: Wanted) -> Result<Payload, Refusal> {
         let Standing::Leader(leader) = &self.standing else { return Err(Refusal::NotLeader) };
         if self.gives_away() {

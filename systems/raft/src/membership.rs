@@ -88,7 +88,7 @@ pub enum Change {
     Since(Index),
 }
 
-/// The reason that a membership change is invalid.
+/// The reason why a membership change is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
 pub enum Unfit {
     /// The request has no changes.

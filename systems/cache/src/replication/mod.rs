@@ -107,8 +107,8 @@ pub struct Node {
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// The latest batch number at the time when this process last lost its role as the shard's primary. Any replies
-    /// that were still waiting for that batch, or for an earlier batch, are never sent.
+    /// This process's batch number when it last stopped being the shard's primary. Replies that are still waiting for
+    /// that batch or an earlier one are dropped.
     ended: u64,
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
     /// shard's primary.
