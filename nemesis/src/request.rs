@@ -11,6 +11,7 @@ use crate::fault::kind::{Kind, Kinds, UnknownFault};
 use crate::ids::{Link, NodeId, Nodes};
 use crate::roles::{BadTarget, Role, Roles, Target};
 use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::moment::Moment;
 
 /// The requested faults of a run.
@@ -26,6 +27,7 @@ pub struct Faults {
     pub(crate) schedule: Option<AnySchedule>,
     /// If the faults are drawn as a chain, its length.
     pub(crate) chain: Option<u32>,
+    pub(crate) style: ChainStyle,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -122,6 +124,17 @@ impl Faults {
     #[must_use]
     pub fn in_chain(self, length: Option<u32>) -> Faults {
         Faults { chain: length.filter(|_| !self.is_empty()), ..self }
+    }
+
+    /// Adapts the faults, and the waits between them, to the system under test.
+    #[must_use]
+    pub fn with_style(self, style: ChainStyle) -> Faults {
+        Faults { style, ..self }
+    }
+
+    /// How the faults are adapted to the system under test.
+    pub fn style(&self) -> ChainStyle {
+        self.style
     }
 
     /// The length of the chain, if the faults are drawn as one.

@@ -13,11 +13,13 @@
 
 pub(crate) mod any;
 mod chain;
+pub(crate) mod chain_style;
 pub(crate) mod cue;
 pub mod file;
 pub(crate) mod moment;
 pub mod player;
 pub mod random;
+pub(crate) mod steering;
 pub(crate) mod turn;
 
 use std::fmt;

@@ -6,8 +6,8 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use nemesis::{
-    Aim, AnyStep, End, Fault, Grudge, Harm, HealCue, Nodes, Reaction, Route, Shape, Start, StartCue, Time,
-    Trigger, Who,
+    Aim, AnyStep, End, Fault, Favorite, Grudge, Harm, HealCue, Nodes, Reaction, Route, Shape, Start,
+    StartCue, Time, Trigger, Who,
 };
 
 /// A fault as a verb and its object, and the action that ends it.
@@ -41,6 +41,15 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         let _ = write!(text, ", at {moment}");
     }
     let _ = write!(text, ", {verb} {object}.");
+    if let Some(favorite) = step.favorite {
+        let node = if favorite == Favorite::Previous {
+            "the node that the previous fault hit"
+        } else {
+            "one follower"
+        };
+        let _ =
+            write!(text, " With four or more nodes, also cut all links between followers, except to {node}.");
+    }
 
     let Some(heal) = heal else { return text };
     let when = match (step.heal_cue, period, step.end) {

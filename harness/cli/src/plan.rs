@@ -12,7 +12,7 @@ use std::time::Duration;
 use frontend::exit::Refusal;
 use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use itertools::Itertools as _;
-use nemesis::{AnySchedule, BadFaults, Faults, Kind, Kinds, Rhythm, UnknownFault};
+use nemesis::{AnySchedule, BadFaults, ChainStyle, Faults, Kind, Kinds, Rhythm, UnknownFault};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
 use runner::{Capabilities, Disk, Overrides, Plan};
@@ -91,7 +91,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let nemesis = generated.kinds();
     let schedule =
         case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
-    let faults = schedule.transpose()?.map_or(generated, Faults::from);
+    let faults = schedule.transpose()?.map_or(generated, Faults::from).with_style(chain_style(&args)?);
     let schedule = faults.schedule();
 
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
@@ -151,6 +151,19 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     Ok((plan, Settings { workload, overrides, layout, place, left_out }))
 }
 
+fn chain_style(args: &RunFlags) -> Result<ChainStyle, Refusal> {
+    if args.chain.is_none() && (args.long_fault.is_some() || args.steer_elections) {
+        return Err(Refusal::wrong("--long-fault and --steer-elections need --chain"));
+    }
+    let duration = |flag, value: Option<f64>| value.map(|value| seconds(flag, value, LONGEST)).transpose();
+    let mut style = ChainStyle::default();
+    style.failover = duration("--failover-time", args.failover_time)?;
+    style.recovery = duration("--recovery-time", args.recovery_time)?;
+    style.long_fault = duration("--long-fault", args.long_fault)?;
+    style.steers_elections = args.steer_elections;
+    Ok(style)
+}
+
 /// Returns the time limit. By default, the run is long enough to inject each fault at each of its targets.
 fn time_limit(
     args: &RunFlags,
@@ -174,7 +187,8 @@ fn time_limit(
     }
     if faults.follow_system() && !has_end {
         let failover = overrides.timeouts.failover.or(layout.failover_timeout()).unwrap_or_default();
-        limit = limit.max(LONGEST.min(2 * failover));
+        let for_chain = faults.style().time_for(faults.chain().unwrap_or_default());
+        limit = limit.max(LONGEST.min(for_chain.max(2 * failover)));
     }
 
     // Leave time for every fault to reach every target. A rolling upgrade needs one round per node.

@@ -7,6 +7,7 @@
 //! - Most runs are inconclusive, or too few are valid.
 //! - None of the requested faults ever took effect.
 //! - The series has at least [`Rule::enough_runs`] runs, and one requested kind of fault never took effect.
+//! - The system should replace a failed leader, and never did although faults hit the leader.
 //! - Some seeds have not run.
 //!
 //! A run whose findings are all already known doesn't count as a failure. It also waives the minimum number of valid
@@ -36,11 +37,19 @@ pub struct Rule {
     pub requires_every_run: bool,
     /// The minimum number of valid runs in the whole series.
     pub min_valid_runs: u64,
+    /// True if the leader must change at least once, provided that a fault has hit it.
+    pub requires_failover: bool,
 }
 
 impl Default for Rule {
     fn default() -> Rule {
-        Rule { requires_faults: true, enough_runs: ENOUGH_RUNS, requires_every_run: false, min_valid_runs: 0 }
+        Rule {
+            requires_faults: true,
+            enough_runs: ENOUGH_RUNS,
+            requires_every_run: false,
+            min_valid_runs: 0,
+            requires_failover: false,
+        }
     }
 }
 
@@ -68,6 +77,8 @@ pub enum Doubt {
         /// The required number of valid runs.
         needed: u64,
     },
+    /// Faults hit the leader, and no other node ever took over.
+    NoFailover,
     /// Some seeds have not run, or their results can't be used. The string explains why.
     Incomplete(String),
 }
@@ -169,6 +180,10 @@ impl Rule {
             doubts.extend(without_effect.map(|(kind, _)| Doubt::NoEffect(kind.clone())));
         }
 
+        if is_whole && self.requires_failover && totals.lacks_failover() {
+            doubts.push(Doubt::NoFailover);
+        }
+
         // A few inconclusive runs are normal, but a majority means that the series tested very little.
         let runs = totals.inconclusive_runs();
         if runs > totals.runs / 2 {
@@ -194,6 +209,7 @@ impl Rule {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Doubt::NoFailover => f.write_str("faults hit the leader, but no other node ever took over"),
             Doubt::NoEffect(kind) => write!(f, "not tested: {kind} had no effect in any run"),
             Doubt::Inconclusive { runs, of, why } => {
                 if runs == of {

@@ -56,11 +56,13 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     disk_size: int | None
     fail_fast: bool
     fail_on_crash: bool
+    failover_time: Time
     failover_timeout: Time
     fencing: bool
     interval: Time | Sequence[float | timedelta]
     keep: Literal["unless-valid", "always", "never"] | None
     link_delay: Time
+    long_fault: Time
     lose_startup_writes: bool
     nemesis: Names
     network: Literal["private", "proxy"] | None
@@ -70,6 +72,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     op_timeout: Time
     rate: float | None
     reads: str | None
+    recovery_time: Time
     replay: PathLike | None
     schedule: PathLike | None
     seeds: range | str | None
@@ -77,6 +80,7 @@ class RunFlags(_CheckerFlags, _DiskFlags, total=False):
     setup_timeout: Time
     start_timeout: Time
     stay_open: int | None
+    steer_elections: bool
     strict: bool
     sync_delay: Time
     toxiproxy: str | None

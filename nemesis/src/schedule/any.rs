@@ -13,6 +13,7 @@ use crate::roles::Scope;
 use crate::schedule::cue::{HealCue, StartCue};
 use crate::schedule::moment::Moment;
 use crate::schedule::random::RandomFaults;
+use crate::schedule::steering::Favorite;
 use crate::schedule::turn::{Aimed, AnyAim};
 use crate::schedule::{End, Rhythm, Schedule, Start, Step, aim_at_packets, known_end, last_heal};
 use crate::span::Wait;
@@ -35,6 +36,8 @@ pub struct AnyStep {
     pub start_cue: Option<StartCue>,
     /// Heals it before its `end`.
     pub heal_cue: Option<HealCue>,
+    /// For a partition that isolates the leader: the node that should win the election.
+    pub favorite: Option<Favorite>,
     /// None for the role that its fault goes to by default.
     pub(crate) scope: Option<Scope>,
 }
@@ -50,13 +53,17 @@ impl AnyStep {
             moment: None,
             start_cue: None,
             heal_cue: None,
+            favorite: None,
             scope: None,
         }
     }
 
     /// Whether it waits for something that only a run of real processes observes.
     pub fn needs_processes(&self) -> bool {
-        self.moment.is_some() || self.start_cue.is_some() || self.heal_cue.is_some()
+        self.moment.is_some()
+            || self.start_cue.is_some()
+            || self.heal_cue.is_some()
+            || self.favorite.is_some()
     }
 
     /// When it ends, if that is known in advance.

@@ -1,10 +1,10 @@
-//! Draws a chain: faults that [follow the system](super::cue), one after the other.
+//! Generates a chain: a sequence of faults that [follow the system](super::cue).
 //!
-//! Bugs of replication need many changes of leader with ops in flight, so a chain has no calm phases to speak of. It
-//! mostly leaves a majority, since a cluster that is down answers nothing, and so nothing wrong.
+//! Replication bugs need many leader changes with operations in flight, so a chain has hardly any calm periods. It
+//! mostly leaves a majority running, because a cluster that is down can't return anything wrong.
 //!
-//! Each chain draws its own habits, such as how often it hits a recovery. Chains that all had the average habits would
-//! hardly ever do the same thing five times in a row.
+//! Each chain samples its own habits, such as how often it interrupts a recovery. If all chains had the average habits,
+//! they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the durations to the system.
 
 use std::time::Duration;
 
@@ -13,8 +13,10 @@ use rand::{Rng, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use super::any::{AnySchedule, AnyStep};
+use super::chain_style::ChainStyle;
 use super::cue::{HealCue, Reaction, StartCue, Trigger};
 use super::moment::Moment;
+use super::steering::Favorite;
 use super::turn::AnyAim;
 use super::{End, Start};
 use crate::aim::random::magnitude;
@@ -62,8 +64,12 @@ impl Faults {
             self.kinds.as_slice().iter().map(|kind| Aim::telling(*kind).into()).collect();
         pool.extend(own);
         let mut steps = Vec::new();
+        let mut untried = pool.clone();
         for _ in 0..length {
-            let Some(aim) = pool.choose(rng).cloned() else { break };
+            // Each kind comes once before any is repeated, so that a short chain doesn't miss one.
+            let choices = if untried.is_empty() { &pool } else { &untried };
+            let Some(aim) = choices.choose(rng).cloned() else { break };
+            untried.retain(|other| *other != aim);
             pool.retain(|other| *other != aim || aim.kind() != Some(Kind::BitFlip));
             let aim = aim.kind().map_or(aim, |kind| habits.aim(kind, nodes, rng).into());
             steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
@@ -71,8 +77,13 @@ impl Faults {
         // Only another start reads what a recovery has written.
         if let [earlier @ .., last] = &mut steps[..]
             && earlier.iter().any(|step| step.aim.kind() == Some(Kind::Power))
+            && earlier.iter().any(|step| step.aim.name() == last.aim.name())
         {
             last.aim = Aim::Harm { who: Who::All, harm: Harm::Power }.into();
+        }
+        let long_step = self.style.long_fault.and_then(|_| steps.iter().position(can_last_long));
+        if let Some(step) = long_step.map(|index| &mut steps[index]) {
+            step.aim = step.aim.kind().map_or(step.aim.clone(), |kind| Aim::telling(kind).into());
         }
         self.aim(&mut steps);
 
@@ -89,15 +100,79 @@ impl Faults {
             // With two faults at once, there may be no majority that could elect a leader.
             let may_lack_majority = start.trigger == Trigger::PreviousBegan && !follows_background;
             let is_watched = *roles.role_for(step.aim.kind(), step.scope.as_ref()) == *roles.default_role();
-            set_end(step, failover.filter(|_| is_watched && !may_lack_majority), rng);
+            set_end(step, failover.filter(|_| is_watched && !may_lack_majority), self.style, rng);
             if step.aim.kind() == Some(Kind::Kill) && rng.random_ratio(1, 6) {
                 step.moment = Some(Moment::random_line(rng));
             }
             step.start_cue = Some(start);
             previous = Some(step);
         }
+        if let Some(limit) = failover
+            && self.style.steers_elections
+            && self.kinds.as_slice().contains(&Kind::Partition)
+        {
+            steer_elections(&mut steps, limit, rng);
+        }
+        if let Some((index, duration)) = long_step.zip(self.style.long_fault) {
+            steps[index].end = lasting_for(duration);
+            steps[index].heal_cue = None;
+        }
         steps.into()
     }
+}
+
+fn can_last_long(step: &AnyStep) -> bool {
+    matches!(step.aim.kind(), Some(Kind::Partition | Kind::Kill | Kind::Pause))
+}
+
+/// Replaces some steps by partitions that favor the node which the previous step took away. When several of them follow
+/// each other, two leaders take turns, and each is cut off soon after its election.
+fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
+    for index in 1..steps.len() {
+        let (earlier, rest) = steps.split_at_mut(index);
+        let Some(previous) = earlier.last_mut().filter(|step| takes_one_node_away(step)) else { continue };
+        let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
+            || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
+        if !is_repeated_kind || !rng.random_ratio(3, 4) {
+            continue;
+        }
+
+        // The node must not catch up in between. Traffic that was held back would reach it at the heal.
+        if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
+            previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
+        }
+        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new ones.
+        if let Some(cue) = &mut previous.heal_cue
+            && rng.random_ratio(2, 3)
+        {
+            cue.linger = Span::millis(magnitude(1, 30, rng));
+        }
+
+        // A correct system often denies the favorite its votes, so don't wait for the whole timeout.
+        let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Cut };
+        let reaction = pick(rng, &[Reaction::LeaderChanged, Reaction::Failover]);
+        rest[0] = AnyStep {
+            start_cue: Some(StartCue { trigger: Trigger::PreviousHealed, delay: Span::millis(0) }),
+            heal_cue: Some(HealCue { reaction, linger: Span::millis(magnitude(1, 300, rng)) }),
+            favorite: Some(pick(
+                rng,
+                &[Favorite::Previous, Favorite::Previous, Favorite::Previous, Favorite::One],
+            )),
+            ..AnyStep::once(Start::After(0), lasting_for(failover_wait / 2), aim)
+        };
+    }
+}
+
+fn takes_one_node_away(step: &AnyStep) -> bool {
+    let is_in_default_role = step.scope.is_none();
+    is_in_default_role
+        && match step.aim.built_in() {
+            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
+            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
+                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
+            }
+            _ => false,
+        }
 }
 
 impl Habits {
@@ -133,7 +208,7 @@ impl Habits {
 }
 
 /// Decides how long a step lasts. It can wait so long for a `failover`, if it takes the leader away.
-fn set_end(step: &mut AnyStep, failover: Option<Duration>, rng: &mut impl Rng) {
+fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rng: &mut impl Rng) {
     let is_background = is_background(&step.aim);
     let is_replacement = step.aim.kind() == Some(Kind::Membership);
     let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));
@@ -147,13 +222,13 @@ fn set_end(step: &mut AnyStep, failover: Option<Duration>, rng: &mut impl Rng) {
             (Reaction::LeaderChanged, magnitude(1, 50, rng))
         };
         step.heal_cue = Some(HealCue { reaction, linger: Span::millis(linger) });
-        step.end = lasting(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+        step.end = lasting_for(limit);
     } else if is_background {
-        step.end = lasting(magnitude(500, 3_000, rng));
+        step.end = lasting_for(style.stretch(Duration::from_millis(magnitude(500, 3_000, rng))));
     } else if is_blackout || is_replacement {
         step.end = lasting(magnitude(20, 400, rng));
     } else {
-        step.end = lasting(magnitude(100, 2_000, rng));
+        step.end = lasting_for(style.stretch(Duration::from_millis(magnitude(100, 2_000, rng))));
     }
 }
 
@@ -163,6 +238,10 @@ fn is_background(aim: &AnyAim) -> bool {
         aim.built_in(),
         Some(Aim::Packets { .. } | Aim::Harm { harm: Harm::Clock(_) | Harm::SlowDisk(Pace::Sync(_)), .. })
     )
+}
+
+fn lasting_for(duration: Duration) -> End {
+    lasting(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 fn lasting(millis: u64) -> End {

@@ -147,6 +147,7 @@ struct Entry {
     blocks: Option<Spanned<Vec<Vec<String>>>>,
     links: Option<Spanned<RoleOrList>>,
     sever: Option<Spanned<String>>,
+    elect: Option<Spanned<String>>,
     #[serde(alias = "weather")]
     conditions: Option<Spanned<harm::ConditionsEntry>>,
     nodes: Option<Spanned<RoleOrList>>,
@@ -292,7 +293,8 @@ impl Reader<'_> {
         };
         let start_cue = self.start_cue(entry.get_ref())?;
         let heal_cue = self.heal_cue(entry.get_ref())?;
-        let mut step = AnyStep { every, start_cue, heal_cue, ..AnyStep::once(start, end, aim) };
+        let favorite = self.favorite(entry.get_ref(), &aim)?;
+        let mut step = AnyStep { every, start_cue, heal_cue, favorite, ..AnyStep::once(start, end, aim) };
         if let Some(target) = target {
             target.apply(&mut step);
         }

@@ -23,8 +23,10 @@ use crate::released::player::View;
 pub use crate::released::player::{Action, GivenUp};
 use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
+use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{AwaitedReaction, Trigger};
 use crate::schedule::moment::Moment;
+use crate::schedule::steering::{Favorite, steer, victim};
 use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
 use crate::schedule::{End, Happening, Start};
 
@@ -32,8 +34,6 @@ use crate::schedule::{End, Happening, Start};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The least time that a step waits before it is skipped, if it has no fixed end.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);
-/// How long a step without a fixed end waits until the system has recovered from earlier faults.
-const RECOVERY: Duration = Duration::from_secs(10);
 /// How many times a role is resolved to random nodes before the step waits for busy ones.
 const RESOLVE_ATTEMPTS: usize = 8;
 /// Steps draw their durations from these random streams, apart from the choice of nodes.
@@ -107,6 +107,10 @@ pub struct Nemesis {
     writes: u64,
     /// When the latest fault was healed, and the successful writes by then.
     latest_heal: (Time, u64),
+    /// The node that the latest fault stopped or isolated, if it hit exactly one.
+    latest_victim: Option<NodeId>,
+    /// How long a step without a fixed end waits for the system to recover from earlier faults.
+    recovery_wait: Duration,
     /// A copy of `steps` and `applied` for the released methods. Each change of these clears it.
     pub(crate) view: OnceLock<View>,
 }
@@ -208,6 +212,8 @@ impl Nemesis {
             latest: None,
             writes: 0,
             latest_heal: (Time::default(), 0),
+            latest_victim: None,
+            recovery_wait: ChainStyle::default().recovery_wait(),
             view: OnceLock::new(),
         };
         for (index, planned) in nemesis.steps.iter().enumerate() {
@@ -217,6 +223,12 @@ impl Nemesis {
             }
         }
         nemesis
+    }
+
+    /// Gives a slow system as much time to recover between faults as it needs according to `style`.
+    #[must_use]
+    pub fn with_waits_for(self, style: ChainStyle) -> Nemesis {
+        Nemesis { recovery_wait: style.recovery_wait(), ..self }
     }
 
     /// Tells it the current leader of another role than the default one.
@@ -353,7 +365,10 @@ impl Nemesis {
             let aim = if keeps_aim { done.aim.clone() } else { AnyAim::exactly(done.fault.clone()) };
             let (since, moment) = done.waited.clone().unzip();
             let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
-            let AnyStep { start, end, start_cue, heal_cue, .. } = self.steps[done.step].step;
+            let AnyStep { start, end, start_cue, heal_cue, favorite, .. } = self.steps[done.step].step;
+            if step.aim.follows_leader() {
+                step.favorite = favorite;
+            }
             if start_cue.is_some() || heal_cue.is_some() {
                 let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
@@ -400,7 +415,7 @@ impl Nemesis {
             Trigger::PreviousHealed => !active.any(|fault| fault.step + 1 == step),
             // The end of the run reports a system that does not recover.
             Trigger::Serving => {
-                let has_served = self.writes > writes_by_then || now >= healed.after(RECOVERY);
+                let has_served = self.writes > writes_by_then || now >= healed.after(self.recovery_wait);
                 has_served && !active.any(|fault| fault.step < step)
             }
         }
@@ -452,7 +467,8 @@ impl Nemesis {
                     planned.step.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
                 let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(SHORTEST_WAIT) + more);
                 // A leader may be long in coming, but the later steps of a chain must not wait for ever.
-                let wait = if planned.step.start_cue.is_some() { lasting.max(RECOVERY) } else { wait };
+                let wait =
+                    if planned.step.start_cue.is_some() { lasting.max(self.recovery_wait) } else { wait };
                 (DueEnd::Lasting(lasting), now.after(wait))
             }
         };
@@ -510,7 +526,7 @@ impl Nemesis {
         let is_hopeless = matches!(why, Obstacle::Impossible(why) if why != Impossible::NoLeader);
         let has_recovered = why != Obstacle::NotRecovered;
         if !has_recovered && !due.is_extended && matches!(due.end, DueEnd::Lasting(_)) {
-            (due.deadline, due.is_extended) = (due.deadline.max(now.after(RECOVERY)), true);
+            (due.deadline, due.is_extended) = (due.deadline.max(now.after(self.recovery_wait)), true);
         }
         (due.why, due.failed_in, due.watch) = (why, has_recovered.then_some(state), None);
         is_hopeless.then(|| self.skip(turn, seen))
@@ -524,6 +540,10 @@ impl Nemesis {
         let waited = since.zip(step.moment.clone());
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
+
+        // A steering partition cuts many links, but the node that it takes away is the leader.
+        self.latest_victim =
+            if step.favorite.is_some() { seen.leader } else { fault.built_in().and_then(victim) };
 
         let mut is_beside_leader = false;
         for index in &self.active {
@@ -563,7 +583,8 @@ impl Nemesis {
     }
 
     /// Resolves an aim to a fault that does not clash with active ones.
-    fn resolve(&self, AnyStep { aim, scope, .. }: &AnyStep, seen: &Seen) -> Result<AnyFault, Obstacle> {
+    fn resolve(&self, step: &AnyStep, seen: &Seen) -> Result<AnyFault, Obstacle> {
+        let AnyStep { aim, scope, favorite, .. } = step;
         let role = self.roles.role_for(aim.kind(), scope.as_ref());
         let is_default = *role == *self.roles.default_role();
         let leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
@@ -571,8 +592,12 @@ impl Nemesis {
         rng.set_stream(self.applied.len() as u64 + 1); // stream 0 may have drawn the schedule
         let mut clash = None;
         for _ in 0..RESOLVE_ATTEMPTS {
-            let fault =
+            let mut fault =
                 self.roles.resolve(aim, scope.as_ref(), leader, &mut rng).map_err(Obstacle::Impossible)?;
+            if let (Some(favorite), Some(isolation)) = (favorite, fault.built_in()) {
+                let node = if *favorite == Favorite::Previous { self.latest_victim } else { None };
+                fault = steer(isolation, node, &mut rng).map_or(fault, AnyFault::from);
+            }
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {
                 None => return Ok(fault),
                 Some(other) => clash = Some(self.applied[*other].fault.clone()),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use nemesis::{
-    AnySchedule, Faults, Kind, Kinds, Nemesis, NodeId, Roles, Schedule, Seen, Time, Turn, cluster,
+    AnySchedule, ChainStyle, End, Fault, Faults, Kind, Kinds, Link, Nemesis, NodeId, Roles, Schedule, Seen,
+    Time, Turn, cluster,
 };
 
 const TWO_LEADERS: &str = r#"
@@ -111,4 +112,111 @@ fn chain_waits_only_for_a_leader_that_a_run_can_see() {
     };
     assert!(waits(Some(Duration::from_secs(4))) > 40);
     assert_eq!(waits(None), 0);
+}
+
+fn chains(kinds: &[Kind], style: ChainStyle, length: u32, failover: Option<Duration>) -> Vec<AnySchedule> {
+    let faults = Faults::from(Kinds::of(kinds.iter().copied())).with_style(style);
+    (0..50).map(|seed| faults.draw_chain(length, seed, &Roles::single(cluster(5)), failover)).collect()
+}
+
+fn durations(chain: &AnySchedule) -> Vec<Duration> {
+    let duration = |end| match end {
+        End::Lasting(wait) => wait.mean().duration(),
+        End::Until(_) => panic!("a chain has no fixed times"),
+    };
+    chain.steps.iter().map(|step| duration(step.end)).collect()
+}
+
+#[test]
+fn chain_tries_each_kind_before_repeating_one() {
+    let kinds = [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Power];
+    for chain in chains(&kinds, ChainStyle::default(), 4, None) {
+        for kind in kinds {
+            assert!(chain.aims().any(|aim| aim.kind() == kind), "{kind} is missing in {}", chain.to_toml());
+        }
+    }
+}
+
+#[test]
+fn faults_are_stretched_for_a_slow_system() {
+    let mut slow = ChainStyle::default();
+    slow.failover = Some(Duration::from_secs(15));
+    let longest =
+        |style| chains(&[Kind::Partition], style, 8, None).iter().flat_map(durations).max().unwrap();
+    assert!(longest(ChainStyle::default()) <= Duration::from_secs(2));
+    assert_eq!(longest(slow), longest(ChainStyle::default()) * 15);
+    assert_eq!(slow.failover_wait(), Duration::from_secs(30));
+}
+
+#[test]
+fn long_fault_hits_the_leader_and_does_not_end_early() {
+    let mut style = ChainStyle::default();
+    style.long_fault = Some(Duration::from_secs(40));
+    for chain in chains(&[Kind::Packets, Kind::Partition], style, 4, Some(Duration::from_secs(4))) {
+        let index = durations(&chain).iter().position(|duration| duration.as_secs() == 40).unwrap();
+        assert_eq!(chain.steps[index].aim.to_string(), "partition isolate-leader (hold)");
+        assert_eq!(chain.steps[index].heal_cue, None);
+    }
+}
+
+const EARLIER_LEADER_RETURNS: &str = r#"
+[[step]]
+when = "serving"
+lasting = "2s"
+fault = "partition"
+shape = "isolate-leader"
+
+[[step]]
+when = "previous-healed"
+lasting = "2s"
+fault = "partition"
+shape = "isolate-leader"
+elect = "previous"
+"#;
+
+#[test]
+fn only_the_favorite_can_reach_a_majority() {
+    let nodes = cluster(5);
+    let roles = Roles::single(nodes.clone());
+    let schedule = AnySchedule::parse(EARLIER_LEADER_RETURNS, &roles).unwrap();
+    let mut nemesis = Nemesis::playing(schedule.clone(), roles.clone(), 1, Time::seconds(99));
+    nemesis.observe_writes(1);
+
+    // n2 leads at first, and n4 replaces it.
+    let mut faults = Vec::new();
+    for (second, leader) in [(0, 2), (2, 4), (2, 4), (2, 4)] {
+        let seen = Seen { leader: Some(NodeId(leader)), ..Seen::default() };
+        if let Turn::Inject(fault) = nemesis.next_turn(Time::seconds(second), &seen, &mut |_| true) {
+            faults.push(fault);
+        }
+    }
+    let Some(Fault::Partition { grudge, .. }) = faults[1].built_in() else { panic!("{faults:?}") };
+    let cut = grudge.links();
+    let reach = |from: &NodeId| nodes.iter().filter(|to| !cut.contains(&Link::new(*from, **to))).count();
+    assert_eq!(nodes.iter().map(reach).collect::<Vec<_>>(), [2, 4, 2, 1, 2]);
+    assert_eq!(AnySchedule::parse(&nemesis.replay(), &roles), Ok(schedule));
+}
+
+#[test]
+fn elect_needs_a_partition_of_the_leader() {
+    for (old, new, problem) in [
+        ("isolate-leader\"\nelect", "halves\"\nelect", "line 13: `elect` needs a partition"),
+        ("\"previous\"", "\"best\"", "unknown value `best` for `elect`; known: previous, one"),
+    ] {
+        let error = AnySchedule::parse(&EARLIER_LEADER_RETURNS.replace(old, new), &roles()).unwrap_err();
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn chain_steers_only_on_request_and_with_a_visible_leader() {
+    let mut steering = ChainStyle::default();
+    steering.steers_elections = true;
+    let steered = |style, failover| {
+        let chains = chains(&[Kind::Partition, Kind::Kill], style, 8, failover);
+        chains.iter().flat_map(|chain| &chain.steps).filter(|step| step.favorite.is_some()).count()
+    };
+    let wait = Some(Duration::from_secs(4));
+    assert!(steered(steering, wait) > 50);
+    assert_eq!([steered(steering, None), steered(ChainStyle::default(), wait)], [0, 0]);
 }

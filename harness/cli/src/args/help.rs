@@ -33,7 +33,10 @@ const HEADINGS: &[(&str, &str)] = &[
          online fail-fast fail-on-crash",
     ),
     ("Input", "format semantics time-unit together"),
-    ("Faults", "nemesis schedule chain interval nemesis-interval upgrade-to"),
+    (
+        "Faults",
+        "nemesis schedule chain long-fault steer-elections failover-time recovery-time interval nemesis-interval upgrade-to",
+    ),
     ("Disks", "disk lose-startup-writes crash-model sector sync-delay disk-size"),
     ("Network", "network link-delay latency latency-dist capture toxiproxy"),
     ("Timeouts", "start-timeout setup-timeout op-timeout failover-timeout"),

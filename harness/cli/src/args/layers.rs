@@ -8,9 +8,9 @@ use super::RunFlags;
 /// If an upper layer has the first flag, it cancels the others in the layers below, which would contradict it.
 const CANCELS: [(&str, &[&str]); 5] = [
     ("nemesis", &["schedule"]),
-    ("schedule", &["nemesis", "chain"]),
+    ("schedule", &["nemesis", "chain", "long-fault", "steer-elections"]),
     ("chain", &["interval"]),
-    ("interval", &["chain", "failover-timeout"]),
+    ("interval", &["chain", "long-fault", "steer-elections", "failover-timeout"]),
     ("failover-timeout", &["interval"]),
 ];
 

@@ -44,6 +44,24 @@ pub(crate) struct RunFlags {
         value_parser = clap::builder::RangedU64ValueParser::<u32>::new().range(CHAIN_LENGTHS))]
     pub(crate) chain: Option<u32>,
 
+    /// In a chain, aim the first partition, kill or pause at the leader, and make it last this long
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) long_fault: Option<f64>,
+
+    /// In a chain, use partitions to steer elections toward nodes that are behind; needs four or more nodes
+    #[arg(long)]
+    pub(crate) steer_elections: bool,
+
+    /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1; a search
+    /// measures it]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) failover_time: Option<f64>,
+
+    /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between faults
+    /// [default: 5; a search measures it]
+    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
+    pub(crate) recovery_time: Option<f64>,
+
     /// What happens to unsynced writes when a node is killed [default: real]
     #[arg(long, value_name = "DISK", value_enum)]
     pub(crate) disk: Option<DiskArg>,
@@ -100,7 +118,7 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "NETWORK", value_parser = network())]
     pub(crate) network: Option<Network>,
 
-    /// Run nodes and clients under a tracer, so that a seed repeats exactly; the default rate is then 50
+    /// Run nodes and clients under a tracer, so that a seed reproduces a run exactly; the default rate is then 50
     #[arg(long)]
     pub(crate) virtual_time: bool,
 
@@ -188,6 +206,9 @@ impl RunFlags {
             ("--setup-timeout", self.setup_timeout),
             ("--op-timeout", self.op_timeout),
             ("--failover-timeout", self.failover_timeout),
+            ("--failover-time", self.failover_time),
+            ("--recovery-time", self.recovery_time),
+            ("--long-fault", self.long_fault),
         ] {
             value.map(|value| seconds(flag, value, LONGEST)).transpose()?;
         }

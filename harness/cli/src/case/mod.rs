@@ -112,6 +112,8 @@ impl Case {
             flags.common.time_limit = None;
             flags.interval = None;
             flags.chain = None;
+            flags.long_fault = None;
+            flags.steer_elections = false;
         }
     }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
-use engine::{Outcome, Rule, Verdict};
+use engine::{Outcome, Rule, Totals, Verdict};
 use frontend::Output;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::quote;
@@ -127,7 +127,10 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, results: &Results) -> Ou
     outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
     outcome.requested_faults = requested_faults(settings, plan);
     outcome.coverage = results.coverage.clone();
-    outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
+    outcome.situations.insert(Totals::LEADER_CHANGE.to_owned(), report.figures.leader_changes);
+    if results.has_hit_leader && settings.layout.can_show_failover() {
+        outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);
+    }
     let note = runner::report::note_on_service(&results.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
     outcome.repeat.clone_from(&report.commands.repeat);

@@ -26,15 +26,23 @@ use runner::{Plan, Variation};
 use workload::registry;
 
 use super::known::KnownFindings;
+use super::pace::Pace;
 use crate::args::{NodeCount, RunArgs, RunFlags};
 use crate::case::Case;
 use crate::plan::{Settings, resolve};
 use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 
-/// How often a case is drawn again if the system refuses its combination.
+/// The maximum number of attempts to sample a combination that the system accepts.
 const MAX_DRAWS: usize = 50;
+/// The maximum number of kinds of fault in one run.
+const MAX_KINDS: usize = 4;
+/// The faults that the first run of a search gets, because they find the most bugs. On a slow system, there may be
+/// time for only a few runs.
+const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
+/// The operations per second in runs that mostly wait.
+const LOW_RATE: f64 = 100.0;
 
-/// What the cases of a search are drawn from.
+/// The choices from which the cases of a search are sampled.
 pub(super) struct Mix {
     /// The user's flags, except `--nemesis` and `--chain`.
     fixed: Case,
@@ -51,6 +59,10 @@ pub(super) struct Mix {
     workloads: Vec<&'static str>,
     /// True if a run ends at its first violation, which saves time.
     pub(super) stops_at_violation: bool,
+    /// The first seed of the search. A seed's position in the search decides whose turn it is among the faults.
+    pub(super) first_seed: u64,
+    /// Present once the system has been calibrated.
+    pub(super) pace: Option<Pace>,
 }
 
 impl Mix {
@@ -60,7 +72,11 @@ impl Mix {
         fixed.chosen.seed = None;
         fixed.chosen.fail_fast = false;
         let chain = fixed.chosen.chain.take();
-        let (plan, settings) = resolve(&fixed)?;
+        // These two flags need a chain, which only the generated cases have.
+        let mut without_chain = fixed.clone();
+        without_chain.chosen.long_fault = None;
+        without_chain.chosen.steer_elections = false;
+        let (plan, settings) = resolve(&without_chain)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
         let named = fixed.chosen.common.nemesis.take();
 
@@ -74,6 +90,8 @@ impl Mix {
             chain,
             workloads: Vec::new(),
             stops_at_violation: true,
+            first_seed: 0,
+            pace: None,
         };
         mix.faults = match mix.named_faults.as_deref().map(str::trim) {
             Some("none") => Vec::new(),
@@ -128,12 +146,47 @@ impl Mix {
     /// True if a run with the user's flags would accept this generated one.
     fn accepts(&self, generate: impl FnOnce(&mut RunFlags)) -> bool {
         let mut case = self.fixed.clone();
+        case.chosen.long_fault = None;
+        case.chosen.steer_elections = false;
         generate(&mut case.generated);
         resolve(&case).is_ok()
     }
 
-    fn is_fixed(&self, flag: &str) -> bool {
+    /// True if the user has given this flag.
+    pub(super) fn is_fixed(&self, flag: &str) -> bool {
         self.fixed.chosen.has(flag)
+    }
+
+    /// True if runs can get this fault, without a special target.
+    pub(super) fn has_fault(&self, kind: Kind) -> bool {
+        self.faults.iter().any(|entry| entry == kind.name())
+    }
+
+    /// True if the system should replace a leader that has failed, and a run would see that.
+    pub(super) fn expects_failover(&self) -> bool {
+        let Settings { layout, overrides, .. } = &self.settings;
+        let has_timeout = layout.failover_timeout().or(overrides.timeouts.failover).is_some();
+        layout.can_show_failover() && (has_timeout || self.system.protocol().elects_leaders())
+    }
+
+    /// True if there are several nodes that may have a leader, but no way to find it. The nodes of an application are
+    /// usually all alike.
+    pub(super) fn is_leader_hidden(&self) -> bool {
+        let layout = &self.settings.layout;
+        let is_application = self.settings.workload.entry().name() == workload::application::NAME;
+        layout.roles().default_role().nodes().len() > 1 && !layout.can_show_failover() && !is_application
+    }
+
+    /// Returns a case with only the user's flags, a light load and no faults.
+    pub(super) fn plain_case(&self) -> Case {
+        let mut case = self.fixed.clone();
+        case.clear_faults();
+        case.chosen.upgrade_to = None;
+        case.generated.seed = Some(0);
+        if self.plan.rate == 0.0 {
+            case.generated.common.rate = Some(LOW_RATE);
+        }
+        case
     }
 
     pub(super) fn settings(&self) -> &Settings {
@@ -166,12 +219,14 @@ impl Mix {
         rng.set_stream(u64::MAX);
         let mut draws = 0;
         loop {
+            // If the system keeps rejecting the faults whose turn it is, sample others.
+            let position = (draws < MAX_DRAWS / 2).then(|| seed.wrapping_sub(self.first_seed));
             let mut case = self.fixed.clone();
             case.generated = RunFlags {
                 seed: Some(seed),
                 fail_fast: self.stops_at_violation,
                 fail_on_crash: true,
-                ..self.draw(&mut rng)?
+                ..self.draw(&mut rng, position)?
             };
             draws += 1;
             match resolve(&case) {
@@ -182,7 +237,7 @@ impl Mix {
         }
     }
 
-    fn draw(&self, rng: &mut impl Rng) -> Result<RunFlags, Refusal> {
+    fn draw(&self, rng: &mut impl Rng, position: Option<u64>) -> Result<RunFlags, Refusal> {
         // Most cases are far from the defaults, where rare paths are common.
         let varied_percent = pick(rng, &[20, 80, 80, 80]);
         let mut of_system = RunFlags::default();
@@ -197,17 +252,28 @@ impl Mix {
         }
 
         let mut flags = RunFlags::default();
-        self.draw_faults(rng, &mut flags);
+        self.draw_faults(rng, position, &mut flags);
         self.draw_workload(rng, &mut flags);
         if !self.has_running_nodes() {
             self.draw_load(rng, &mut flags);
             self.draw_nodes(rng, &mut flags);
+            self.draw_chain_style(rng, position, &mut flags);
         }
         // The system's variations and the user's flags come first.
         Ok(of_system.over(&flags).without(&self.fixed.chosen))
     }
 
-    fn draw_faults(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
+    /// Returns the faults of the run at this position, if it is one of the first runs. Together, those runs try every
+    /// kind once.
+    fn opening_faults(&self, position: u64) -> Option<Vec<&String>> {
+        let rank = |entry: &&String| {
+            FIRST_FAULTS.iter().position(|kind| kind.name() == *entry).unwrap_or(usize::MAX)
+        };
+        let ordered = self.faults.iter().sorted_by_key(rank).collect_vec();
+        ordered.chunks(MAX_KINDS).nth(usize::try_from(position).ok()?).map(<[_]>::to_vec)
+    }
+
+    fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&String> {
         // Faults that change the leader find the most.
         let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
             Ok(Kind::Partition | Kind::Kill) => 6.0,
@@ -218,11 +284,16 @@ impl Mix {
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
         let is_calm =
             self.system.protocol().isolates() && self.named_faults.is_none() && rng.random_ratio(1, 3);
-        let kinds = if is_calm { 0 } else { pick(rng, &[1, 2, 2, 3, 3, 4]) };
-        let chosen = self.faults.sample_weighted(rng, kinds, weight).expect("the weights are positive");
+        let kinds = if is_calm { 0 } else { pick(rng, &[1, 2, 2, 3, 3, MAX_KINDS]) };
+        self.faults.sample_weighted(rng, kinds, weight).expect("the weights are positive").collect()
+    }
+
+    fn draw_faults(&self, rng: &mut impl Rng, position: Option<u64>, flags: &mut RunFlags) {
+        let opening = position.and_then(|position| self.opening_faults(position));
+        let chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
         let has_roles = self.settings.layout.roles().as_slice().len() > 1;
         let mut entries = Vec::new();
-        for entry in chosen.collect_vec() {
+        for entry in chosen {
             let is_for_all_roles = has_roles && entry.parse::<Kind>().is_ok() && rng.random_ratio(1, 3);
             entries.push(if is_for_all_roles { format!("{entry}:{}", Roles::ALL) } else { entry.clone() });
         }
@@ -241,7 +312,40 @@ impl Mix {
                 flags.crash_model.with_sector(pick(rng, &[Sector::Small, Sector::Small, Sector::Page]));
         }
         if !self.is_fixed("interval") {
-            flags.chain = Some(self.chain.unwrap_or_else(|| pick(rng, &[4, 8, 8, 16])));
+            let usual = pick(rng, &[4, 8, 8, 16]);
+            let fitted = self.pace.map_or(usual, |pace| pace.chain_length(usual));
+            let kinds = u32::try_from(entries.len()).unwrap_or(u32::MAX);
+            flags.chain = Some(self.chain.unwrap_or(fitted.max(kinds)));
+        }
+    }
+
+    /// Fits a chain to the speed of the system, and sometimes adds a long fault or steers its elections.
+    fn draw_chain_style(&self, rng: &mut impl Rng, position: Option<u64>, flags: &mut RunFlags) {
+        if flags.chain.is_none() {
+            return;
+        }
+        let has_partitions = flags.common.nemesis().split(',').any(|name| name == Kind::Partition.name());
+        if has_partitions && self.expects_failover() && rng.random_ratio(1, 3) {
+            // With three nodes, a partition can't favor one of the two followers.
+            if self.plan.nodes == 3 && self.may_vary_nodes() {
+                flags.common.node_counts = vec![NodeCount { role: None, count: 5 }];
+            }
+            flags.steer_elections = self.plan.nodes > 3 || !flags.common.node_counts.is_empty();
+        }
+
+        let Some(pace) = self.pace else { return };
+        pace.store_times(flags);
+        let has_peers = self.settings.layout.roles().nodes().len() > 1;
+        if let Some(position) = position
+            && has_peers
+            && !self.is_fixed("time-limit")
+            && let Some(duration) = pace.long_fault(position, self.is_leader_hidden())
+        {
+            flags.long_fault = Some(duration.as_secs_f64());
+            // A minute at full speed would cost more CPU time than many short runs.
+            if flags.common.rate == Some(0.0) {
+                flags.common.rate = Some(LOW_RATE);
+            }
         }
     }
 
@@ -265,11 +369,16 @@ impl Mix {
 
     /// With two more nodes, two faults leave a majority. Fewer than three nodes may not be a cluster at all.
     fn draw_nodes(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
-        let variations = self.system.variations();
-        let is_varied = variations.iter().flat_map(Variation::settings).any(|(name, _)| name == "nodes");
-        if self.plan.nodes >= 3 && !is_varied && rng.random_ratio(1, 4) {
+        if self.plan.nodes >= 3 && self.may_vary_nodes() && rng.random_ratio(1, 4) {
             flags.common.node_counts.push(NodeCount { role: None, count: self.plan.nodes + 2 });
         }
+    }
+
+    /// True if neither the user nor the system's `vary` chooses the number of nodes.
+    fn may_vary_nodes(&self) -> bool {
+        let variations = self.system.variations();
+        let is_varied = variations.iter().flat_map(Variation::settings).any(|(name, _)| name == "nodes");
+        !is_varied && self.fixed.chosen.common.chosen_nodes().is_none()
     }
 
     fn draw_load(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
@@ -377,6 +486,30 @@ mod tests {
         for flag in ["--workload", "--nemesis", "--rate", "--link-delay", "--set"] {
             assert!(values(&cases, flag).len() > 1, "{flag}");
         }
+    }
+
+    #[test]
+    fn first_runs_try_every_fault() {
+        let kinds = |cases: &[Case]| {
+            values(cases, "--nemesis")
+                .iter()
+                .flat_map(|list| list.split(','))
+                .map(str::to_owned)
+                .collect::<BTreeSet<_>>()
+        };
+        let cases = cases("");
+        assert_eq!(kinds(&cases[..3]), kinds(&cases));
+        assert!(kinds(&cases[..1]).is_superset(&["kill".to_owned(), "partition".to_owned()].into()));
+    }
+
+    #[test]
+    fn elections_are_steered_only_with_enough_nodes() {
+        let steered =
+            |flags| cases(flags).into_iter().filter(|case| case.generated.steer_elections).collect_vec();
+        let with_partitions = steered("--nemesis partition");
+        assert!(with_partitions.len() > 10);
+        assert!(with_partitions.iter().all(|case| resolve(case).unwrap().0.nodes == 5));
+        assert_eq!([steered("--nemesis partition --nodes 3").len(), steered("--nemesis kill").len()], [0, 0]);
     }
 
     #[test]

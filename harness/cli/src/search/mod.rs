@@ -1,11 +1,12 @@
 //! `harness search` and `harness reduce`: look for bugs in many short runs of real processes, and reduce each finding
 //! to a small run that still shows it.
 //!
-//! A search has three steps:
+//! A search has four steps:
 //!
-//! 1. A [`Mix`] generates a case from each seed.
-//! 2. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
-//! 3. Each finding that isn't already [known] is [reduced](reduce) and gets a [bug report](bug_report). Running
+//! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
+//! 2. A [`Mix`] generates a case from each seed, with faults that [fit](pace) those times.
+//! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
+//! 4. Each finding that isn't already [known] is [reduced](reduce) and gets a [bug report](bug_report). Running
 //!    [variations] of its case measures how often it fails.
 //!
 //! Real processes are not deterministic. Unless the search uses virtual time, a seed repeats the case but not its
@@ -13,12 +14,16 @@
 
 mod admission;
 mod bug_report;
+mod calibration;
 mod candidate;
+mod cpu;
 mod known;
 mod mix;
 mod novelty;
 mod ops;
 mod output;
+mod overload;
+mod pace;
 mod passes;
 pub(crate) mod process;
 mod progress;
@@ -26,13 +31,15 @@ mod recorded;
 pub(crate) mod reduce;
 mod reduction;
 mod tries;
+mod unsupported;
 mod variations;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use engine::{Example, Finding, Folder, Kind, Outcome, Rule, Verdict};
@@ -40,19 +47,22 @@ use frontend::exit::{Exit, Refusal};
 use frontend::flags::{LONGEST, program, quote, seconds, writable_folder};
 use frontend::series::{Engine, Series, seeds};
 use frontend::signals::is_interrupted;
-use frontend::threads;
+use frontend::{Board, threads};
 use itertools::Itertools as _;
 use runner::Password;
 
-use self::admission::Admission;
+use self::admission::{Admission, Ticket};
+use self::calibration::Calibration;
 use self::known::KnownFindings;
 use self::mix::Mix;
 use self::novelty::{Novelty, line_kinds};
 use self::output::Reductions;
+use self::pace::Pace;
 use self::process::{Ended, Launcher, discount};
 use self::progress::Announcer;
 use self::reduce::Original;
 use self::tries::Target;
+use self::unsupported::UnsupportedWorkloads;
 pub(crate) use self::variations::RunVariations;
 use crate::args::{KeepArg, RunArgs, SearchArgs};
 use crate::case::{Case, run_command};
@@ -88,6 +98,9 @@ struct Search<'a> {
     known: &'a KnownFindings,
     /// The value of `--keep`.
     keep: KeepArg,
+    unsupported: UnsupportedWorkloads,
+    /// The case of each run that has a finding or an error.
+    cases: Mutex<BTreeMap<u64, Case>>,
     inconclusive_runs: AtomicU64,
     /// Set to true to stop the runs in progress.
     is_over: AtomicBool,
@@ -129,6 +142,13 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     series.set_command(command(&case, args, &seeds_flag));
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
+    mix.first_seed = seeds.start;
+    let calibration = if series.unfinished().is_empty() { None } else { calibrate(&mix, &launcher, budget)? };
+    if calibration::is_needed(&mix) {
+        // If the measurement has failed, assume a fast system. The long faults still cover a slow one.
+        mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
+    }
+
     // Search, and then reduce what was found.
     let fails_fast = flags.fail_fast && !series.is_part();
     let search = Search {
@@ -141,6 +161,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
         ignored: &args.ignore,
         known: &known,
         keep: args.run.keep.unwrap_or(KeepArg::Never),
+        unsupported: UnsupportedWorkloads::default(),
+        cases: Mutex::default(),
         inconclusive_runs: 0.into(),
         is_over: AtomicBool::new(false),
     };
@@ -161,13 +183,33 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
         ended => ended.err(),
     };
     let printed = if output.json {
-        output::print_json(&summary, &reductions, error.as_ref())
+        output::print_json(&summary, &reductions, calibration, error.as_ref())
     } else {
         output::print_text(&summary, &novelty, output)
     };
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
+}
+
+/// Measures the speed of the system if that is needed, and tells the user about it.
+fn calibrate(mix: &Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, Refusal> {
+    if !calibration::is_needed(mix) {
+        return Ok(None);
+    }
+    let board = Board::new();
+    board.phase("calibrating");
+    let calibration = calibration::calibrate(mix, launcher, budget)?;
+    if let Some(calibration) = calibration {
+        let blind = if mix.is_leader_hidden() {
+            "; the leader is not known, so half of the runs get a long fault"
+        } else {
+            ""
+        };
+        board.line(&format!("calibrated: {calibration}{blind}"));
+    }
+    board.end();
+    Ok(calibration)
 }
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
@@ -188,6 +230,7 @@ fn default_threads(settings: &Settings) -> usize {
 fn rule_for(mix: &Mix) -> Rule {
     let mut rule = Rule::default();
     rule.min_valid_runs = MIN_VALID_RUNS;
+    rule.requires_failover = mix.expects_failover();
     if !mix.listed_faults().is_empty() {
         // Require every listed fault to take effect, even in a short search. The default threshold is too high,
         // because few searches of real processes reach that many runs.
@@ -253,6 +296,41 @@ impl Search<'_> {
         }
     }
 
+    /// Runs the case of a seed, and repeats the run if its result says nothing about the system.
+    fn run_case(&self, seed: u64, folder: &Path, ticket: Ticket<'_>) -> Result<(Case, Ended), Refusal> {
+        let must_stop = || self.must_stop();
+        let run = |case: &Case| {
+            self.launcher.run_unfiltered(Job::new(case.clone(), folder.to_owned(), self.keep), &must_stop)
+        };
+        let mut case = self.unsupported.avoid(self.mix.case(seed)?);
+        let mut response = run(&case)?;
+
+        // If the system can't run the sampled workload, give the seed another chance with the default one.
+        let board = &self.announcer.board;
+        if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop)? {
+            case = self.unsupported.avoid(case);
+            response = run(&case)?;
+        }
+        if !response.may_be_overload {
+            return Ok((case, response.ended));
+        }
+
+        board.line(&format!(
+            "note: seed {seed} timed out while the machine was overloaded; repeating it alone"
+        ));
+        let rerun = match ticket.make_exclusive(&must_stop) {
+            Some(_ticket) => run(&case)?,
+            None => Ended::Interrupted.into(),
+        };
+        Ok((case, overload::settle(response.ended, rerun)))
+    }
+
+    /// Returns the case that a seed ran. The case of a run from before a resumed part is generated again.
+    fn case_of(&self, seed: u64) -> Result<Case, Refusal> {
+        let case = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed).cloned();
+        case.map_or_else(|| self.mix.case(seed), Ok)
+    }
+
     fn abort(&self, failure: &Failure) -> Refusal {
         self.is_over.store(true, Ordering::Relaxed);
         failure.refusal()
@@ -286,7 +364,11 @@ impl Search<'_> {
         reductions: &mut Reductions,
     ) -> Result<(), Refusal> {
         let groups = series.totals().failures.clone();
-        for (number, (signature, group)) in (1..).zip(groups) {
+        // Crashes and outages come first, in case the user stops the search. They are bugs in any system, while a
+        // violation may be a documented weakness.
+        let is_violation = |kind| matches!(kind, Some(Kind::History | Kind::Invariant));
+        let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| is_violation(group.smallest.kind));
+        for (number, (signature, group)) in numbered {
             let Example { seed, folder, minimized, .. } = group.smallest;
             let Some(folder) = folder else { continue };
             if minimized || is_interrupted() {
@@ -298,7 +380,7 @@ impl Search<'_> {
             let report = series.out().join(format!("finding-{number}"));
             let reduce = |seed, folder: &Path| {
                 let original = Original {
-                    case: self.mix.case(seed)?,
+                    case: self.case_of(seed)?,
                     folder,
                     target: Target::Signature(signature.clone()),
                 };
@@ -336,12 +418,14 @@ impl Engine for Search<'_> {
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
         // Wait until the machine has capacity for another run. The search may end in the meantime.
         let is_too_late = || self.must_stop() || Instant::now() >= self.deadline;
-        let Some(_ticket) = self.admission.admit(seed, &is_too_late) else {
+        let Some(ticket) = self.admission.admit(seed, &is_too_late) else {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
         let folder = run_directory(out, seed);
-        let job = Job::new(self.mix.case(seed)?, folder.clone(), self.keep);
-        let mut ended = self.launcher.run(job, &|| self.must_stop())?;
+        let (case, mut ended) = self.run_case(seed, &folder, ticket)?;
+        if !matches!(&ended, Ended::Outcome(outcome) if outcome.finding.is_none()) {
+            self.cases.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, case);
+        }
 
         // Filter out known and ignored findings, and then decide whether the run's files are worth keeping.
         let mut is_kept = self.keep == KeepArg::Always;
@@ -349,6 +433,7 @@ impl Engine for Search<'_> {
         match &mut ended {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
+                outcome.notes.extend(self.unsupported.notes());
                 self.known.separate(seed, outcome);
                 discount(outcome, "ignored", |finding| self.is_ignored(finding));
                 is_kept = self.is_worth_keeping(outcome);
@@ -398,8 +483,7 @@ impl Engine for Search<'_> {
         outcome.seed = seed;
         if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
             outcome.repeat = self
-                .mix
-                .case(seed)
+                .case_of(seed)
                 .map(|case| run_command(&case.with_absolute_paths().words()))
                 .unwrap_or_default();
         }

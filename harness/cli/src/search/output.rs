@@ -10,6 +10,7 @@ use frontend::series::Summary;
 use frontend::{Output, render};
 use serde_json::{Value, json};
 
+use super::calibration::Calibration;
 use super::novelty::Novelty;
 use super::reduction::Reduction;
 
@@ -19,6 +20,7 @@ pub(super) type Reductions = BTreeMap<String, Reduction>;
 pub(super) fn print_json(
     summary: &Summary,
     reductions: &Reductions,
+    calibration: Option<Calibration>,
     error: Option<&Refusal>,
 ) -> Result<(), Refusal> {
     let totals = summary.totals();
@@ -41,6 +43,7 @@ pub(super) fn print_json(
         "verdict": summary.verdict(),
         "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
         "known": totals.known.iter().map(known).collect::<Vec<Value>>(),
+        "calibration": calibration.map(Calibration::to_json),
         "coverage": totals.coverage,
         "error": error.map(Refusal::why),
         "series": summary.object(),
@@ -50,6 +53,10 @@ pub(super) fn print_json(
 pub(super) fn print_text(summary: &Summary, novelty: &Novelty, output: &Output) -> Result<(), Refusal> {
     let mut details = summary.details();
     let mut terminal = summary.terminal();
+    // A system that must fail over has made the verdict unknown instead.
+    if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
+        terminal.field("note", "faults hit the leader, but no other node ever took over");
+    }
     // After a finding, nobody asks whether the search was long enough.
     if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {
         let _ = writeln!(details, "{novelty}");

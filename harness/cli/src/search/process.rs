@@ -1,8 +1,7 @@
-//! Runs one case in a process of its own, since a private network is one for the whole process.
+//! Runs one case in its own process, because a private network applies to a whole process.
 //!
-//! The child is this program under the name [`NAME`]. It reads its [`Orders`] from its
-//! input, and prints how the run has [`Ended`] as JSON. It stops its run when its input is closed, so no cluster outlives
-//! a search that was killed.
+//! The child is this program under the name [`NAME`]. It reads a [`Request`] from its input, and prints a [`Response`]
+//! as JSON. It stops its run when its input is closed, so no cluster outlives a search that was killed.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -18,7 +17,7 @@ use frontend::render;
 use runner::{Password, Silent};
 use serde::{Deserialize, Serialize};
 
-use super::admission::Ticks;
+use super::cpu::Sample;
 use crate::run::{Executor, Failure, Job};
 
 /// The name under which this program runs a case.
@@ -35,9 +34,23 @@ pub(super) enum Ended {
     NotStarted,
 }
 
-/// All that a child must know. Other users could read a password in its command line.
+/// The result of a child.
 #[derive(Serialize, Deserialize)]
-struct Orders {
+pub(super) struct Response {
+    pub(super) ended: Ended,
+    /// True if the run has a finding that is based on a timeout, and the machine was overloaded in the meantime.
+    pub(super) may_be_overload: bool,
+}
+
+impl From<Ended> for Response {
+    fn from(ended: Ended) -> Response {
+        Response { ended, may_be_overload: false }
+    }
+}
+
+/// Everything that a child must know. Other users could read a password in its command line.
+#[derive(Serialize, Deserialize)]
+struct Request {
     job: Job,
     password: Option<String>,
 }
@@ -53,15 +66,27 @@ impl Launcher {
         Launcher { password }
     }
 
-    /// Executes a job. Its run is interrupted as soon as it `must_stop`.
+    /// Executes a job, and discounts the timeouts that an overloaded machine may have caused. The run is interrupted
+    /// as soon as it `must_stop`.
     pub(super) fn run(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Ended, Refusal> {
-        let ended = self.run_child(job, must_stop);
-        ended.map_err(|error| Refusal::broken(format_args!("the process of a run: {error}")))
+        let Response { mut ended, may_be_overload } = self.run_unfiltered(job, must_stop)?;
+        if let (Ended::Outcome(outcome), true) = (&mut ended, may_be_overload) {
+            discount(outcome, "not counted, because the machine was overloaded", |finding| {
+                finding.is_timeout
+            });
+        }
+        Ok(ended)
     }
 
-    fn run_child(&self, job: Job, must_stop: &dyn Fn() -> bool) -> io::Result<Ended> {
+    /// Like [`Launcher::run`], but keeps all findings.
+    pub(super) fn run_unfiltered(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Response, Refusal> {
+        let response = self.run_child(job, must_stop);
+        response.map_err(|error| Refusal::broken(format_args!("the process of a run: {error}")))
+    }
+
+    fn run_child(&self, job: Job, must_stop: &dyn Fn() -> bool) -> io::Result<Response> {
         let password = self.password.as_ref().map(|password| password.expose().to_owned());
-        let orders = serde_json::to_string(&Orders { job, password })?;
+        let request = serde_json::to_string(&Request { job, password })?;
         // Files never fill up as pipes do, whoever inherits them.
         let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let mut child = Command::new("/proc/self/exe")
@@ -75,7 +100,7 @@ impl Launcher {
         let mut input = child.stdin.take();
         if let Some(input) = &mut input {
             // If the child has ended already, its output says why.
-            let _ = writeln!(input, "{orders}");
+            let _ = writeln!(input, "{request}");
         }
         let status = loop {
             if let Some(status) = child.try_wait()? {
@@ -84,11 +109,11 @@ impl Launcher {
             input.take_if(|_| must_stop());
             thread::sleep(POLL);
         };
-        if let Ok(ended) = serde_json::from_str(&content(stdout)?) {
-            return Ok(ended);
+        if let Ok(response) = serde_json::from_str(&content(stdout)?) {
+            return Ok(response);
         }
         let why = format!("the run exited without a result ({status}): {}", content(stderr)?.trim());
-        Ok(Ended::Failure(Failure::new(why, false)))
+        Ok(Ended::Failure(Failure::new(why, false)).into())
     }
 }
 
@@ -101,14 +126,14 @@ fn content(mut file: File) -> io::Result<String> {
 
 /// The child's side.
 pub(crate) fn run_case() -> Exit {
-    let ended = execute().unwrap_or_else(|error| Ended::Failure(Failure::new(error.why(), error.is_wrong())));
-    render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid)
+    let failure = |error: Refusal| Ended::Failure(Failure::new(error.why(), error.is_wrong())).into();
+    render::json(&execute().unwrap_or_else(failure)).map_or_else(Refusal::tell, |()| Exit::Valid)
 }
 
-fn execute() -> Result<Ended, Refusal> {
+fn execute() -> Result<Response, Refusal> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(Refusal::broken)?;
-    let Orders { job, password } = serde_json::from_str(&line).map_err(Refusal::broken)?;
+    let Request { job, password } = serde_json::from_str(&line).map_err(Refusal::broken)?;
     let (executor, plan) = Executor::prepare(job, password.map(Password::from))?;
     let cancel = executor.cancel.clone();
     thread::spawn(move || {
@@ -116,21 +141,22 @@ fn execute() -> Result<Ended, Refusal> {
         cancel.cancel();
     });
 
-    let began = Ticks::now();
+    let began = Sample::now();
     let finished = match executor.execute(&plan, Arc::new(Silent)) {
         Ok(finished) => finished,
-        Err(failure) => return Ok(Ended::Failure(failure)),
+        Err(failure) => return Ok(Ended::Failure(failure).into()),
     };
     finished.check_cleanup()?;
     // An interrupted run counts only if it has found something.
     if executor.cancel.is_cancelled() && finished.verdict() != Verdict::Invalid {
-        return Ok(Ended::Interrupted);
+        return Ok(Ended::Interrupted.into());
     }
-    let mut outcome = finished.outcome;
-    if !executor.settings.place.has_own_clock() && began.was_overloaded_since() {
-        discount(&mut outcome, "not counted, since the machine was overloaded", |finding| finding.is_timeout);
-    }
-    Ok(Ended::Outcome(Box::new(outcome)))
+    let outcome = finished.outcome;
+    let has_timeout =
+        outcome.findings().any(|finding| finding.is_timeout && finding.verdict() == Verdict::Invalid);
+    let was_overloaded =
+        !executor.settings.place.has_own_clock() && Sample::now().was_overloaded_since(&began);
+    Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 
 /// Turns the bugs that `is_discounted` selects into notes. A run without any other finding is then inconclusive.

@@ -1,9 +1,11 @@
-//! The parts of a run's `results.json` that the reducer and the bug report need.
+//! The parts of a run's `results.json` that the search, the reducer and the bug report need.
 //!
 //! Every field has a default, because the file may come from an earlier release.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
+use std::time::Duration;
 
 use engine::{Folder, Kind, Verdict};
 use frontend::exit::Refusal;
@@ -11,6 +13,9 @@ use history::Key;
 use nemesis::Time;
 use serde::Deserialize;
 use serde_json::Value;
+
+/// An operation must have failed this often before we conclude that it always does.
+const MIN_FAILURES: u64 = 5;
 
 /// The results of a finished run.
 #[derive(Default, Deserialize)]
@@ -21,6 +26,9 @@ pub(super) struct RecordedRun {
     pub(super) program: Program,
     pub(super) figures: Figures,
     pub(super) faults: Vec<Value>,
+    pub(super) startup_s: f64,
+    pub(super) recovery_s: Option<f64>,
+    leaders: Vec<LeaderChange>,
     checks: Vec<Check>,
     diagnosis: Option<Diagnosis>,
 }
@@ -43,6 +51,32 @@ pub(super) struct Program {
 pub(super) struct Figures {
     /// How long clients and faults were active.
     pub(super) seconds: f64,
+    by_f: BTreeMap<String, Counts>,
+    /// The errors of operations with their counts, the most frequent first.
+    reasons: Vec<(String, u64)>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Counts {
+    ok: u64,
+    fail: u64,
+    info: u64,
+}
+
+#[derive(Deserialize)]
+struct LeaderChange {
+    seconds: f64,
+}
+
+impl Figures {
+    /// Describes a kind of operation that never succeeded, if there is one.
+    pub(super) fn operation_that_always_fails(&self) -> Option<String> {
+        let always_fails = |counts: &Counts| counts.ok == 0 && counts.fail + counts.info >= MIN_FAILURES;
+        let (name, _) = self.by_f.iter().find(|(_, counts)| always_fails(counts))?;
+        let error = self.reasons.first().map(|(error, _)| format!(" ({error:.200})")).unwrap_or_default();
+        Some(format!("no `{name}` succeeded{error}"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -94,6 +128,13 @@ impl RecordedRun {
         let mut periods: Vec<_> = self.faults.iter().filter_map(period).collect();
         periods.sort_unstable();
         periods
+    }
+
+    /// Returns the times at which another node became the leader.
+    pub(super) fn leader_changes(&self) -> impl Iterator<Item = Time> {
+        let since_start =
+            self.leaders.iter().filter_map(|change| Duration::try_from_secs_f64(change.seconds).ok());
+        since_start.map(|time| Time::default().after(time))
     }
 
     /// Returns the first contradiction in the history, if there is one.

@@ -47,6 +47,10 @@ pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Optio
         (None, Doubt::TooFewRuns { .. }) => {
             ("too few runs for a verdict", "raise --for, or give more --seeds")
         }
+        (None, Doubt::NoFailover) => (
+            "no failover happened",
+            "check the nodes' logs; if the system needs longer to elect a leader, raise --failover-timeout",
+        ),
         (None, _) => (
             "a requested fault never took effect",
             "raise --time-limit, give more --seeds, or remove the fault from --nemesis",

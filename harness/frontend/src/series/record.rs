@@ -32,6 +32,8 @@ pub struct Definition {
     requires_every_run: bool,
     #[serde(default)]
     min_valid_runs: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    requires_failover: bool,
     /// After this many milliseconds, a part is finished even if seeds are left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) budget_millis: Option<u64>,
@@ -41,7 +43,9 @@ impl Definition {
     /// `command` has the subcommand and all flags that decide what the run of a seed is. `files` is a checksum of the
     /// files that decide it, too.
     pub fn new(command: String, files: u32, seeds: Range<u64>, rule: Rule) -> Definition {
-        let Rule { enough_runs, requires_faults, requires_every_run, min_valid_runs, .. } = rule;
+        let Rule {
+            enough_runs, requires_faults, requires_every_run, min_valid_runs, requires_failover, ..
+        } = rule;
         Definition {
             command,
             files,
@@ -50,6 +54,7 @@ impl Definition {
             faults_are_optional: !requires_faults,
             requires_every_run,
             min_valid_runs,
+            requires_failover,
             budget_millis: None,
         }
     }
@@ -85,6 +90,7 @@ impl Definition {
         rule.requires_faults = !self.faults_are_optional;
         rule.requires_every_run = self.requires_every_run;
         rule.min_valid_runs = self.min_valid_runs;
+        rule.requires_failover = self.requires_failover;
         rule
     }
 }

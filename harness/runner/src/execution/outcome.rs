@@ -70,4 +70,8 @@ pub(crate) struct Ending {
     pub(crate) agreed_from: Option<u64>,
     /// How long clients and faults were active.
     pub(crate) lasted: Duration,
+    /// The time that it took to start the nodes, and to create what clients need.
+    pub(crate) startup: Duration,
+    /// The time from the last heal until all nodes were ready, if they all recovered.
+    pub(crate) recovery: Option<Duration>,
 }

@@ -103,6 +103,8 @@ pub struct Played {
     without_moment: Vec<Kind>,
     /// The leaders of other roles than the default one.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
+    /// True if the faults end as soon as a node crashes.
+    ends_at_crash: bool,
     aftermath: Aftermath,
     /// The restarts that became necessary after disk faults.
     pub(crate) repairs: Vec<Repair>,
@@ -111,6 +113,15 @@ pub struct Played {
 }
 
 impl Played {
+    /// Prepares for a run that waits for these failovers.
+    pub(super) fn new(
+        failovers: Failovers,
+        other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
+        ends_at_crash: bool,
+    ) -> Played {
+        Played { failovers, other_leaders, ends_at_crash, ..Played::default() }
+    }
+
     /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted. This call blocks.
     pub(super) fn follow_disk_faults(&mut self, cluster: &mut Cluster) -> Result<Nodes, Error> {
         let on_nodes = self.active.iter().filter(|active| ends_nodes(&active.fault));
@@ -182,19 +193,17 @@ impl Player {
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        self.play_with(Failovers::default(), Vec::new(), runtime, stop, cancel)
+        self.play_with(Played::default(), runtime, stop, cancel)
     }
 
-    /// The same, but it waits for these failovers. `other_leaders` has those of other roles than the default one.
+    /// Like [`Player::play`], with the settings of [`Played::new`].
     pub(crate) fn play_with(
         mut self,
-        failovers: Failovers,
-        other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
+        mut played: Played,
         runtime: &Handle,
         stop: &CancellationToken,
         cancel: &CancellationToken,
     ) -> (Cluster, Result<Played, Error>) {
-        let mut played = Played { failovers, other_leaders, ..Played::default() };
         let mut outcome = self.play_until(&mut played, runtime, stop, cancel);
         // After an interruption or an error, the user's faults would outlive the run.
         while let Some(last) = played.own.active.len().checked_sub(1) {
@@ -216,6 +225,10 @@ impl Player {
             self.watch(&mut moments)?;
             for node in played.follow_disk_faults(&mut self.cluster)? {
                 self.report(&format!("restarted {node}, which had exited after a fault of its disk"));
+            }
+            if played.ends_at_crash && !self.cluster.exit_failures().is_empty() {
+                self.report("a node has crashed, so the remaining faults are skipped");
+                break;
             }
             let seen = self.seen();
             self.nemesis.observe_writes(self.recorder.writes());

@@ -17,9 +17,6 @@ use crate::settings::plan::Plan;
 /// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
-/// How long a chain waits for a failover, unless the system says how long one may take.
-const FAILOVER: Duration = Duration::from_secs(4);
-
 /// The nemesis of a run that ends at `limit`.
 pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
     let Settings { plan, overrides, layout, faults, .. } = settings;
@@ -28,7 +25,7 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
         schedule = with_rolling_restarts(schedule, &layout.clients);
     }
     faults.aim(&mut schedule.steps);
-    Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit)
+    Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit).with_waits_for(faults.style())
 }
 
 /// The schedule of a run that ends at `limit`.
@@ -46,7 +43,8 @@ fn schedule_of(
         let steps = listed.random.take().map(|random| random.draw(plan.seed, nodes, end));
         Schedule::from(steps.unwrap_or_default()).on_connections(plan.seed).into()
     } else {
-        let failover = layout.can_show_failover().then(|| layout.failover_timeout().unwrap_or(FAILOVER));
+        let wait = layout.failover_timeout().unwrap_or(faults.style().failover_wait());
+        let failover = layout.can_show_failover().then_some(wait);
         let drawn = match faults.chain() {
             Some(length) => faults.draw_chain(length, plan.seed, &layout.roles, failover),
             None => with_telling_power_failures(drawn(plan, faults, system, nodes, limit)),

@@ -110,6 +110,9 @@ pub(crate) fn conclude(
         outage: ending.outage,
         nodes_without_service: ending.nodes_without_service,
         harness_failure: ending.harness_failure,
+        startup: ending.startup,
+        recovery: ending.recovery,
+        has_hit_leader: played.failovers.first_hit.is_some(),
         ..Results::new(report, layout, writes, checked.invariants)
     };
     results.report.checks = checked.checks;

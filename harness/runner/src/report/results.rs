@@ -59,6 +59,12 @@ pub struct Results {
     pub(super) checks_of_findings: BTreeMap<String, usize>,
     /// The notes of the report that say what the run has not tested.
     pub coverage_notes: Vec<String>,
+    /// The time that it took to start the nodes, and to create what clients need.
+    pub startup: Duration,
+    /// The time from the last heal until all nodes were ready. None if there was no fault, or a node didn't recover.
+    pub recovery: Option<Duration>,
+    /// True if a fault stopped or isolated the leader. This is not part of the JSON.
+    pub has_hit_leader: bool,
 }
 
 impl Results {
@@ -89,6 +95,9 @@ impl Results {
             doubts: Vec::new(),
             checks_of_findings: BTreeMap::new(),
             coverage_notes: Vec::new(),
+            startup: Duration::ZERO,
+            recovery: None,
+            has_hit_leader: false,
         }
     }
 
@@ -133,6 +142,9 @@ impl Serialize for Results {
             doubts,
             checks_of_findings: _,
             coverage_notes,
+            startup,
+            recovery,
+            has_hit_leader: _,
         } = self;
         let mut all = serde_json::to_value(report).map_err(S::Error::custom)?;
         if let Some(faults) = all["faults"].as_array_mut() {
@@ -149,6 +161,8 @@ impl Serialize for Results {
         all["left"] = json!(left);
         all["coverage"] = json!(coverage);
         all["coverage_notes"] = json!(coverage_notes);
+        all["startup_s"] = json!(startup.as_secs_f64());
+        all["recovery_s"] = json!(recovery.map(|time| time.as_secs_f64()));
         all["diagnosis"] = json!(diagnosis);
         all["leadership"] = json!(leadership);
         all["logs"] = json!(logs);

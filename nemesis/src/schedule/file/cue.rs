@@ -5,7 +5,11 @@ use toml::Spanned;
 
 use super::reader::Reader;
 use super::{BadSchedule, Entry};
+use crate::aim::Aim;
+use crate::aim::shape::Shape;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
+use crate::schedule::steering::Favorite;
+use crate::schedule::turn::AnyAim;
 use crate::span::Span;
 
 impl Reader<'_> {
@@ -37,6 +41,22 @@ impl Reader<'_> {
             self.error(&name.span(), format!("unknown event `{}`; known: {known}", name.get_ref()))
         })?;
         Ok(Some(HealCue { reaction, linger: self.span_or_zero(entry.linger.as_ref())? }))
+    }
+
+    pub(super) fn favorite(&self, entry: &Entry, aim: &AnyAim) -> Result<Option<Favorite>, BadSchedule> {
+        let Some(name) = &entry.elect else { return Ok(None) };
+        if !matches!(aim.built_in(), Some(Aim::Partition { shape: Shape::IsolateLeader, .. })) {
+            return Err(
+                self.error(&name.span(), "`elect` needs a partition with `shape = \"isolate-leader\"`")
+            );
+        }
+        name.get_ref().parse().map(Some).map_err(|_| {
+            let known = Favorite::VARIANTS.join(", ");
+            self.error(
+                &name.span(),
+                format!("unknown value `{}` for `elect`; known: {known}", name.get_ref()),
+            )
+        })
     }
 
     fn span_or_zero(&self, field: Option<&Spanned<String>>) -> Result<Span, BadSchedule> {

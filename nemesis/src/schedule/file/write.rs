@@ -50,8 +50,9 @@ impl AnySchedule {
                 Aimed::Own { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
                 Aimed::Own { who, .. } => format!("nodes = \"{who}\""),
             };
+            let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
             let (timing, name) = (timing(step), step.aim.name());
-            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}"));
+            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{elect}"));
         }
         text
     }

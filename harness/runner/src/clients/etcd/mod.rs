@@ -92,6 +92,10 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Etcd {
+    fn elects_leaders(&self) -> bool {
+        true
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         Box::new(Client { node: channel(endpoints.client), reads, watches: Vec::new(), namespace: None })
     }

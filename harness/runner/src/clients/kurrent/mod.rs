@@ -87,6 +87,10 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
 };
 
 impl Protocol for Kurrent {
+    fn elects_leaders(&self) -> bool {
+        true
+    }
+
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
         let channel = channel(endpoints.client);
         let streams = StreamsClient::new(channel.clone()).max_decoding_message_size(LARGEST);

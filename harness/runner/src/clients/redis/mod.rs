@@ -32,7 +32,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
 use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, PendingOp, Protocol};
 use crate::settings::layout::Ports;
-use crate::settings::plan::Reads;
+use crate::settings::plan::{Plan, Reads};
 
 /// Those of Redis, of the bus of Redis Cluster, and of Sentinel.
 const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
@@ -87,6 +87,18 @@ impl Protocol for Redis {
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
         Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics))
+    }
+
+    fn obstacle<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+        plan: &'a Plan,
+    ) -> BoxFuture<'a, Option<String>> {
+        let why =
+            "Redis Cluster can't run the workload list-append, because its transactions span hash slots";
+        let is_unsupported =
+            async { plan.workload == workload::Name::ListAppend && replicas::is_cluster(nodes).await };
+        is_unsupported.map(|is_unsupported| is_unsupported.then(|| why.to_owned())).boxed()
     }
 
     fn agreement<'a>(

@@ -56,6 +56,12 @@ pub(super) async fn agreement(
         .map_or(Ok(()), Err)
 }
 
+/// True if the nodes form a Redis Cluster.
+pub(super) async fn is_cluster(addresses: &BTreeMap<NodeId, SocketAddr>) -> bool {
+    let states = states(addresses, &Login::default()).await.unwrap_or_default();
+    states.iter().any(|(_, info)| info.get("cluster_enabled") == Some("1"))
+}
+
 /// The `INFO` of each node; empty for a server that does not have this command.
 async fn states(
     addresses: &BTreeMap<NodeId, SocketAddr>,

@@ -72,6 +72,11 @@ pub trait Protocol: Send + Sync {
         None
     }
 
+    /// True if every cluster that speaks this protocol replaces a failed leader automatically.
+    fn elects_leaders(&self) -> bool {
+        false
+    }
+
     /// True if clients can request an isolation level.
     fn isolates(&self) -> bool {
         false

@@ -25,7 +25,7 @@ mod recovery;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use checker::{Verdict, Witness, proof};
 use engine::Fact;
@@ -59,7 +59,7 @@ use crate::execution::invariants::Evaluation;
 use crate::execution::online_check::OnlineCheck;
 use crate::execution::ops::{Ops, ops_of};
 use crate::execution::outcome::{Ending, Outcome};
-use crate::execution::play::{Player, Recovery};
+use crate::execution::play::{Played, Player, Recovery};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::recorder::Recorder;
 use crate::execution::resources::shortage;
@@ -126,6 +126,7 @@ impl Run {
 
         // Start the nodes, and create what clients need.
         self.progress.phase(Phase::Starting);
+        let began = Instant::now();
         let mut cluster = tokio::select! {
             started = Cluster::start_for_run(Arc::clone(&self.system), &self.settings, &self.folder) => Some(started?),
             () = self.cancel.cancelled() => None,
@@ -133,6 +134,7 @@ impl Run {
         if let Some(cluster) = &mut cluster {
             self.set_up(cluster, &mut record).await?;
         }
+        self.ending.startup = began.elapsed();
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
         let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
@@ -406,9 +408,8 @@ impl Run {
         let runtime = Handle::current();
         let _stops_when_dropped = stop.clone().drop_guard();
         let stopped = stop.clone();
-        let failovers = self.failovers();
-        let other_roles = observer.other_roles.clone();
-        let play = move || player.play_with(failovers, other_roles, &runtime, &stopped, &cancel);
+        let played = Played::new(self.failovers(), observer.other_roles.clone(), self.ends_at_crash());
+        let play = move || player.play_with(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 
         // Clients work until the time limit, or until a contradiction is found.
@@ -418,7 +419,7 @@ impl Run {
         let mut driven = Ok(End::Done);
         tokio::select! {
             end = drive.run_beside_faults(deadline, follows_system, self.online.ending()) => driven = end,
-            // The nemesis ends by itself only if it fails.
+            // The nemesis ends early only if it fails, or if a crash has decided the verdict.
             ended = &mut nemesis => failed = Some(ended),
             why = shortage(self.folder.file("history.jsonl")) => self.note_shortage(&why, recorder),
         }
@@ -493,6 +494,12 @@ impl Run {
             )));
         }
         Ok(!is_silent)
+    }
+
+    /// True if a crash makes the remaining faults pointless, because the run is invalid and should stop at its first bug.
+    fn ends_at_crash(&self) -> bool {
+        let Settings { plan, overrides, faults, .. } = &self.settings;
+        plan.fail_fast && overrides.fails_on_crash && faults.chain().is_some()
     }
 
     fn failovers(&self) -> Failovers {

@@ -55,6 +55,10 @@ impl Run {
             repaired.extend(damaged);
         };
         recorder.nemesis("await-health", json!({ "healthy": missing.is_empty(), "missing": missing }))?;
+        let last_heal = self.ending.played.faults.iter().map(|fault| fault.heal_requested).max();
+        if missing.is_empty() && self.ending.recovery.is_none() {
+            self.ending.recovery = last_heal.map(|healed| recorder.time().since(healed));
+        }
         self.report_missing_nodes(cluster, &missing, limit).await;
         Ok(())
     }
@@ -108,7 +112,7 @@ impl Run {
         if self.ending.played.span().is_none() {
             return timeouts.for_op() * TIMEOUTS_WITHOUT_FAULTS;
         }
-        timeouts.for_recovery().max(timeouts.failover.unwrap_or_default())
+        timeouts.for_recovery().max(timeouts.failover.unwrap_or(self.settings.faults.style().failover_wait()))
     }
 
     /// Lets clients continue until the system has shown that it still serves them.

@@ -1,0 +1,184 @@
+//! Measures how fast the system starts, fails over and recovers, so that the search can fit its faults to it.
+//!
+//! A fault that ends before the system has replaced its leader doesn't test the failover, which is when most writes get
+//! lost. So before the first seed, one extra run takes the leader away until another node accepts writes. It then kills
+//! the leader briefly, to measure the recovery. The verdict of that run is ignored.
+
+use std::fmt::{self, Write as _};
+use std::time::Duration;
+
+use frontend::exit::Refusal;
+use frontend::signals::is_interrupted;
+use nemesis::Kind;
+use serde_json::{Value, json};
+
+use super::mix::Mix;
+use super::process::{Ended, Launcher};
+use super::recorded::RecordedRun;
+use crate::args::KeepArg;
+use crate::run::Job;
+
+/// The bounds of the wait for a failover, unless the system has its own timeout. Between them, the wait is as long as
+/// the search itself.
+const MIN_WAIT: Duration = Duration::from_secs(4);
+const MAX_WAIT: Duration = Duration::from_mins(1);
+/// The time that the run may take apart from that wait.
+const SLACK: Duration = Duration::from_secs(30);
+/// The faults that can take a leader away, in order of preference. A partition usually takes longest to detect.
+const LEADER_FAULTS: [Kind; 5] = [Kind::Partition, Kind::Pause, Kind::Kill, Kind::Power, Kind::Restart];
+
+/// The measured speed of a system. The default describes a system that is fast in every respect.
+#[derive(Clone, Copy, Default, PartialEq, Debug)]
+pub(super) struct Calibration {
+    pub(super) startup: Duration,
+    pub(super) failover: Failover,
+    pub(super) recovery: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Debug)]
+pub(super) enum Failover {
+    /// There is only one node, the leader isn't visible, or no selected fault takes it away.
+    #[default]
+    NotMeasured,
+    /// A write succeeded under a new leader after this time.
+    After(Duration),
+    /// No other node took over within this time.
+    NoneWithin(Duration),
+}
+
+/// True if the search should be calibrated. It isn't if the user has fixed the timing of faults, or if longer faults
+/// could disturb other users of the cluster.
+pub(super) fn is_needed(mix: &Mix) -> bool {
+    let has_fixed_timing = ["interval", "schedule", "failover-time"].iter().any(|flag| mix.is_fixed(flag));
+    !has_fixed_timing && !mix.has_running_nodes() && LEADER_FAULTS.iter().any(|kind| mix.has_fault(*kind))
+}
+
+/// Makes the calibration run. Returns `None` if it has no result, which the runs of the search will then explain.
+pub(super) fn calibrate(
+    mix: &Mix,
+    launcher: &Launcher,
+    budget: Duration,
+) -> Result<Option<Calibration>, Refusal> {
+    let layout = &mix.settings().layout;
+    let timeout = mix.settings().overrides.timeouts.failover.or(layout.failover_timeout());
+    let wait = timeout.unwrap_or(budget.clamp(MIN_WAIT, MAX_WAIT));
+    let leader_fault =
+        LEADER_FAULTS.into_iter().find(|kind| layout.can_show_failover() && mix.has_fault(*kind));
+    let restart = [Kind::Kill, Kind::Restart, Kind::Power].into_iter().find(|kind| mix.has_fault(*kind));
+
+    let mut case = mix.plain_case();
+    case.chosen.common.time_limit = Some((wait + SLACK).as_secs_f64());
+    case.schedule = schedule(leader_fault, wait, restart);
+    if case.schedule.is_none() {
+        // Only the startup is left to measure.
+        case.chosen.common.time_limit = Some(0.1);
+    }
+
+    let directory = tempfile::tempdir().map_err(Refusal::broken)?;
+    let job = Job { repeats_failures: false, ..Job::new(case, directory.path().to_owned(), KeepArg::Never) };
+    let Ended::Outcome(outcome) = launcher.run(job, &is_interrupted)? else { return Ok(None) };
+    let Some(run) = outcome.folder.and_then(|folder| RecordedRun::read(&folder).ok()) else {
+        return Ok(None);
+    };
+    Ok(Some(Calibration::from_run(&run, leader_fault.map(|_| wait))))
+}
+
+fn schedule(leader_fault: Option<Kind>, wait: Duration, restart: Option<Kind>) -> Option<String> {
+    let mut text = String::new();
+    let mut add_step = |kind: Kind, end: &str| {
+        let target = if kind == Kind::Partition { "shape = 'isolate-leader'" } else { "nodes = 'leader'" };
+        let _ =
+            writeln!(text, "[[step]]\nwhen = 'serving'\ndelay = '200ms'\n{end}\nfault = '{kind}'\n{target}");
+    };
+    if let Some(kind) = leader_fault {
+        add_step(kind, &format!("lasting = '{}ms'\nheal-when = 'failover'", wait.as_millis().max(1)));
+    }
+    if let Some(kind) = restart {
+        add_step(kind, "lasting = '100ms'");
+    }
+    (!text.is_empty()).then_some(text)
+}
+
+impl Calibration {
+    /// `wait` is the longest time that the run's first fault waited for a failover, if it did.
+    fn from_run(run: &RecordedRun, wait: Option<Duration>) -> Calibration {
+        let mut failover = Failover::NotMeasured;
+        if let Some((wait, (began, healed))) = wait.zip(run.fault_periods().first().copied()) {
+            // The fault is healed as soon as the failover is complete.
+            let lasted = healed.since(began);
+            let has_new_leader = run.leader_changes().any(|time| (began..=healed).contains(&time));
+            failover =
+                if has_new_leader { Failover::After(rounded(lasted)) } else { Failover::NoneWithin(wait) };
+        }
+        let duration = |seconds: f64| rounded(Duration::try_from_secs_f64(seconds).unwrap_or_default());
+        Calibration { startup: duration(run.startup_s), failover, recovery: run.recovery_s.map(duration) }
+    }
+
+    pub(super) fn failover_time(&self) -> Option<Duration> {
+        match self.failover {
+            Failover::After(time) => Some(time),
+            Failover::NotMeasured | Failover::NoneWithin(_) => None,
+        }
+    }
+
+    pub(super) fn to_json(self) -> Value {
+        let seconds = |time: Option<Duration>| time.map(|time| time.as_secs_f64());
+        json!({
+            "startup_s": self.startup.as_secs_f64(),
+            "failover_s": seconds(self.failover_time()),
+            "recovery_s": seconds(self.recovery),
+        })
+    }
+}
+
+/// Rounds up to a tenth of a second, because these times end up in command lines.
+fn rounded(time: Duration) -> Duration {
+    let tenths = u64::try_from(time.as_millis().div_ceil(100)).unwrap_or(u64::MAX);
+    Duration::from_millis(tenths.saturating_mul(100))
+}
+
+impl fmt::Display for Calibration {
+    /// For example, `startup 0.4 s, failover 17.2 s, recovery 1.3 s`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "startup {:.1} s", self.startup.as_secs_f64())?;
+        match self.failover {
+            Failover::NotMeasured => {}
+            Failover::After(time) => write!(f, ", failover {:.1} s", time.as_secs_f64())?,
+            Failover::NoneWithin(time) => write!(f, ", no failover within {} s", time.as_secs_f64())?,
+        }
+        self.recovery.map_or(Ok(()), |time| write!(f, ", recovery {:.1} s", time.as_secs_f64()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{AnySchedule, Roles, cluster};
+
+    use super::*;
+
+    #[test]
+    fn schedule_is_valid_for_every_fault() {
+        for kind in LEADER_FAULTS {
+            let text = schedule(Some(kind), MAX_WAIT, Some(Kind::Kill)).unwrap();
+            assert_eq!(
+                AnySchedule::parse(&text, &Roles::single(cluster(3))).unwrap().steps.len(),
+                2,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn failover_counts_only_if_it_happened_during_the_fault() {
+        let measured = |leader_change: f64, wait| {
+            let results = json!({
+                "startup_s": 2.04, "recovery_s": 1.0, "leaders": [{ "seconds": leader_change }],
+                "faults": [{ "began": "1s", "heal_requested": "18.25s" }, { "began": "19s", "heal_requested": "19.1s" }],
+            });
+            Calibration::from_run(&serde_json::from_value(results).unwrap(), wait).to_string()
+        };
+        assert_eq!(measured(18.0, Some(MAX_WAIT)), "startup 2.1 s, failover 17.3 s, recovery 1.0 s");
+        assert_eq!(measured(19.05, Some(MAX_WAIT)), "startup 2.1 s, no failover within 60 s, recovery 1.0 s");
+        assert_eq!(measured(18.0, None), "startup 2.1 s, recovery 1.0 s");
+    }
+}

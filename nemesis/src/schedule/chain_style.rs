@@ -1,0 +1,55 @@
+//! The settings that adapt a [chain](crate::Faults::draw_chain) to the system under test.
+
+use std::time::Duration;
+
+/// The durations of a chain's faults are chosen for a system that fails over within this time.
+const FAST_FAILOVER: Duration = Duration::from_secs(1);
+/// The minimum time that a fault waits for a failover.
+const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
+/// The minimum time that a step waits for the system to recover from earlier faults.
+const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
+/// Waits last this many times as long as the typical duration, because that duration varies from one fault to the next.
+const MARGIN: u32 = 2;
+
+/// How a chain fits the system. The default suits a system that fails over and recovers within a second or two.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct ChainStyle {
+    /// The typical time from the loss of the leader until a write succeeds under a new leader.
+    pub failover: Option<Duration>,
+    /// The typical time from the last heal until all nodes serve clients again.
+    pub recovery: Option<Duration>,
+    /// If set, the first partition, kill or pause hits the leader and lasts this long.
+    pub long_fault: Option<Duration>,
+    /// True if some partitions favor one node in the next election. See [`Favorite`](crate::Favorite).
+    pub steers_elections: bool,
+}
+
+impl ChainStyle {
+    /// The longest time that a fault waits for a failover, unless the system has its own timeout.
+    pub fn failover_wait(&self) -> Duration {
+        with_margin(self.failover).max(MIN_FAILOVER_WAIT)
+    }
+
+    /// The longest time that a step waits for the system to recover from earlier faults.
+    pub fn recovery_wait(&self) -> Duration {
+        with_margin(self.recovery.max(self.failover)).max(MIN_RECOVERY_WAIT)
+    }
+
+    /// A generous estimate of how long a chain of `length` faults takes.
+    pub fn time_for(&self, length: u32) -> Duration {
+        let per_fault = with_margin(self.failover.max(Some(FAST_FAILOVER)));
+        let per_fault = per_fault.saturating_add(self.recovery.unwrap_or_default());
+        per_fault.saturating_mul(length).saturating_add(self.long_fault.unwrap_or_default())
+    }
+
+    /// Stretches a duration that suits a fast system in proportion to this system's failover time.
+    pub(super) fn stretch(&self, duration: Duration) -> Duration {
+        let factor = self.failover.unwrap_or_default().max(FAST_FAILOVER).div_duration_f64(FAST_FAILOVER);
+        duration.mul_f64(factor)
+    }
+}
+
+fn with_margin(typical: Option<Duration>) -> Duration {
+    typical.unwrap_or_default().saturating_mul(MARGIN)
+}

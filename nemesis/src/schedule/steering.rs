@@ -1,0 +1,61 @@
+//! Steers an election toward a chosen node, using only a partition.
+//!
+//! Some bugs only show if the wrong node wins: one whose log is behind, or an earlier leader with entries that were
+//! never committed. Left alone, a cluster rarely elects such a node, because another candidate is usually faster.
+//!
+//! A steering partition isolates the leader, and also cuts the followers off from each other. Only the favorite can
+//! still reach all of them, so no other node can collect a majority. A correct system may still deny it the votes.
+//!
+//! This takes at least four nodes. With three, any two connected nodes are a majority, so the partition only isolates
+//! the leader.
+
+use itertools::iproduct;
+use rand::Rng;
+use rand::seq::IteratorRandom as _;
+
+use crate::fault::{Fault, Grudge};
+use crate::ids::{Link, NodeId, Nodes};
+
+const MIN_NODES: usize = 4;
+
+/// The node that a partition helps to win the next election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Favorite {
+    /// The node that the previous fault stopped or isolated. It is behind the others, and may have been the leader.
+    Previous,
+    /// A random follower.
+    One,
+}
+
+/// Returns the one node that a fault stops or isolates, if there is exactly one.
+pub(super) fn victim(fault: &Fault) -> Option<NodeId> {
+    let nodes = match fault {
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first()?.clone(),
+        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Power { .. } | Fault::Restart { .. } => {
+            fault.nodes()
+        }
+        _ => return None,
+    };
+    if nodes.len() == 1 { nodes.first().copied() } else { None }
+}
+
+/// Turns a partition that isolates the leader into one that favors a follower. It picks a random follower if `favorite`
+/// is not one.
+pub(super) fn steer(isolation: &Fault, favorite: Option<NodeId>, rng: &mut impl Rng) -> Option<Fault> {
+    let Fault::Partition { grudge: grudge @ Grudge::Blocks(blocks), sever } = isolation else { return None };
+    let followers: &Nodes = blocks.get(1)?;
+    if followers.len() + 1 < MIN_NODES {
+        return None;
+    }
+    let favorite = match favorite {
+        Some(node) if followers.contains(&node) => node,
+        _ => *followers.iter().choose(rng)?,
+    };
+    let voters = followers.iter().copied().filter(|node| *node != favorite);
+    let between_voters = iproduct!(voters.clone(), voters).filter(|(from, to)| from != to);
+    let mut links = grudge.links();
+    links.extend(between_voters.map(|(from, to)| Link::new(from, to)));
+    Some(Fault::Partition { grudge: Grudge::Links(links), sever: *sever })
+}
