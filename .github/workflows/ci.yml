@@ -1,4 +1,4 @@
-# The gate, for each push and pull request: the same script as on a laptop. The records of the releases are not in this
+# CI, for each push and pull request: the same script as on a laptop. The records of the releases are not in this
 # repository, so here it checks the lints, the tests and their budget, but not the promises of compatibility.
 name: ci
 on:

@@ -22,6 +22,8 @@ const TERMS: &[(&str, &str)] = &[
     ("stand-in*", "placeholder"),
     ("excus*", "exempt"),
     ("minimiz*", "reduce"),
+    ("licence*", "license"),
+    ("catalogue*", "catalog"),
 ];
 
 /// The name of a network error, which has no other name.
@@ -37,6 +39,9 @@ pub fn discouraged_terms(text: &str) -> Vec<String> {
     let words = format!(" {} ", words.collect::<Vec<_>>().join(" ")).replace(ALLOWED, "");
 
     let mut messages = Vec::new();
+    if text.matches('`').count() % 2 == 1 {
+        messages.push("a backtick is unmatched, so prose can't be told from code".to_owned());
+    }
     for (term, replacement) in TERMS {
         let pattern = match term.strip_suffix('*') {
             Some(stem) => format!(" {stem}"),

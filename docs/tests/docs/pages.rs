@@ -50,7 +50,9 @@ fn broken(page: &Path, text: &str) -> Vec<String> {
             broken.push(format!("{}: no file behind {link}", page.display()));
         } else if !place.is_empty() {
             let text = fs::read_to_string(&target).unwrap();
-            let headings = text.lines().filter_map(|line| line.strip_prefix('#'));
+            // In a code block, `#` starts a comment.
+            let outside_blocks = text.split("\n```").step_by(2).flat_map(str::lines);
+            let headings = outside_blocks.filter_map(|line| line.strip_prefix('#'));
             let mut anchors = headings.map(|line| anchor(line.trim_start_matches('#')));
             if !anchors.any(|anchor| anchor == place) {
                 broken.push(format!("{}: no heading behind {link}", page.display()));
@@ -62,13 +64,13 @@ fn broken(page: &Path, text: &str) -> Vec<String> {
 
 fn misquoted(page: &Path, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
-    for part in text.split("<!-- quote: ").skip(1) {
+    for part in format!("\n{text}").split("\n<!-- quote: ").skip(1) {
         let (path, rest) = part.split_once(" -->").unwrap();
         let block = rest.trim_start().strip_prefix("```").expect("a quote is a fenced block");
         let (_, block) = block.split_once('\n').unwrap();
         let (block, _) = block.split_once("```").unwrap();
         match fs::read_to_string(root().join(path)) {
-            Ok(source) if stands_in(block, &source) => {}
+            Ok(source) if block.contains(char::is_alphanumeric) && stands_in(block, &source) => {}
             Ok(_) => wrong.push(format!("{}: not what {path} says:\n{block}", page.display())),
             Err(error) => wrong.push(format!("{}: {path}: {error}", page.display())),
         }
@@ -107,7 +109,7 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
             files.extend(sources(&path));
         } else if path
             .extension()
-            .is_some_and(|ending| ["rs", "py", "sh", "toml"].iter().any(|e| ending == *e))
+            .is_some_and(|ending| ["rs", "py", "sh", "toml", "yml"].iter().any(|e| ending == *e))
         {
             files.push(path);
         }

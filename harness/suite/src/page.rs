@@ -181,7 +181,7 @@ impl Page {
         let all = Bug::ALL.len();
         let _ = write!(
             out,
-            "\n{found_count} of {all} bugs are found by at least one method: scripts {}",
+            "\n{found_count} of {all} bugs were found by at least one method. The counts per method overlap: scripts {}",
             scripts.len()
         );
         for ((_, heading), count) in METHODS.iter().zip(by_method) {

@@ -1,6 +1,9 @@
 //! The help of the main commands, and the wording of all help.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use super::Transcript;
@@ -71,4 +74,32 @@ fn help_uses_standard_terms() {
         }
     }
     assert!(messages.is_empty(), "{}", messages.join("\n"));
+}
+
+/// Most commands in the manual show no output and are never run. This at least catches a flag that doesn't exist.
+#[test]
+fn flags_in_the_manual_exist() {
+    let help: BTreeMap<String, String> = all_help("harness", &[]).into_iter().collect();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let mut checked = 0;
+    let mut unknown = Vec::new();
+    for page in docs::pages(&root).unwrap() {
+        let text = fs::read_to_string(&page).unwrap();
+        for code in text.split('`').skip(1).step_by(2).flat_map(str::lines) {
+            // Quoted strings, comments and the words after `--` belong to other programs.
+            let command = code.trim_start_matches("$ ").trim_start_matches("cargo ");
+            let words = shlex::split(command).unwrap_or_default();
+            let words: Vec<&str> = words.iter().map(String::as_str).take_while(|word| !["--", "|", "&&"].contains(word)).collect();
+            let Some(help) = [3, 2].iter().find_map(|length| help.get(&words.get(..*length)?.join(" "))) else { continue };
+            for flag in words.iter().filter(|word| word.starts_with("--")) {
+                checked += 1;
+                let name = flag.split('=').next().unwrap();
+                if !help.split(|c: char| c != '-' && !c.is_alphanumeric()).any(|word| word == name) {
+                    unknown.push(format!("{}: {name} in `{code}`", page.display()));
+                }
+            }
+        }
+    }
+    assert!(checked > 100, "the commands were not found");
+    assert!(unknown.is_empty(), "{}", unknown.join("\n"));
 }

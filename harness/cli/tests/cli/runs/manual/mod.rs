@@ -18,7 +18,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use self::output::{OMITTED, compare};
+use self::output::{compare, is_compared};
 pub(super) use self::page::Example;
 use self::page::{all_examples, examples, root};
 use super::machine::{PYTHON_PATH, has_fuse};
@@ -99,7 +99,7 @@ fn runs_find_nothing_where_it_says_so() {
 #[test]
 fn every_harness_command_shows_real_output() {
     let shows_output = |example: &Example| {
-        example.expected.iter().any(|line| line != OMITTED && !line.starts_with("verdict: "))
+        example.expected.iter().any(|line| is_compared(example, line) && !line.starts_with("verdict: "))
     };
     let mut examples = all_examples();
     examples.retain(|example| example.command.starts_with("harness ") && !shows_output(example));

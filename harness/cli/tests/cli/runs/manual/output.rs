@@ -6,7 +6,7 @@ use super::super::Run;
 use super::page::Example;
 
 /// The line that stands for any number of omitted lines.
-pub(super) const OMITTED: &str = "…";
+const OMITTED: &str = "…";
 
 /// Checks the exit code, and that the lines of the example appear in the output in the same order.
 pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
@@ -35,7 +35,7 @@ fn first_missing_line<'a>(example: &'a Example, output: &str) -> Option<&'a Stri
     })
 }
 
-fn is_compared(example: &Example, line: &str) -> bool {
+pub(super) fn is_compared(example: &Example, line: &str) -> bool {
     // Indented lines tell the story of one particular run: which faults hit which nodes, and what the clients saw.
     let is_story = example.is_real_run() && line.starts_with(' ');
     line != OMITTED && !line.is_empty() && !is_story
@@ -48,6 +48,10 @@ fn mask(example: &Example, line: &str) -> String {
         return "repeat:".to_owned();
     }
     let line = line.replace("cargo harness ", "harness ");
+    // Checking a stored history always gives the same numbers, apart from the time that it takes.
+    if example.command.starts_with("harness check histories/") && !line.contains(" ms") {
+        return line.trim_end().to_owned();
+    }
     let words: Vec<String> = line.split_whitespace().map(mask_word).collect();
     words.join(" ")
 }
@@ -88,5 +92,6 @@ fn only_varying_parts_are_masked() {
     let check = "harness check history.jsonl";
     assert!(is_found(check, "a  0.25 s\n…\nc", "a 12 s\nb\nc"));
     assert!(!is_found(check, "c\na", "a\nc"));
+    assert!(!is_found("harness check histories/corpus/a.jsonl", "n1 read 5", "n1 read 6"));
     assert!(!is_found(check, "a\n  n1 returned 5", "a\n  other"));
 }
