@@ -39,7 +39,8 @@ impl Synopsis {
     }
 }
 
-/// The words that our messages start with. Any other first word may be a name, which must keep its case.
+/// The words that are safe to capitalize at the start of a message. Any other word may be a name, which must keep its
+/// case.
 const OPENING_WORDS: &str = "a after all an at before between both client clients during each every faults from in interrupted it its message no none not nothing \
                              of on one only process since some the there these this transaction two until when while with";
 

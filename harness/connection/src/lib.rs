@@ -1,10 +1,10 @@
 //! Connects clients to nodes. This covers credentials, name resolution, TLS and gRPC calls.
 //!
-//! Each built-in client receives a [`Login`], and opens connections through its [`Transport`]. For nodes that the
-//! harness started, the transport is plain TCP to an address on this machine. A [`Remote`] represents an external
-//! cluster. Its transport also handles host names, certificates and any proxies in front of the hosts.
+//! Each built-in client receives a [`Login`], and opens connections through that login's [`Transport`]. For nodes
+//! that the harness started, the transport is plain TCP to an address on this machine. For an external cluster
+//! ([`Remote`]), the transport also handles host names, certificates and any proxies in front of the hosts.
 //!
-//! Parsing URLs is the job of the `system-url` crate. The client protocols are also out of scope.
+//! This crate doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

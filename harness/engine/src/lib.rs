@@ -1,11 +1,11 @@
-//! The result handling that all engines share.
+//! Evaluates test results in the same way for all engines.
 //!
-//! An *engine* is a way to execute a test: real processes, the simulator, Maelstrom node programs or `harness crash`.
-//! Each engine schedules its own runs, but they all use this crate to evaluate the results. A verdict therefore means
-//! the same thing everywhere. Flags and output are in the `frontend` crate.
+//! An *engine* executes tests. There are engines for real processes, the simulator, Maelstrom node programs and
+//! `harness crash`. Each engine schedules its own runs, but they all use this crate to evaluate the results. A
+//! verdict therefore means the same thing everywhere. Flags and output are in the `frontend` crate.
 //!
-//! - Each run produces an [`Outcome`], which includes its [`Coverage`]. A run that is not valid has at least one
-//!   [`Finding`].
+//! - Each run produces an [`Outcome`], which includes a record of what was tested ([`Coverage`]). If the run's
+//!   verdict is invalid or unknown, the outcome has at least one [`Finding`].
 //! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into a
 //!   [`Verdict`].
 //! - [`Crash`] identifies a crash from the output and the exit status of a process.

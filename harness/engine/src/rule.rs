@@ -1,19 +1,22 @@
-//! The rule that combines the results of many runs into one verdict. All engines use it.
+//! The rule that combines the results of a *series* of runs, one per seed, into one verdict. All engines use it.
 //!
 //! A single invalid run makes the series *invalid*. But finding no violation is not enough for *valid*, because the
 //! runs may have tested too little. The series is *unknown* in any of these cases:
 //!
-//! - A run is undecided, so it may hide a violation.
-//! - Most runs are inconclusive, or too few are valid.
+//! - A run is *undecided*: its checks could neither confirm nor rule out a violation.
+//! - Most runs are *inconclusive*: they tested too little to detect a violation.
+//! - Too few runs are valid.
 //! - None of the requested faults ever took effect.
 //! - The series has at least [`Rule::enough_runs`] runs, and one requested kind of fault never took effect.
-//! - The system should replace a failed leader, and never did although faults hit the leader.
+//! - The system is expected to fail over, but the leader never changed even though faults hit it.
 //! - Some seeds have not run.
 //!
-//! A run whose findings are all already known doesn't count as a failure. It also waives the minimum number of valid
-//! runs, because it shows that the series can find bugs.
+//! A finding is *known* if it matches one that the user saved earlier. A run that has only known findings doesn't
+//! count as a failure. Such a run shows that the series can find bugs, so the minimum number of valid runs no longer
+//! applies.
 //!
-//! The rule reads only [`Totals`], so the verdict doesn't depend on how the seeds were split into parts.
+//! The rule reads only [`Totals`], so the verdict doesn't depend on whether the series ran as a whole or was split
+//! into parts.
 
 use std::{fmt, iter};
 
@@ -30,8 +33,8 @@ pub const ENOUGH_RUNS: u64 = 100;
 pub struct Rule {
     /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,
-    /// The number of runs after which every requested kind of fault must have taken effect. In a shorter series, one
-    /// kind is enough.
+    /// The number of runs after which every requested kind of fault must have taken effect. In a shorter series, only
+    /// one kind has to take effect.
     pub enough_runs: u64,
     /// True if a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
@@ -57,7 +60,7 @@ impl Default for Rule {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Doubt {
-    /// This kind of fault was requested, and never took effect.
+    /// This kind of fault was requested but never took effect.
     NoEffect(String),
     /// Most runs were inconclusive, which means that they could not have detected a violation.
     #[non_exhaustive]
@@ -77,7 +80,7 @@ pub enum Doubt {
         /// The required number of valid runs.
         needed: u64,
     },
-    /// Faults hit the leader, and no other node ever took over.
+    /// Faults hit the leader, but no other node ever took over.
     NoFailover,
     /// Some seeds have not run, or their results can't be used. The string explains why.
     Incomplete(String),
@@ -122,16 +125,16 @@ impl Rule {
         };
         let Some(first) = finding else { return totals };
 
-        // By default, an inconclusive run joins no group of findings. Keep its reason in case most runs are
-        // inconclusive.
+        // By default, a single inconclusive run isn't reported as a finding. Keep its reason, which is shown if most
+        // runs turn out to be inconclusive.
         if first.kind == Kind::Inconclusive && !self.requires_every_run {
             let hint = first.synopsis.and_then(|synopsis| synopsis.hint);
             totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat, hint });
             return totals;
         }
 
-        // A run joins one group per finding, but it has only one verdict. Skip the findings with a different verdict,
-        // so that an invalid run isn't also counted as unknown.
+        // Add the run to the group for each of its findings. Skip findings whose verdict differs from the run's
+        // verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
         let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
@@ -155,16 +158,17 @@ impl Rule {
 
     /// Returns the reasons why these runs are not enough for a valid verdict.
     ///
-    /// `is_whole` is false for one part of a split series. Fault coverage and the minimum number of runs are then not
-    /// checked, because other parts may make up for them.
+    /// `is_whole` is false if `totals` covers only one part of a split series. The requirements for faults, failover
+    /// and valid runs are then skipped, because the other parts may satisfy them.
     pub fn doubts(&self, totals: &Totals, is_whole: bool) -> Vec<Doubt> {
         let mut doubts = Vec::new();
-        // A failure decides the verdict. The series may have stopped early because of it, so gaps in coverage don't
-        // matter.
+        // Any failure makes the series invalid, so gaps in coverage don't matter. The series may even have stopped
+        // early because of the failure.
         if !totals.failures.is_empty() {
             return doubts;
         }
-        // A run that hit a known bug shows that the series can find bugs, so the minimum doesn't apply.
+        // A run that hit a known bug shows that the series can find bugs, so don't require a minimum number of valid
+        // runs.
         if is_whole && totals.known_runs == 0 && totals.valid_runs() < self.min_valid_runs {
             doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
         }
@@ -172,8 +176,8 @@ impl Rule {
             return doubts;
         }
 
-        // A short series can miss one kind of fault by chance. Report that only if no fault took effect at all, or if
-        // there were enough runs to rule out chance.
+        // In a short series, one kind of fault can have no effect purely by chance. Report that only if no fault
+        // took effect at all, or if there were enough runs to rule out chance.
         let has_any_effect = totals.faults.values().any(|tally| tally.runs > 0);
         if is_whole && self.requires_faults && (!has_any_effect || totals.runs >= self.enough_runs) {
             let without_effect = totals.faults.iter().filter(|(_, tally)| tally.runs == 0);

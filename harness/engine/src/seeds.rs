@@ -13,7 +13,7 @@ use std::thread;
 const MAX_AHEAD: usize = 4;
 
 /// Calls `run` for each seed on up to `threads` threads, and passes each result to `take`. Stops early if `take`
-/// breaks, for example after a failure or when a budget is spent.
+/// returns `Break`, for example after a failure or when a budget is spent.
 ///
 /// `take` is called on the current thread and in seed order, so its input doesn't depend on the number of threads.
 /// With one thread, a seed starts only after `take` has handled the previous result.

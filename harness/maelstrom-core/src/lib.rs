@@ -8,11 +8,11 @@
 //!
 //! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and replayed.
 //! - `schedule` generates the faults, `variation` generates the settings, and `workloads` generates the operations.
-//!   Each uses its own random stream.
+//!   Each uses its own random number generator.
 //! - `activity` watches the messages to decide where and when to inject a fault.
 //! - `message` parses the nodes' messages, `router` delays or drops them, and `journal` records them.
 //! - `clients` and `services` implement the other participants in the network.
-//! - `run` drives the phases of a run. `check` applies Maelstrom's rules and our stricter ones.
+//! - `run` drives the phases of a run. `check` applies Maelstrom's checks, plus stricter checks of our own.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -9,9 +9,10 @@
 //! * [`store`] executes commands, and [`reply`] encodes their results.
 //! * [`slots`] maps keys to shards, and [`map`] maps shards to nodes.
 //! * [`replication`] keeps a shard's copies in sync, and decides when replies can be sent.
-//! * [`policy`] decides when to copy shards and replace primaries, and [`timers`] decides when the policy runs.
+//! * [`policy`] decides when to copy shards and when to replace primaries, and [`timers`] decides when the policy
+//!   runs.
 //! * [`tracking`] tells clients when their cached values are stale.
-//! * [`watches`] detects changes to watched keys, which make a transaction fail.
+//! * [`watches`] detects when a watched key changes, so that the client's transaction can be aborted.
 //! * [`placement`] assigns shards to nodes after nodes join or leave.
 #![forbid(unsafe_code)]
 

@@ -1,12 +1,12 @@
 //! Failure detection, failover and load balancing.
 //!
-//! This module decides when to copy a shard, remove a member or replace a primary. These decisions aren't needed
-//! for safety: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
+//! This module decides when to copy a shard, remove a member or replace a primary. Safety doesn't depend on these
+//! decisions: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
 //! proposed.
 //!
 //! * **A1** A peer is *silent* if it has left a batch unacknowledged for too long. A node *hears* every peer that
-//!   isn't silent. This one test detects message loss in either direction, a lagging peer, and a peer whose map has
-//!   stopped updating.
+//!   isn't silent. This single check detects message loss in either direction, a lagging peer, and a peer whose
+//!   cluster map has stopped updating.
 //! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a
 //!   successor: either itself or a member that it hears. Successors are chosen to balance the load
 //!   (`primaries.rs`).
@@ -14,16 +14,17 @@
 //!   primary, because it would never learn of the change. A node therefore only proposes a member set if it hears
 //!   at least `min_in_sync` of those members, counting itself. See also `SILENCE_MARGIN`.
 //! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that delay.
-//! * **A5** Shards are copied to their home nodes ([`Map::homes`](crate::map::Map::homes)), or to other nodes if
-//!   too few home nodes are available. A newly registered node gets its copies immediately. A node that was removed
-//!   from a shard for being silent may go silent again, so it is added back with exponential backoff.
-//! * **A6** Each shard is handed back to its first home node, so that every node leads its share of the shards.
-//!   While that node is down, its shards are spread evenly over the surviving nodes.
+//! * **A5** Each shard is assigned a list of *home* nodes ([`Map::homes`](crate::map::Map::homes)). It is copied to
+//!   those nodes, or to other nodes if too few of them are available. A newly registered node gets its copies
+//!   immediately. A node that was removed from a shard for being silent may go silent again, so it is added back with
+//!   exponential backoff.
+//! * **A6** Leadership of each shard returns to the shard's first home node, so that every node leads its share of
+//!   the shards. While that node is down, its shards are spread evenly over the surviving nodes.
 //! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
 //!   also hands over the shards that it leads.
 //! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The remaining
-//!   member then makes itself the only member, with a forced change (C5). Like any change, this needs a Raft
-//!   quorum. The wait is shorter if the silent members are leaving the cluster, or if an operator requests the
+//!   member then makes itself the only member, with a forced change (rule C5 in `map`). Like any change, this needs a
+//!   Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an operator requests the
 //!   takeover.
 //! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
 //!   ([`placement`](crate::placement)). To move a shard, its primary copies it to the new home, removes the old
@@ -65,11 +66,11 @@ const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// A peer's rejoin backoff returns to the minimum once the peer has stayed healthy for this long.
 const BACKOFF_RESET: Duration = Duration::from_mins(1);
-/// A shard is only handed over to its preferred primary once the preference has been stable for this long (A6).
+/// A shard is only handed over to its preferred primary once the same node has been preferred for this long (A6).
 const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of shards that a node copies to its peers concurrently.
 const MAX_CONCURRENT_COPIES: usize = 32;
-/// The time for which all other members must be silent before a node takes over a shard by force (A8).
+/// How long all other members must be silent before a node takes over a shard by force (A8).
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Replaces `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is shorter, but still gives a slow
 /// member time to hand over its shards.
@@ -77,7 +78,7 @@ const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The extra time that silent members get to respond after Raft has resumed committing, before a forced takeover
 /// (A8). See `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
-/// New homes are only computed once the nodes and their traits have been stable for this long.
+/// New homes are only computed once the set of nodes, and their weights and zones, have been unchanged for this long.
 const REBALANCE_DELAY: Duration = Duration::from_secs(1);
 /// The time for which an operator's takeover request stays in effect.
 const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
@@ -116,18 +117,19 @@ pub struct Policy {
     /// The time at which a graceful shutdown began.
     leaving: Option<Duration>,
     traits: Traits,
-    /// The async window that this node requests for a new cluster, or `None` for synchronous replication.
+    /// The maximum replication lag that this node requests for a new cluster in async mode, or `None` for synchronous
+    /// replication.
     window: Option<Duration>,
     /// The placement strategy that this node requires, if any.
     strategy: Option<Strategy>,
-    /// The latest async mode reports, and the time at which they were proposed.
+    /// The reports that `async_reports` last proposed, and the time at which it proposed them.
     reported: Option<([Vec<TermCount>; 2], Duration)>,
     /// The time of the last proposal about nodes or shard placement.
     placed: Option<Duration>,
-    /// The log index of the latest change to the nodes, and the time at which this node saw it.
+    /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that change.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. Each value holds the shard's epoch when the silence was
-    /// noticed, and the time at which that epoch advanced, if it has. See `may_force`.
+    /// The shards whose other members are all silent. Each value holds the epoch in which the silence was noticed
+    /// and, once the shard has a newer epoch, the time at which this node first saw it. See `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,
@@ -190,7 +192,7 @@ impl Policy {
         Policy { traits, ..self }
     }
 
-    /// Sets the async window that this node requests if it founds a new cluster.
+    /// Sets the maximum replication lag for async mode. The node only requests this when a new cluster is created.
     #[must_use]
     pub fn with_window(self, window: Option<Duration>) -> Policy {
         Policy { window, ..self }
@@ -216,8 +218,8 @@ impl Policy {
         self.leaving.get_or_insert(now);
     }
 
-    /// True if a node that is shutting down can exit now. This is the case if the node holds no shards, if it hears
-    /// no peer that could take its shards, or if the shutdown has timed out.
+    /// True if a node that is shutting down can exit now. This is the case if the node isn't registered, holds no
+    /// shards, hears no peer that could take its shards, or has exceeded `SHUTDOWN_TIMEOUT`.
     pub fn may_end(&self, node: &Node, now: Duration) -> bool {
         let Some(since) = self.leaving else { return false };
         let holds = node.map().shards.iter().any(|shard| shard.members.contains(&node.id()));
@@ -241,7 +243,7 @@ impl Policy {
             self.version = node.map().version;
             self.repeat = (self.repeat / 2).max(RETRY_BACKOFF[0]);
         }
-        // The map ignores a process's changes until the process has registered (C1).
+        // The map ignores changes proposed by an unregistered process (C1), so register first.
         if !node.is_registered() {
             return self.register(node, now).into_iter().collect();
         }
@@ -344,7 +346,7 @@ impl Policy {
     /// Returns the proposals about nodes and shard placement that are due (A9).
     fn node_proposals(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let map = node.map();
-        // Wait for the nodes to settle, so that several changes in a row cause only one rebalance.
+        // Wait until the set of nodes is stable, so that several changes in a row cause only one rebalance.
         if self.changed.0 != map.placement.changed {
             self.changed = (map.placement.changed, now);
         }
@@ -373,7 +375,7 @@ impl Policy {
             if !lost.is_empty() {
                 proposals.push(Proposal::Abandon { shards: lost });
             }
-            // A leaving node can be forgotten once it holds no shards.
+            // A leaving node can be removed from the map once it holds no shards.
             let is_free = |left: &&NodeId| map.shards.iter().all(|shard| !shard.members.contains(left));
             let free = map.leaving.iter().filter(is_free);
             proposals.extend(free.map(|node| Proposal::Forget { node: *node }));
@@ -384,7 +386,8 @@ impl Policy {
         proposals
     }
 
-    /// Returns the async mode reports that are due. They are retried until they appear in the map.
+    /// Returns the proposals that report on failovers in async mode: the last record that all members have, and the
+    /// number of acknowledged writes that were lost. Each report is retried until it appears in the map.
     fn async_reports(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let found = [node.reports(), node.lost_writes()];
         if found.iter().all(Vec::is_empty) {
@@ -489,7 +492,7 @@ impl Policy {
                 penalty: REJOIN_BACKOFF[0],
             };
             let sight = self.peers.entry(peer).or_insert_with(|| new.clone());
-            // A restarted peer starts with a clean record.
+            // Reset the failure detector's state if the peer has restarted.
             if sight.incarnation != incarnation {
                 *sight = new;
             }
@@ -548,8 +551,8 @@ impl Policy {
         self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// Returns the peers that this node's replies depend on, and whose acknowledgments are overdue. These peers may
-    /// be about to replace this node as primary, or may have done so already.
+    /// Returns the peers whose acknowledgments are overdue and are needed before this node can reply to clients.
+    /// These peers may be about to replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
@@ -568,7 +571,7 @@ impl Policy {
         self.peers.iter().filter(move |(_, sight)| is_silent(sight)).map(|(peer, _)| *peer)
     }
 
-    /// Takes the next step for a shard that this node leads. Starts a copy or a handover, or returns a change to
+    /// Takes the next step for a shard that this node leads. It may start a copy or a handover, or return a change to
     /// propose.
     fn lead(
         &mut self,
@@ -666,7 +669,7 @@ impl Policy {
         peer == node.id() || self.hears(peer, now)
     }
 
-    /// Hands a shard over to its preferred primary, once the preference has been stable for a while (A6).
+    /// Hands a shard over to its preferred primary, once the same node has been preferred for `HANDOVER_DELAY` (A6).
     fn hand_to_preferred(&mut self, node: &mut Node, shard: usize, now: Duration) {
         let Some(preferred) = self.preferred[shard].filter(|preferred| *preferred != node.id()) else {
             self.handovers.remove(&shard);
@@ -703,8 +706,8 @@ impl Policy {
         None
     }
 
-    /// Builds a change to the given primary and members. Returns `None` if this node hears too few of those members
-    /// (A3).
+    /// Builds a change that gives the shard this primary and these members. Returns `None` if this node hears too few
+    /// of those members (A3).
     fn proposal(
         &self,
         node: &Node,
@@ -731,8 +734,8 @@ impl Policy {
     }
 }
 
-/// Returns the nodes that can hold a shard while a home node is down. Each shard has its own order, so that the extra
-/// copies are spread over the cluster.
+/// Returns the nodes that can hold a shard while a home node is down. The nodes are ordered differently for each
+/// shard, so that the extra copies are spread over the cluster.
 fn spare_nodes(map: &Map, shard: usize) -> Vec<NodeId> {
     let mut nodes: Vec<NodeId> = map.staying().collect();
     nodes.sort_by_key(|node| placement::hash_pair(*node, shard as u64));

@@ -19,7 +19,7 @@ const MAX_EVENTS: usize = 100_000;
 /// equal.
 pub(crate) type Key = (EventId, u64);
 
-/// The locations of the most recent events, by stream and event ID.
+/// The locations of the most recent events, indexed by stream and event ID.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Recent {
     /// The tracked events, oldest first.
@@ -46,7 +46,7 @@ impl Recent {
         self.places.get(&(id, stream)).copied()
     }
 
-    /// True if `ids` matches a sequence of consecutive events in this stream, the last of which is at `last`.
+    /// True if `ids` are the IDs of consecutive events in this stream, ending with the event at `last`.
     pub(crate) fn is_run(
         &self,
         stream: u64,

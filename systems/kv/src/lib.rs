@@ -1,4 +1,4 @@
-//! A replicated key-value store with etcd's revisions, ranges, transactions, watches and leases. It does no I/O.
+//! A replicated key-value store with etcd-style revisions, ranges, transactions, watches and leases. It does no I/O.
 //!
 //! Clients use this store to coordinate, for example to take locks and elect leaders. That takes more than reading
 //! a key's current value. Clients must be able to write *only if a key hasn't changed since they read it*, and to
@@ -22,11 +22,12 @@
 //! ([`check`]). Requests that are invalid in the current state are rejected by every replica in
 //! [`apply`](raft::StateMachine::apply), and change nothing. Use [`Store::digest`] to compare replicas.
 //!
-//! A [`watch`] streams the history as events. A [`Lease`] deletes its keys unless it is renewed, and an [`Alarm`]
-//! blocks writes. The history stays in memory until a client or a [`Compactor`] compacts it.
+//! A [`watch`] streams changes to a client as events. Keys attached to a [`Lease`] are deleted when the lease
+//! expires. An active [`Alarm`] blocks writes. The history stays in memory until a client or a [`Compactor`] compacts
+//! it.
 //!
-//! In two cases, this store follows etcd's documentation where etcd itself doesn't. This store rejects a
-//! transaction that puts a key and also deletes an open-ended range containing that key. It also sorts a range
+//! In two cases, etcd's behavior differs from its documentation, and this store follows the documentation. It rejects
+//! a transaction that puts a key and also deletes an open-ended range containing that key. It also sorts a range
 //! before applying the limit, even if the request names a sort target but no sort order.
 #![forbid(unsafe_code)]
 

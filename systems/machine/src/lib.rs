@@ -1,9 +1,9 @@
-//! Lets a testbed inject clock and disk faults into a running node.
+//! Lets a test harness inject clock and disk faults into a running node.
 //!
-//! A network request wouldn't reach a node that is paused, partitioned or busy, so the testbed and the node
-//! communicate through a shared directory. The testbed writes the active faults there, and the node checks them
-//! whenever it reads the time or uses its disk. The node records the faults that it encountered in its own files.
-//! These files survive `kill -9`, so the testbed can read them even after the process has died.
+//! A network request wouldn't reach a node that is paused, partitioned or busy, so the harness and the node
+//! communicate through a shared directory. The harness writes the active faults there, and the node checks them
+//! whenever it reads the time or uses its disk. The node writes its own files to record which faults it encountered.
+//! These files survive `kill -9`, so the harness can read them even after the process has died.
 //!
 //! In production there is no such directory, and the node uses the real clocks and disk unchanged.
 

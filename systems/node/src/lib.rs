@@ -1,12 +1,14 @@
-//! The runtime that all three servers share: event loop, timers, peer connections, admin port and shutdown.
+//! The runtime shared by `raft-node`, `cache-server` and `event-store`. It provides the event loop, timers, peer
+//! connections, the admin port and shutdown handling.
 //!
 //! A [`Replica`](replica::Replica) is deterministic and leaves its I/O to this crate. [`start`] opens the log, and
 //! connects the replica to a clock, a disk and its peers. It returns a [`Handle`], which an API server uses to read
 //! and write. This crate treats commands as opaque bytes.
 //!
-//! # Event loop A single task owns each replica. In each iteration, the task collects a limited number of ready
-//! events, and only *then* reads the clock. If it read the clock first and the process were then paused, it would
-//! handle new requests with an outdated time, and an expired lease could look valid.
+//! # Event loop
+//! A single task owns each replica. In each iteration, the task collects a limited number of ready events, and only
+//! *then* reads the clock. If it read the clock first and the process were then paused, it would handle new requests
+//! with an outdated time, and an expired lease could look valid.
 //!
 //! The task passes the events to the replica, flushes once, and sends the resulting messages and replies. Under
 //! load, hundreds of calls share one write, one sync and one message per peer. A busy leader also delays writes

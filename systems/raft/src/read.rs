@@ -27,7 +27,7 @@ use crate::rules;
 pub(crate) struct Reads {
     /// The number of the latest heartbeat round.
     round: u64,
-    /// Reads that wait for the first commit of this term.
+    /// Reads that are deferred until this leader commits an entry in its own term.
     early: Vec<Batch>,
     /// Reads that await confirmation, as (required round, read index, reads). Sorted by round.
     waiting: Vec<(u64, Index, Batch)>,

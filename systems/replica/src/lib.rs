@@ -1,5 +1,4 @@
-//! A state machine replica that combines Raft, the write-ahead log and the state machine, without sockets or
-//! timers.
+//! A replica that combines Raft, the write-ahead log and a state machine. It uses no sockets or timers.
 //!
 //! The Raft core returns a list of actions ([`raft::Output`]), and this crate executes them in the right order. A
 //! [`Replica`] persists state, holds back the messages that depend on that state, applies committed entries and
@@ -17,17 +16,17 @@
 //! to the core as a batch, and starts the next write.
 //!
 //! # Exactly once
-//! Every write has a request ID, which comes from the client or from this node's session ([`sessions`]). A node
-//! opens its session when it first learns of a leader, using a random session ID that the caller provides. Writes
-//! wait until the session is open.
+//! Every write has a request ID, so that a retried write is applied only once. The ID comes from the client or from
+//! this node's session ([`sessions`]). A node opens its session when it first learns of a leader, using a random
+//! session ID that the caller provides. Writes wait until the session is open.
 //!
 //! # Snapshots
 //! The replica periodically saves the state and the session table as a snapshot, and discards older log entries
 //! ([`snapshots`]). On startup, it loads the latest snapshot, and applies later entries once the leader reports
-//! that they are committed. [`Replica::reclaim`] frees disk space after the state has become smaller.
+//! that they are committed. [`Replica::reclaim`] frees disk space after the state has shrunk.
 //!
 //! # Loss of a quorum
-//! [`recover`] starts a new cluster from the state of a single node.
+//! If a majority of the nodes is permanently lost, [`recover`] starts a new cluster from one surviving node's state.
 #![forbid(unsafe_code)]
 
 mod attachments;

@@ -8,7 +8,7 @@
 //!
 //! # The approach
 //! Entries are appended as records to *segment* files. All requests that arrive during a sync form the next
-//! [`Group`], which takes one write and one sync ([`Wal::append`], [`Wal::completed`]). At most one group is
+//! [`Group`], which is stored with one write and one sync ([`Wal::append`], [`Wal::completed`]). At most one group is
 //! unsynced at any time. This lets [`recovery`] distinguish two kinds of damage after a crash:
 //!
 //! - A **torn** write affects only the last group, which was never synced or acknowledged. It is safe to truncate.
@@ -22,8 +22,8 @@
 //! snapshot from a peer, it starts a new log after that snapshot.
 //!
 //! # Out of scope
-//! In principle, a leader could repair a voter's corrupt log. This crate instead leaves the log unchanged and
-//! returns [`OpenError::Corrupt`]. The node can then be replaced with a new member.
+//! This crate doesn't repair a corrupt log, although the leader could in principle resend the entries. It leaves the
+//! log unchanged and returns [`OpenError::Corrupt`]. The node can then be replaced with a new member.
 #![forbid(unsafe_code)]
 
 pub mod attachment;

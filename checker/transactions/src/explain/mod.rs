@@ -1,4 +1,5 @@
-//! Explains a transaction anomaly, both as an English sentence and as data for the diagnosis and the HTML report.
+//! Explains a transaction anomaly, both as an English sentence and as structured data. The data is used to diagnose
+//! the cause and to build the HTML report.
 //!
 //! Most anomalies are dependency cycles. The sentence walks around the cycle and gives the reason for each edge,
 //! such as "T1 read x before T2 wrote it". Transactions are numbered in the order in which they were invoked. The
@@ -126,8 +127,8 @@ fn witness_op(attempt: &Transaction) -> WitnessOp {
     }
 }
 
-/// Assigns names (T1, T2, ...) to the transactions in an explanation, and collects the dependencies that it
-/// mentions.
+/// Assigns names (T1, T2, ...) to the transactions in an explanation, and collects the dependencies that the
+/// explanation mentions.
 struct Names<'a> {
     /// The transactions that the sentence has mentioned so far.
     known: Vec<Node>,
@@ -201,7 +202,7 @@ impl<'a> Names<'a> {
         self.keys[key as usize].as_str()
     }
 
-    /// Describes why the step's transaction must precede `next`, and records that dependency.
+    /// Describes why `step.transaction` must precede `next`, and records that dependency.
     fn step(&mut self, step: Step, next: Node) -> String {
         let key = || self.keys[step.key as usize].clone();
         let kind = match step.why {

@@ -1,4 +1,4 @@
-//! Decides whether a saved finding is fixed, for any engine.
+//! Decides whether the bug behind a saved finding has been fixed. All engines share this code.
 //!
 //! One passing replay doesn't prove a fix, because any change to the system changes the run, and the new run may
 //! just miss the bug. Instead, the engine supplies [`Variations`] of the failing case, and the decision is
@@ -37,17 +37,17 @@ use crate::Board;
 use crate::exit::Refusal;
 use crate::signals::is_interrupted;
 
-/// The minimum number of runs in a measurement of the failure rate.
+/// The minimum number of runs used to measure the failure rate.
 const MIN_MEASURED_RUNS: u64 = 5;
-/// A measurement continues until it has seen this many failures, unless it reaches one of its limits first.
+/// A measurement continues until it has seen this many failures, unless it reaches its run limit or time limit first.
 const MIN_MEASURED_FAILURES: u64 = 3;
-/// A recheck gives up if this many consecutive runs could not have shown the bug.
+/// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. A
-/// single undecided run already prevents the result "fixed", but a few more runs may still reproduce the bug.
+/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. After
+/// even one such run, the bug can't be reported as fixed, but it is worth trying a few more times to reproduce it.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
-/// A failing case, and an unlimited supply of similar cases.
+/// Runs a saved failing case, or any number of variations of that case.
 pub trait Variations: Sync {
     /// Runs the variation with this `number`, where 0 is the saved case itself. The run writes its files to the
     /// directory `out`. Returns `None` if the run was stopped.
@@ -58,7 +58,7 @@ pub trait Variations: Sync {
         must_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Option<Outcome>, Refusal>;
 
-    /// Saves a failed run in `out` if [`Variations::run`] hasn't done so, and updates its outcome.
+    /// Writes the files of a failed run to `out`, unless [`Variations::run`] already did, and updates the outcome.
     fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), Refusal> {
         Ok(())
     }
@@ -73,7 +73,7 @@ enum Evidence {
     SameBug,
     /// The run found a different violation.
     OtherBug,
-    /// The run could have exposed the bug, and passed.
+    /// The run passed, even though it met the conditions for exposing the bug.
     Passed,
     /// The run could not have exposed the bug. The string explains why.
     Uncounted(String),
@@ -85,8 +85,8 @@ enum Evidence {
 impl SavedFinding {
     /// Measures and stores the failure rate. The runs write their files under `scratch`.
     ///
-    /// The first batch of runs always executes. Further batches start only while neither `max_runs` nor `budget` has
-    /// been reached. If the measurement is interrupted, no rate is stored.
+    /// The first batch of runs always executes. No further batch starts once `max_runs` is reached or the time
+    /// `budget` runs out. If the measurement is interrupted, no rate is stored.
     pub fn measure(
         &mut self,
         variations: &dyn Variations,
@@ -129,8 +129,8 @@ impl SavedFinding {
         Ok(())
     }
 
-    /// Runs the case and its variations until the result is clear or `budget` runs out. Only the run that supports
-    /// the result, such as the run that failed, is kept in `directory`.
+    /// Runs the case and its variations until the result is clear or `budget` runs out. At most one run is kept in
+    /// `directory` as evidence, for example the run that failed.
     pub fn recheck(
         &self,
         variations: &dyn Variations,

@@ -45,7 +45,8 @@ pub(crate) trait Ops: Send {
     /// Decides what the clients do next. If it returns an operation, the invocation has already been recorded.
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error>;
 
-    /// Records the outcome of an operation that a client executed. `invalid` is set if the response was impossible.
+    /// Records the outcome of an operation that a client executed. `invalid` is set if the server sent a response
+    /// that no correct server could send.
     fn end(
         &mut self,
         process: Process,
@@ -78,7 +79,7 @@ pub(crate) trait Ops: Send {
     /// True if this client should be paused until its next operation.
     fn stands_still(&self, process: Process) -> bool;
 
-    /// Returns the workload's remark for the report, given how many times clients were paused.
+    /// Returns a note about client pauses for the report. `times` is the number of pauses during the run.
     fn remark_on_pauses(&self, times: usize) -> Option<Remark>;
 
     /// Returns the client slots, which track the state of each client process.
@@ -90,14 +91,14 @@ pub(crate) trait Ops: Send {
     /// Allows a [long history](LongHistory) to be evicted from memory, because it can be read back from this file.
     fn rely_on_file(&mut self, history: PathBuf);
 
-    /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can fail
-    /// early.
+    /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can detect a
+    /// violation before the history is complete.
     fn check_online(&mut self, online: &mut OnlineCheck);
 
     /// Checks the whole history.
     ///
-    /// Both optional arguments are line numbers in the history. From `may_lose_from` onward, the system is allowed
-    /// to lose data. After `agreed_from`, the nodes hold the same data and only final reads remain.
+    /// `may_lose_from` and `agreed_from` are line numbers in the history. From `may_lose_from` onward, the system is
+    /// allowed to lose data. After `agreed_from`, the nodes hold the same data and only final reads remain.
     fn check(
         self: Box<Self>,
         online: OnlineCheck,
@@ -116,21 +117,20 @@ pub(crate) trait AnyOp: PendingOp + Any {
 pub(crate) struct Checked {
     /// The verdict of each checker.
     pub(crate) checks: Vec<Check>,
-    /// True if any violation could be explained by data loss that the system doesn't promise to prevent. This is
-    /// the case if data loss was allowed after some point in the history, and there is no violation before that
-    /// point.
+    /// True if the system was allowed to lose data after some point in the history, and no violation occurred before
+    /// that point. Any later violation may then be due to the permitted data loss.
     pub(crate) is_excused: bool,
     /// The time that the checkers took.
     pub(crate) took: Duration,
     /// The violation that was found during the run, if any.
     pub(crate) found_online: Option<String>,
-    /// The reason why the history could not have revealed a violation, if there is one.
+    /// Set if the run tested too little to detect a violation. The string explains why.
     pub(crate) unproven: Option<String>,
-    /// The reason why a checker skipped some of the results, if one did.
+    /// Set if a checker skipped some of the results. The string explains why.
     pub(crate) caveat: Option<String>,
-    /// The result of each invariant of the system file.
+    /// The results of checking the invariants that the system file defines.
     pub(crate) invariants: Vec<Finding>,
-    /// The number of messages that were delivered again, if the workload uses messages.
+    /// The number of messages that were redelivered, if the workload uses messages.
     pub(crate) redeliveries: Option<u64>,
     /// The history, which the report uses for its statistics, explanations and diagrams.
     pub(crate) history: Box<dyn AnyHistory>,
@@ -256,8 +256,7 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// The function that selects a replacement for the default checkers, and the user's workload flags that it
-    /// bases the choice on.
+    /// A function that may select a checker to replace the default ones, and the workload flags to pass to it.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
@@ -371,8 +370,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
-        // Record the outcome. Also report a conflict or a logout to the client slots, because either affects the
-        // process's next operation.
+        // Record the outcome. If the operation hit a conflict or the client was logged out, also tell the client
+        // slots, because that affects the process's next operation.
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());
@@ -548,7 +547,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 }
 
-/// Explains why the history could not have revealed a violation. Returns `None` if it could have.
+/// If the run tested too little to detect a violation, returns the reason.
 fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
     let why = proof::unproven(history)?;
     Some(match history.attempts.first().map(|first| &first.outcome) {

@@ -6,7 +6,7 @@
 //! - [`Ops`] turns each operation into one or more calls to a node, and interprets the replies.
 //! - [`ClientHistory`] records the invocations and outcomes, and checks them at the end of the run.
 //!
-//! Delivering the calls and their replies is the job of the rest of the simulator.
+//! Other parts of the simulator deliver the calls and their replies.
 
 use std::convert::Infallible;
 use std::fmt::{Debug, Write as _};
@@ -37,7 +37,7 @@ const WELL_FORMED: &str = "a recorded history is well formed";
 /// A generator of operations of type `O`.
 pub(crate) type OpSource<O> = Box<dyn Generator<Op = O, Ret = <O as Operation>::Ret>>;
 
-/// The operations of all clients of a system. Each process has at most one operation in progress.
+/// Drives the operations of all simulated clients. Each client process has at most one operation in progress.
 pub(crate) trait Ops<M: Machine> {
     /// Decides what the clients do next. For a new operation, records the invocation and returns its first call.
     fn next(&mut self, time: u64) -> Turn<Call<M::Query>>;
@@ -68,7 +68,8 @@ pub(crate) trait Ops<M: Machine> {
 pub(crate) enum Then<Q> {
     /// The operation is complete, and its outcome has been recorded.
     Over,
-    /// The operation needs another call. It goes to the given member, or to the same node if the member is `None`.
+    /// The operation needs another call. The call goes to the given node, or to the same node as before if none is
+    /// given.
     Call(Call<Q>, Option<raft::NodeId>),
 }
 
@@ -80,10 +81,10 @@ pub(crate) trait ClientHistory {
     /// Records that the current operation of a process ended with `fail` or `info`.
     fn end(&mut self, time: u64, process: Process, outcome: Outcome<Infallible>);
 
-    /// Returns the last event for display, and a flag that is true if that event is an `info` outcome.
+    /// Returns the last event in a printable form, and whether that event is an `info` outcome.
     fn last(&self) -> (&dyn Debug, bool);
 
-    /// Switches to the final reads, which go to these nodes.
+    /// Switches to the final reads, which are sent to `nodes`. If `nodes` is empty, clients keep their current nodes.
     fn conclude(&mut self, nodes: Vec<history::NodeId>);
 
     /// Returns the number of final reads that failed on every attempt.
@@ -95,10 +96,10 @@ pub(crate) trait ClientHistory {
     /// Returns the number of `ok`, `fail` and `info` outcomes so far.
     fn counts(&self) -> Counts;
 
-    /// Checks the history. If the history could not have revealed a violation, also returns the reason.
+    /// Checks the history. If the run tested too little to detect a violation, also returns the reason.
     fn check(&self) -> (RunOutcome, Option<String>);
 
-    /// Adds all lines to a digest.
+    /// Hashes every line of the history into `digest`.
     fn digest(&self, digest: &mut Digest);
 
     /// Returns the operations in a form that another run can replay.

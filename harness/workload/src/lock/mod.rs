@@ -132,7 +132,7 @@ impl Workload for Locks {
 const HOLD_TIME: Range<u64> = 1_000_000..20_000_000;
 /// The time for which a paused client holds a lock, in nanoseconds.
 const PAUSE_TIME: Range<u64> = 500_000_000..2_000_000_000;
-/// With the `pause` fault, each lock holder pauses with a probability of 1 in this number.
+/// With the `pause` fault, each lock holder pauses with probability `1 / PAUSE_ONE_IN`.
 const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
@@ -169,7 +169,7 @@ struct Clients {
 }
 
 impl Clients {
-    /// Returns the time at which each selected lock holder is due to send its next operation.
+    /// For each lock holder that matches `is_selected`, returns the time at which its next operation is due.
     fn ends(&self, is_selected: impl Fn(Process) -> bool) -> impl Iterator<Item = (u64, Process)> {
         let holders = self.held.iter().filter(move |(process, _)| is_selected(**process));
         holders.map(|(process, holder)| (if self.concluded { 0 } else { holder.until }, *process))
@@ -214,7 +214,7 @@ impl Generator for Clients {
     fn observe(&mut self, seen: &Observation<Op, Ret>) {
         let process = seen.process;
         let time = seen.time;
-        // A completion doesn't repeat its operation or key, so remember them from the invocation.
+        // A completion event doesn't include the operation or the key, so remember them from the invocation.
         if let Kind::Invoke(op) = seen.kind {
             self.open.extend(seen.key.clone().map(|key| (process, (key, op))));
             return;

@@ -1,4 +1,4 @@
-//! The summary that a command prints last, to present its verdict.
+//! The summary that a command prints at the end of its output to report the verdict.
 //!
 //! ```text
 //! INVALID  stale read of k0
@@ -39,7 +39,7 @@ pub struct TerminalSummary {
 }
 
 impl TerminalSummary {
-    /// Starts the summary of a command with this overall verdict. It needs at least one [section](Self::section).
+    /// Creates an empty summary with the given overall verdict. Start a [section](Self::section) before adding text.
     pub fn new(verdict: Verdict) -> TerminalSummary {
         TerminalSummary { verdict, sections: Vec::new() }
     }
@@ -111,21 +111,21 @@ impl TerminalSummary {
         self.add(Block::Pointer { label: one_line(label), text: printable(command).into_owned() });
     }
 
-    /// Adds a path. A path inside the working directory is shown relative to it.
+    /// Adds a path. A path inside the working directory is shown as a relative path.
     pub fn path(&mut self, label: &str, path: &Path) {
         let working_directory = std::env::current_dir().unwrap_or_default();
         let relative = path.strip_prefix(working_directory).ok().filter(|rest| *rest != Path::new(""));
         self.command(label, &quote(&relative.unwrap_or(path).to_string_lossy()));
     }
 
-    /// Adds the path of a file in the directory of a run or a search. If the `latest` or `latest-search` symlink
+    /// Adds the path of a file in a run directory or search directory. If the `latest` or `latest-search` symlink
     /// points to that directory, the path uses the symlink.
     pub fn file_of_run(&mut self, label: &str, directory: &Path, file: &str) {
         let link = link_to(directory);
         self.path(label, &link.as_deref().unwrap_or(directory).join(file));
     }
 
-    /// Prints the summary on standard output. With `is_complete`, nothing is shortened.
+    /// Prints the summary on standard output. If `is_complete` is true, nothing is shortened.
     ///
     /// Output to a terminal is colored, unless `NO_COLOR` is set. Output to a file or pipe ends with a `verdict: …`
     /// line for scripts.
@@ -161,10 +161,10 @@ fn one_line(text: impl Display) -> String {
     printable(&abridged(&text.to_string())).into_owned()
 }
 
-/// Returns the link in the output directory that points to this run or search, if there is one.
+/// Returns the `latest` or `latest-search` symlink if it points to `directory`.
 fn link_to(directory: &Path) -> Option<PathBuf> {
     let target = directory.canonicalize().ok()?;
-    // The links are in the output directory, which is at most two levels above a run or a search.
+    // The symlinks are in the output directory, which is at most two levels above `directory`.
     let parents = directory.ancestors().skip(1).take(2);
     let mut links =
         parents.flat_map(|parent| [Folder::LATEST, Folder::LATEST_SEARCH].map(|name| parent.join(name)));

@@ -40,7 +40,7 @@ pub trait System: Send + Sync {
     /// Returns a one-line description.
     fn description(&self) -> &str;
 
-    /// The name that earlier releases used for `description`.
+    /// An alias for `description`, which had this name in earlier releases.
     #[doc(hidden)]
     fn story(&self) -> &str {
         self.description()
@@ -100,7 +100,7 @@ pub trait System: Send + Sync {
         self.protocol().missing_feature()
     }
 
-    /// True if some nodes belong to an external cluster. A private network can't reach such nodes.
+    /// True if some nodes belong to an external cluster. Such nodes aren't reachable from a private network.
     fn has_running_nodes(&self) -> bool {
         false
     }
@@ -144,8 +144,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// Returns the time that the system needs to replace a member. The fault schedule leaves at least this much
-    /// time for a replacement before the next fault starts.
+    /// Returns the time that the system needs to replace a cluster member. After starting a replacement, the fault
+    /// schedule waits at least this long before the next fault.
     fn replacement(&self) -> Duration {
         Duration::ZERO
     }
@@ -175,8 +175,8 @@ pub trait System: Send + Sync {
         Links::PerPair
     }
 
-    /// True if nodes report the version of their own software, rather than the version of the API that they
-    /// implement.
+    /// True if the version that a node reports is its own software version. The built-in servers instead report the
+    /// version of the API that they implement.
     fn reports_own_version(&self) -> bool {
         !self.is_bundled()
     }
@@ -187,7 +187,7 @@ pub trait System: Send + Sync {
         BTreeMap::new()
     }
 
-    /// Returns the settings that a search varies, so that rarely used code paths run more often.
+    /// Returns the settings that `harness search` varies between runs to exercise rarely used code paths.
     fn variations(&self) -> Vec<Variation> {
         Vec::new()
     }
@@ -226,15 +226,16 @@ pub trait System: Send + Sync {
         url(map.nodes[&node].peer)
     }
 
-    /// Returns the command that starts the replacement for a removed member. `launch` is the removed member's
-    /// command, which must be changed to join the running cluster instead of creating a new cluster.
+    /// Returns the command that starts the replacement for a removed member. `launch` is the command that started the
+    /// removed member. This method adapts it so that the new node joins the running cluster instead of creating a new
+    /// one.
     fn joining(&self, mut launch: Launch) -> Launch {
         launch.arguments.extend(["--initial-cluster-state", "existing"].map(OsString::from));
         launch
     }
 }
 
-/// The commands that set up and inspect a cluster. The commands that start nodes come from [`System::launch`].
+/// The commands that set up and inspect a cluster. For the commands that start nodes, see [`System::launch`].
 #[derive(Debug, Default)]
 pub struct Commands {
     /// The startup stages. Each stage begins when the nodes of the previous stage are serving.

@@ -1,5 +1,5 @@
-//! The capabilities of the environment in which nodes run, such as ordinary processes or virtual time. Other code
-//! queries these capabilities instead of checking for a specific environment.
+//! Describes what the nodes' environment supports. Nodes run either as ordinary processes or in virtual time. Other
+//! code queries these capabilities instead of checking for a specific environment.
 
 use nemesis::Kind;
 
@@ -10,7 +10,7 @@ use crate::settings::overrides::Overrides;
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct Capabilities {
-    /// The faults that the environment supports, or `None` if it has no restriction.
+    /// The faults that the environment supports, or `None` if it supports all faults.
     pub(super) faults: Option<&'static [Kind]>,
     pub(super) default_rate: Option<f64>,
     pub(super) repeats_exactly: bool,
@@ -52,8 +52,8 @@ impl Capabilities {
         self.repeats_exactly
     }
 
-    /// True if the nodes use a virtual clock, which stands still while they compute and skips ahead while they
-    /// wait. A run then keeps a CPU core busy, and an overloaded host can't cause a timeout.
+    /// True if the nodes use a virtual clock, which stops while they compute and skips ahead while they wait. A run
+    /// then keeps a CPU core busy, and an overloaded host can't cause a timeout.
     pub fn has_own_clock(self) -> bool {
         self.has_own_clock
     }
