@@ -1,7 +1,7 @@
 //! Interns a data type's ops and states as integer IDs.
 //!
-//! A linearizability search only needs to compare ops and states, and to ask the model how an op changes a state.
-//! It can therefore work on IDs alone. This makes comparisons cheap, and lets the search be compiled once instead
+//! A linearizability search only needs to compare ops and states, and to ask the model how an op changes a state. The
+//! search can therefore work on IDs alone. This makes comparisons cheap, and lets the search be compiled once instead
 //! of once per data type.
 //!
 //! Histories tend to repeat the same ops. Ops with equal arguments and equal results form a *class* and share an
@@ -36,7 +36,7 @@ pub(crate) struct Op {
     pub only_looks: bool,
 }
 
-/// The states that one search has reached. The history's initial states have the lowest IDs.
+/// The table of model states that one search has reached. The initial states have the lowest IDs.
 pub(crate) trait States {
     /// Returns the states that an op of this class can lead to from `state`. The list is empty if the op couldn't
     /// have returned its result in that state.
@@ -49,7 +49,8 @@ pub(crate) trait States {
     /// renumbered to its position in the list.
     fn retain(&mut self, states: &[StateId], classes: &[ClassId]);
 
-    /// Saves these states as evidence that outlives the search, replacing any states that were saved earlier.
+    /// Saves these states, so that they can be shown as evidence after the search ends. Replaces any states that were
+    /// saved earlier.
     fn report(&self, states: &[StateId]);
 }
 
@@ -68,7 +69,7 @@ pub(crate) struct Numbering<'a, M: Model> {
     reported: RefCell<Vec<M::State>>,
 }
 
-/// The op, result and time interval that represent a class.
+/// The op and result that all ops in a class share, and the time interval of the first of those ops.
 struct Class<M: Model> {
     op: M::Op,
     ret: Option<RetOf<M>>,
@@ -81,7 +82,7 @@ impl<'a, M: Model> Numbering<'a, M> {
         Rc::new(Numbering { model, initial, classes, reported: RefCell::default() })
     }
 
-    /// Interns the op of a span, and creates a new class for it if necessary.
+    /// Looks up the class of a span's op, and creates the class if it doesn't exist yet.
     pub(crate) fn op(&self, span: &Span<'_, M::Op>) -> Result<Op, Stop> {
         let (op, ret) = (&span.attempt.op, span.ret());
         let mut classes = self.classes.borrow_mut();
@@ -98,7 +99,7 @@ impl<'a, M: Model> Numbering<'a, M> {
         Ok(Op { class, is_open: span.is_open(), only_looks: self.model.only_looks(op, ret) })
     }
 
-    /// The states that the last search reported.
+    /// Takes the states that the last search saved with [`States::report`].
     pub(crate) fn reported(&self) -> Vec<M::State> {
         self.reported.take()
     }
@@ -218,7 +219,7 @@ impl<'m, T> Numbers<'m, T> {
     }
 }
 
-/// The exclusive upper bound on IDs. The search's transition tables give higher values a special meaning.
+/// The exclusive upper bound on IDs. Values from here up are reserved for use in the search's transition tables.
 const ID_LIMIT: u32 = 1 << 31;
 
 fn hash_of(item: &impl Hash) -> u64 {

@@ -1,8 +1,8 @@
 //! Handles the commands and servers that are missing from a build without the `full` feature.
 //!
-//! `cargo harness` builds without that feature, which halves the wait for the first test result. When the user asks
-//! for a missing part, this module runs Cargo to build the full program, and then replaces the current process with
-//! it. An installed binary never builds anything.
+//! `cargo harness` makes such a *partial build*, because doing so halves the wait for the first test result. When the
+//! user asks for a missing command or server, this module builds the full program with Cargo, and then executes it in
+//! place of the current process. An installed binary never builds anything.
 
 use std::env;
 use std::ffi::OsStr;
@@ -32,7 +32,7 @@ pub(crate) const COMMANDS: [(&str, &str); 7] = [
 /// The Cargo configuration with which to build the full program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Build {
-    /// Reuses the libraries that were compiled for the partial build and for the tests.
+    /// A build that saves time by reusing the libraries that were compiled for the partial build and the tests.
     Quick,
     /// The same binary that `cargo install` produces.
     Release,
@@ -41,8 +41,8 @@ enum Build {
 impl Build {
     /// Chooses the build for a command line. The first word is the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
-        // The quick build is too slow for meaningful benchmarks, so `bench` gets the release build. `bench --help`
-        // measures nothing, so the quick build is enough.
+        // The quick build compiles fast but runs too slowly for meaningful benchmarks, so `bench` gets the release
+        // build. `bench --help` measures nothing, so the quick build is enough.
         let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
         let is_benchmark = command(words) == Some("bench") && !is_help;
         if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
@@ -64,8 +64,8 @@ impl Build {
     }
 }
 
-/// Returns the command that this command line runs or requests help for, if that command is missing from this
-/// build.
+/// Returns the name of the requested command if this build lacks it. Asking for help, as in `harness help bench`,
+/// also counts as a request.
 pub(crate) fn command(words: &[String]) -> Option<&str> {
     let mut words = words.iter().skip(1).map(String::as_str).skip_while(|word| *word == "help");
     words.next().filter(|first| COMMANDS.iter().any(|(name, _)| name == first))
@@ -81,8 +81,8 @@ pub(crate) fn server(plan: &Plan) -> Option<&str> {
 
 /// Builds the full program with Cargo, and executes it with the same arguments. Returns only on failure.
 pub(crate) fn build_and_continue(part: &str) -> Refusal {
-    // Only build if Cargo started this program from its own package. Cargo's variables can also be inherited from
-    // another package whose tests run an installed harness, so check the package name too.
+    // Only build if Cargo started this program from its own package. An installed harness also sees Cargo's
+    // environment variables when another package's tests run it, so check the package name too.
     let is_ours = env::var("CARGO_PKG_NAME").is_ok_and(|name| name == env!("CARGO_PKG_NAME"));
     let (Some(cargo), Some(package), true) =
         (env::var_os("CARGO"), env::var_os("CARGO_MANIFEST_DIR"), is_ours)

@@ -1,6 +1,7 @@
 //! `harness crash`: checks that a program's files can survive a power failure at any point.
 //!
-//! The program runs on a disk that records every operation. Crash states are then built by replaying that recording:
+//! The program runs on a disk that records every operation. The recording is then replayed to build *crash states*,
+//! which are the file contents that a power failure could leave behind:
 //!
 //! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to check
 //!    them all, it samples from each group of similar crash points (see `moments`).
@@ -8,8 +9,8 @@
 //! 3. `shrink` reduces one example from each group, so that it loses as little data as possible. `remedy` then finds
 //!    the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
-//! 5. After a failure, `variations` runs the program a few more times to measure the failure rate for
-//!    `harness recheck`.
+//! 5. After a failure, `variations` runs the program a few more times to measure how often it fails.
+//!    `harness recheck` uses this failure rate.
 //!
 //! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
 //! crate doesn't test a second power failure during recovery, or other interleavings of the program's threads.

@@ -1,8 +1,8 @@
 //! The result of a single run, in a form that all engines share.
 //!
 //! Every run produces an [`Outcome`]. A run that is not valid has at least one [`Finding`], which describes a
-//! violation or explains why the verdict is unknown. Findings from different runs are grouped by signature, so a bug
-//! that appears in a hundred runs is reported once.
+//! violation or explains why the verdict is unknown. Findings from different runs are grouped by a short name, their
+//! *signature*, so a bug that appears in a hundred runs is reported once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -67,7 +67,7 @@ pub enum Kind {
     Liveness,
     /// The checks could neither confirm nor rule out a violation, for example because a checker didn't finish.
     Undecided,
-    /// The run tested nothing: all checks passed, but they could not have failed.
+    /// All checks passed, but the run exercised too little to reveal a bug.
     Inconclusive,
 }
 
@@ -128,16 +128,16 @@ pub struct Outcome {
     /// The remaining findings. [`Outcome::set_findings`] fills both fields.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The findings that the user saved earlier, keyed by the directory of each saved finding. If this run hits one
-    /// of them again, the run's seed is recorded here, and the finding is left out of `finding` and
-    /// `other_findings`.
+    /// The previously saved findings that the user listed with `--known`, keyed by directory. If this run hits one of
+    /// them, its seed is recorded here, and the finding is left out of `finding` and `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
     /// The number of client operations.
     pub ops: u64,
     /// The number of faults that were injected.
     pub faults: u64,
-    /// The kinds of fault that were requested. `coverage` also lists kinds that were possible but not requested.
+    /// The kinds of fault that the user asked for. This can be fewer than in `coverage`, which lists every kind that
+    /// was possible.
     pub requested_faults: BTreeSet<String>,
     /// The faults and situations that the run exercised.
     pub coverage: Coverage,
@@ -164,7 +164,7 @@ pub struct Known {
 }
 
 impl Outcome {
-    /// True if the run failed, but all of its findings were already known.
+    /// True if the run failed, but only with findings that the user listed with `--known`.
     pub fn has_only_known_findings(&self) -> bool {
         self.finding.is_none() && self.known.values().any(|known| !known.seeds.is_empty())
     }

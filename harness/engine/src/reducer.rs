@@ -1,13 +1,14 @@
 //! Reduces a failing case to a smaller case that fails in the same way.
 //!
-//! Each engine knows what can be removed from its cases, and proposes smaller candidates. The reducer runs each
-//! candidate, keeps it if it still fails, and stops when the budget is spent. A case is kept only after it has been
-//! seen to fail, so the result is always a real failure. It is not necessarily the smallest one possible.
+//! Each test engine, such as the simulator, knows what can be removed from its cases and proposes smaller candidates.
+//! The reducer runs each candidate, keeps it if it still fails, and stops when the budget is spent. A case is kept
+//! only after it has been seen to fail, so the result is always a real failure. It is not necessarily the smallest
+//! one possible.
 //!
 //! A candidate that still has the bug can pass by chance. Removing something changes later random choices, and runs
-//! of real processes never repeat exactly. A candidate may therefore get several numbered tries, which can run in
-//! parallel. The reducer keeps the failing try with the lowest number, so the result doesn't depend on which thread
-//! finishes first.
+//! of real processes never repeat exactly. The reducer may therefore try a candidate several times, possibly in
+//! parallel. The tries are numbered, and the reducer keeps the lowest-numbered one that fails, so the result doesn't
+//! depend on which thread finishes first.
 
 use std::ops::ControlFlow;
 
@@ -91,7 +92,7 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         self.spent
     }
 
-    /// True if the reduction is over, because the budget is spent, it was interrupted, or the engine returned an
+    /// True if the reduction is over, because the budget ran out, the user interrupted it, or the engine returned an
     /// error.
     pub fn is_done(&self) -> bool {
         self.spent > self.budget || self.error.is_some() || self.engine.is_stopped()
@@ -130,8 +131,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         false
     }
 
-    /// Processes the result of one try. Breaks with true if the case is kept, and with false if the reduction is
-    /// over.
+    /// Processes the result of one try. Returns `Break(true)` if the case still fails and is kept, `Break(false)` if
+    /// the reduction is over, and `Continue` otherwise.
     fn take(&mut self, case: E::Case, run: Result<E::Run, E::Error>) -> ControlFlow<bool> {
         let run = match run {
             Ok(_) if self.is_done() => return ControlFlow::Break(false),

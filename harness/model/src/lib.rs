@@ -1,5 +1,5 @@
-//! A model checker for the protocol cores. It explores every order of events, up to bounds that it prints with the
-//! result.
+//! A model checker for our protocol implementations, such as Raft. It explores every possible order of events within
+//! set bounds, and prints those bounds with the result.
 //!
 //! A test covers the event orders that its author thought of, and the simulator covers a random sample. The model
 //! checker tries *every* order in which messages arrive, timers fire, disk writes finish and nodes crash, with a
@@ -10,10 +10,10 @@
 //!
 //! - `raft_model/mod.rs` is the adapter, which implements `stateright::Model`.
 //! - `raft_model/node.rs` models one node and its disk.
-//! - `search.rs` is the search, and explains why we don't use a search from `stateright`.
+//! - `search.rs` implements the search, and explains why we don't use the one in `stateright`.
 //! - `intern.rs` keeps states small.
-//! - `raft_model/stale_messages.rs` drops messages that no node reacts to, which reduces the number of states. It
-//!   later verifies that no node would have reacted to them in a later state either.
+//! - `raft_model/stale_messages.rs` reduces the number of states by dropping messages that no node reacts to. It then
+//!   verifies that those messages would have been ignored in every later state too.
 //!
 //! The model doesn't cover behavior beyond the bounds, crashes in the middle of a step, or the layers above the core
 //! (sessions, replies and the on-disk log). Only the lease profiles model the passage of time. See

@@ -4,7 +4,7 @@
 //! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
 //! ```
 //!
-//! [`parse()`] rejects a file that could not work in any run, and reports the line number of the problem. This
+//! [`parse()`] reports the errors that can be detected without running the system, each with its line number. This
 //! crate doesn't know which clients and networks exist, so the caller lists them in a [`ParseContext`]. Besides the
 //! system file, the crate only reads the templates that the file names, and any files needed to resolve its URLs.
 //!

@@ -1,5 +1,5 @@
-//! A simulated disk for any program, which can lose power, return errors, fill up and hang. The caller starts the
-//! program and chooses the faults.
+//! A simulated disk that can lose power, return errors, fill up and hang. It works with any program. The caller
+//! starts the program and chooses the faults.
 //!
 //! Killing a process never exposes a missing `fsync`, because the kernel keeps the written data. This crate instead
 //! mounts a FUSE file system on the program's data directory, and tracks which data has been synced. This needs no
@@ -12,8 +12,8 @@
 //!                      ◀─ mappings ◀─── stores into mapped files, read from its memory
 //! ```
 //!
-//! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. Then run your own executable
-//! again as [`HELPER`], with [`Disk::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. To start a program on the disk, run
+//! your own executable again as [`HELPER`], and pass it [`Disk::helper_arguments`].
 //!
 //! Start reading at [`model`], which decides what survives a power failure and does no I/O. All `unsafe` code is in
 //! `sys`.

@@ -7,7 +7,8 @@
 //! Any node can propose a change at any time, and proposals may be delayed or duplicated. Each proposal therefore
 //! identifies the state that it was based on, and is ignored if that state has changed. These rules apply:
 //!
-//! * **C1** A change must match the shard's current epoch, and come from a process that is still registered.
+//! * **C1** A change must be based on the shard's current *epoch* (version), and come from a process that is still
+//!   registered.
 //! * **C2** The new members must include the primary. A change may only remove members if at least `min_in_sync`
 //!   remain. Without this rule, a shard could be left with one member, and a single restart would lose its data.
 //! * **C3** The new primary must already be a member. Only the current primary can add a member, because only the
@@ -83,10 +84,10 @@ pub struct Map {
     pub forgotten: BTreeSet<NodeId>,
     /// The target placement of the shards.
     pub placement: Placement,
-    /// The state of async mode.
+    /// The state of async mode, in which a primary acknowledges writes without waiting for its replicas.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. Snapshots encode it in their format version instead of in a field, so that an older
-    /// release without the hash ring rejects the snapshot of a cluster that uses the ring.
+    /// The placement algorithm. It isn't serialized as a field. Instead, a cluster that uses the hash ring writes
+    /// snapshots with a different format version, so that older releases without ring support reject them.
     #[serde(skip)]
     strategy: Strategy,
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
@@ -226,7 +227,7 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Records a node's requested async mode setting. Requests have no effect once shards have been assigned.
+    /// Records whether a node wants asynchronous replication. This has no effect once shards have been assigned.
     WantAsync {
         /// The node.
         node: NodeId,
@@ -234,8 +235,8 @@ pub enum Proposal {
         /// replicas.
         window: Option<Duration>,
     },
-    /// In async mode, reports the last record that a new primary had received when it took over. Any later writes
-    /// by the old primary are lost.
+    /// In async mode, reports the last replication record that a new primary had received when it took over. Any
+    /// later writes by the old primary are lost.
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
@@ -298,7 +299,7 @@ impl Map {
         self.last_rebalance
     }
 
-    /// The process that is registered for a node.
+    /// Returns the incarnation of the process that is registered for a node.
     pub fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.nodes.get(&node).map(|known| known.incarnation)
     }
@@ -327,7 +328,7 @@ impl Map {
         self.nodes.keys().copied().filter(|node| !self.leaving.contains(node))
     }
 
-    /// Returns a node that has been removed from the Raft cluster, but isn't marked as leaving in this map yet.
+    /// Finds a node that has been removed from the Raft cluster, but isn't marked as leaving in this map yet.
     pub fn removed_before(&self, members: &Membership) -> Option<NodeId> {
         self.staying().find(|node| members.removed(*node))
     }
@@ -579,7 +580,8 @@ impl Map {
             }
             _ => false,
         };
-        // Check the rules that are listed in the module documentation.
+        // Check the rules from the module documentation. C5 has no check of its own: it is the `is_forced` exception
+        // to C2.
         let c1 = *epoch == shard.epoch;
         let c2 = members.contains(primary)
             && (members.len() >= self.min_in_sync
@@ -613,7 +615,8 @@ impl Map {
     }
 }
 
-/// Assigns the initial homes round-robin. The nodes take turns as primary, and the next nodes are the replicas.
+/// Assigns the initial homes round-robin. The nodes take turns as primary, and the nodes that follow a primary in the
+/// list are its replicas.
 fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
     let of =
         |shard: usize| nodes.iter().copied().cycle().skip(shard % nodes.len().max(1)).take(copies).collect();
@@ -622,7 +625,7 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 
 impl Shard {
     /// Removes a member whose process has exited. Returns true if that member had the last copy, in which case the
-    /// data is lost and the restarted node keeps the shard, now empty.
+    /// data is lost, and the node stays on as the only member of the empty shard.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {

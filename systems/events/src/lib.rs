@@ -1,5 +1,5 @@
-//! The replicated state machine of an event store, which keeps streams of events in one total order. It does no
-//! I/O.
+//! The replicated state machine for an event store. It keeps the events from all streams in one total order, and does
+//! no I/O.
 //!
 //! Clients append events to streams. An append can specify the state that it expects the stream to be in. If two
 //! clients act on the same state, only one of their appends succeeds (optimistic concurrency control). Each event
@@ -10,9 +10,9 @@
 //! append is applied, and a rejected append consumes no positions. Each append is a single log entry, which makes
 //! it atomic. Reads use a [`Cursor`] on a [`View`], an immutable snapshot of the store.
 //!
-//! Recent events are kept in memory. When they reach the [limits](Limits), they are written to an event
-//! [file](mod@file), which is identical on every node. Streams of [`links`] list the events of each category and
-//! event type. A [`group`] distributes events among competing consumers.
+//! Recent events are kept in memory. Once they reach a [size limit](Limits), they are written to an event
+//! [file](mod@file), which is identical on every node. Each stream category and each event type has an index stream,
+//! which holds [`links`] to the matching events. A [`group`] distributes events among competing consumers.
 //!
 //! This crate's API is not stable yet.
 #![forbid(unsafe_code)]

@@ -30,8 +30,8 @@
 //! the [`Runner`] applies new events to all of them. [`past`] serves queries about earlier states, and [`verify`]
 //! checks the stored data.
 //!
-//! A projection can also *emit* events to its own output stream, each exactly once. To write a projection in Rust,
-//! see [`Projection`].
+//! A projection can also *emit* events to its own output stream. Each event is emitted exactly once. To write a
+//! projection in Rust, see [`Projection`].
 //!
 //! Use [`Runner::with_most_memory`] to limit how much memory a projection's state uses.
 //!

@@ -1,7 +1,7 @@
 //! The `raft-node` server, a replicated key-value store with the etcd v3 API.
 //!
-//! Consensus, the store, the log and networking are in the [`raft`], [`kv`], [`replica`] and [`node`] crates. This
-//! crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and services ([`api`]).
+//! Other crates provide consensus ([`raft`]), the store ([`kv`]), the log ([`replica`]) and networking ([`node`]).
+//! This crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and services ([`api`]).
 //! `etcdctl` and other etcd clients work unmodified, and the harness tests this server and etcd with the same
 //! adapter.
 //!
@@ -10,8 +10,8 @@
 //! that authentication isn't enabled. Any other method returns an `Unimplemented` error that includes the method's
 //! name.
 //!
-//! [`recover`] works offline, on the data directory of a stopped node. `commands` implements the `cluster` and
-//! `status` subcommands.
+//! [`recover`] works offline, and creates a new single-node cluster from the data directory of a stopped node.
+//! `commands` implements the `cluster` and `status` subcommands.
 //!
 //! Each port can use TLS with client certificates (`tls`). Users and roles aren't supported.
 #![forbid(unsafe_code)]

@@ -1,9 +1,9 @@
 //! Leader election (§5.2, §5.4.1), with pre-vote and check-quorum.
 //!
-//! Two rules make elections safe. First, a node votes once per term, so a term has at most one leader. Second, a
-//! node only votes for a candidate whose log is at least as up to date as its own, so a leader has all committed
-//! entries. A vote is persisted before it is sent, so that a restart can't undo it. A candidate votes for itself,
-//! so its vote requests wait for the disk too.
+//! Two rules make elections safe. First, a node votes once per term, so a term has at most one leader. Second, a node
+//! only votes for a candidate whose log is at least as up to date as its own, so a leader has all committed entries.
+//! A vote is persisted before it is sent, so that a restart can't undo it. Likewise, a candidate persists its vote
+//! for itself before it requests votes from other nodes.
 //!
 //! Three more rules keep other nodes from disrupting a working leader:
 //! - *Pre-vote* (dissertation §9.6): before it increments its term, a node asks its peers whether it would win.
@@ -51,9 +51,9 @@ impl Raft {
 
     /// True if this node is a voter, or was a voter until a membership change that may still be uncommitted.
     ///
-    /// For example, the leader of a two-node cluster appends its own removal and restarts before sending it. The
-    /// other node has a shorter log and can't win an election, so the removed node must become leader again to
-    /// commit the change (dissertation §4.2.2).
+    /// For example, the leader of a two-node cluster appends an entry that removes itself, and restarts before
+    /// replicating that entry. The other node has a shorter log and can't win an election, so the removed node must
+    /// become leader again to commit the change (dissertation §4.2.2).
     fn may_run_for_election(&self) -> bool {
         let own = self.config.id;
         // Check the membership just before the latest change, not the membership at the commit index. After a

@@ -9,9 +9,9 @@
 //!   every decision needs a majority of both the old and the new voters. Once the joint membership is committed,
 //!   the leader appends the final membership (dissertation §4.3).
 //! - **Make one change at a time.** A leader rejects a change while another change is uncommitted, and until it has
-//!   committed an entry in its own term. Without the second condition, two successive leaders could each change one
-//!   voter of the same membership, and end up with disjoint majorities. The original dissertation missed this
-//!   condition.
+//!   committed an entry in its own term. Without the second condition, two successive leaders could start from the
+//!   same membership, each add or remove one voter, and end up with disjoint majorities. The original dissertation
+//!   missed this condition.
 //!
 //! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty log
 //! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
@@ -115,8 +115,7 @@ pub enum Unfit {
 }
 
 impl Membership {
-    /// Creates the initial membership of a cluster with these voters. The members start without application data
-    /// (contexts).
+    /// Creates the initial membership of a cluster with these voters. The members have no application data yet.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let voters = Voters::new(voters);
         let last = voters.iter().last().unwrap_or_default();
@@ -318,7 +317,8 @@ impl Membership {
     }
 }
 
-/// Formats the voters as `n1 n2 n3`. Learners and old voters follow, as in `n2 n4 learning n5 from n1 n2`.
+/// Formats the voters as `n1 n2 n3`. Any learners follow the word `learning`, and the old voters of a joint
+/// membership follow `from`, as in `n2 n4 learning n5 from n1 n2`.
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list = |nodes: &mut dyn Iterator<Item = NodeId>| {

@@ -1,4 +1,4 @@
-//! The layout of `--help` and `-h`, and the aliases of flags.
+//! Lays out the text of `--help` and `-h`, and defines flag aliases.
 //!
 //! Commands use consistent flag names. For example, `--seed` means the same thing everywhere. The tables in this
 //! module can therefore identify a flag by its name alone. `--help` lists all flags under headings. For the larger
@@ -73,11 +73,11 @@ const SPELLINGS: &[&[&str]] = &[
     &["nodes", "node-count"],
 ];
 
-/// The aliases that appear in the help text. They are our own names for Maelstrom's flags, and terms that our
-/// output uses.
+/// The aliases that the help text lists. All others work but are hidden. An alias is listed if it is our own name for
+/// a Maelstrom flag, or a term that appears in our output.
 const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
 
-/// The commands that accept the value of `--system` without the flag, as in `harness run postgres`.
+/// The commands that also accept the system as a positional argument, as in `harness run postgres`.
 pub(crate) const COMMANDS_WITH_SYSTEM: [&str; 3] = ["run", "search", "sim"];
 
 /// Applies the tables above to the top-level command and all of its subcommands.
@@ -137,8 +137,7 @@ fn with_headings(mut command: Command) -> Command {
 
 fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     let flag = arg.get_long()?;
-    // In `crash`, these flags set the user's check command and the program's time limit, so their usual headings
-    // don't fit.
+    // These two flags mean something different in `harness crash`, so their usual headings don't apply.
     if command == "crash" && has_flag("check time-limit", flag) {
         return None;
     }
@@ -151,13 +150,13 @@ fn heading_of(command: &str, arg: &Arg) -> Option<&'static str> {
     HEADINGS.iter().find(|(_, flags)| has_flag(flags, flag)).map(|(heading, _)| *heading)
 }
 
-/// Adds the aliases of every flag of a command.
+/// Adds aliases to all of a command's flags.
 pub(super) fn with_all_spellings(command: Command) -> Command {
     let taken: Vec<String> = command.get_arguments().filter_map(Arg::get_long).map(str::to_owned).collect();
     command.mut_args(|arg| with_spellings(arg, &taken))
 }
 
-/// Adds the aliases of one flag, except for names that are already `taken` by a flag of the same command.
+/// Adds aliases to one flag. Skips the names in `taken`, which the command already uses for its flags.
 fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
     let spellings = SPELLINGS.iter().find(|all| arg.get_long().is_some_and(|flag| all.contains(&flag)));
     for other in spellings.copied().unwrap_or_default() {

@@ -44,7 +44,7 @@ const COMPARED_FILES: [&str; 2] = ["history.jsonl", "nodes.log"];
 const SHELL_VARIABLES: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 
-/// The run that the machine and the traced process should execute.
+/// The description of a run, which is sent to the tracer and then to the traced process.
 #[derive(Clone, Serialize, Deserialize)]
 struct Request {
     machine: Machine,
@@ -54,8 +54,8 @@ struct Request {
 /// The result of a run. The error explains why the run could not finish under the tracer.
 type Ended = Result<Finished, String>;
 
-/// Executes a run in virtual time. The run is executed a second time, to verify that it is reproducible, if
-/// `--check` was given or if the run found a bug and the job has `repeats_failures` set.
+/// Executes a run in virtual time. To verify that the run is reproducible, executes it a second time in two cases:
+/// when `--check` was given, and when the run found a bug and the job has `repeats_failures` set.
 pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
     reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
@@ -105,8 +105,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     Ok(finished)
 }
 
-/// Rejects paths under [`FILES`]. The tracer process replaces that directory with a private directory, so the run
-/// couldn't reach the user's files there.
+/// Rejects paths under [`FILES`]. The tracer replaces that directory with a private one, which hides any files that
+/// the user has there.
 fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
@@ -123,7 +123,7 @@ fn broken(why: impl std::fmt::Display) -> Failure {
     Failure::new(format_args!("virtual time: {why}"), false)
 }
 
-/// Executes the request in a new machine process, and waits for the result.
+/// Starts a new tracer process to execute the request, and waits for the result.
 fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
@@ -131,8 +131,8 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     for (name, _) in env::vars_os().filter(|(name, _)| is_shell_variable(&name.to_string_lossy())) {
         command.env_remove(name);
     }
-    // The machine process (the tracer) exits when its standard input closes. Give it its own process group, so that
-    // Ctrl-C reaches only this process. The loop below then stops the machine by closing the pipe.
+    // The tracer exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches only
+    // this process. The loop below then stops the tracer by closing the pipe.
     command
         .stdin(Stdio::piped())
         .stdout(output.try_clone().map_err(broken)?)
@@ -174,7 +174,8 @@ fn checksum(folder: &Path) -> io::Result<u32> {
 /// `Ok` if the second run was identical to the first. The error describes the first difference.
 type Repetition = Result<(), String>;
 
-/// Runs the request again, and compares the files with those in `folder`. The second run is kept only if it differs.
+/// Runs the request again, and compares the files with those in `folder`. The second run's files are kept only if
+/// they differ.
 fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
@@ -280,7 +281,8 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
 }
 
-/// Reads the request from standard input. Also returns the raw line, so that the machine can forward it.
+/// Reads the request from standard input. Also returns the raw line, so that the tracer can pass it on to the traced
+/// process.
 fn read_request() -> Result<(Request, String), Failure> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(broken)?;

@@ -4,13 +4,13 @@
 //! A search has four steps:
 //!
 //! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
-//! 2. A [`Mix`] generates a case from each seed, with faults that [fit](pace) those times.
+//! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](pace) of its faults to those measurements.
 //! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
-//! 4. Each finding that isn't already [known] is [reduced](reduce) and gets a [bug report](bug_report). Running
-//!    [variations] of its case measures how often it fails.
+//! 4. Each finding is [reduced](reduce) and gets a [bug report](bug_report), unless the user has listed it with
+//!    [`--known`](known). The search then runs [variations] of the case to measure how often it fails.
 //!
-//! Real processes are not deterministic. Unless the search uses virtual time, a seed repeats the case but not its
-//! timing.
+//! Real processes are not deterministic. Unless the search uses virtual time, the same seed produces the same case,
+//! but the timing differs from run to run.
 
 mod admission;
 mod bug_report;
@@ -71,7 +71,7 @@ use crate::run::{Failure, Job};
 
 /// The number of seeds when `--seeds` is not given. It is large enough that the time budget always runs out first.
 const DEFAULT_SEED_COUNT: u64 = 1_000_000_000;
-/// The minimum number of valid runs for a valid verdict. Fewer runs say too little about a system.
+/// The number of runs that must pass before the search can report a valid verdict. Fewer runs aren't enough evidence.
 const MIN_VALID_RUNS: u64 = 5;
 /// The default number of concurrent runs per core. A run spends most of its time waiting, so several can share a
 /// core.
@@ -79,7 +79,7 @@ const RUNS_PER_CORE: usize = 4;
 /// The search aborts after this many errors if no run has produced a result, because the system or a flag must be
 /// wrong.
 const MAX_EARLY_ERRORS: u64 = 3;
-/// The maximum number of runs per finding that the reducer tries to reproduce.
+/// The maximum number of failed runs that the reducer tries as a starting point for one finding.
 const MAX_REDUCED_RUNS: usize = 3;
 /// The maximum number of inconclusive runs whose directories are kept. A few are enough to see why they tested
 /// nothing.
@@ -99,7 +99,7 @@ struct Search<'a> {
     /// The value of `--keep`.
     keep: KeepArg,
     unsupported: UnsupportedWorkloads,
-    /// The case of each run that has a finding or an error.
+    /// The cases of the runs that didn't pass, keyed by seed.
     cases: Mutex<BTreeMap<u64, Case>>,
     inconclusive_runs: AtomicU64,
     /// Set to true to stop the runs in progress.
@@ -122,7 +122,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let launcher = Launcher::new(case.take_password(password));
     let known = KnownFindings::read(&args.known)?;
     let mut mix = Mix::new(case.clone())?;
-    // A run that stops at a known violation would never reach a new one.
+    // With `--known`, keep running after a violation. It may be one that the user has already listed, and stopping
+    // there would hide any new ones.
     mix.stops_at_violation = known.is_empty();
     use_threads(args.threads, mix.settings())?;
 
@@ -145,11 +146,12 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     mix.first_seed = seeds.start;
     let calibration = if series.unfinished().is_empty() { None } else { calibrate(&mix, &launcher, budget)? };
     if calibration::is_needed(&mix) {
-        // If the measurement has failed, assume a fast system. The long faults still cover a slow one.
+        // If calibration failed, assume that the system is fast. Some runs get a long fault anyway, so a slow system
+        // is still tested.
         mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
     }
 
-    // Search, and then reduce what was found.
+    // Run the search, and then reduce its findings.
     let fails_fast = flags.fail_fast && !series.is_part();
     let search = Search {
         mix: &mix,
@@ -174,7 +176,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     }
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
-    // An error must not hide the findings that came before it. Report only the error if there are none.
+    // An error must not hide earlier findings, so skip the summary only if there are no findings.
     let summary = series.summary_saved_in(&directory);
     let error = match ended {
         Err(error) if summary.totals().failures.is_empty() => {
@@ -192,7 +194,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     Ok(error.map_or(exit, |error| error.tell().worse(exit)))
 }
 
-/// Measures the speed of the system if that is needed, and tells the user about it.
+/// Measures the system's speed if the search needs it, and prints the result.
 fn calibrate(mix: &Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, Refusal> {
     if !calibration::is_needed(mix) {
         return Ok(None);
@@ -214,7 +216,7 @@ fn calibrate(mix: &Mix, launcher: &Launcher, budget: Duration) -> Result<Option<
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
 fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal> {
-    // Runs on an external cluster would disturb each other.
+    // Concurrent runs would interfere with each other on an external cluster, because they would share its nodes.
     let count =
         if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(settings)) };
     threads::use_threads(Some(count))
@@ -232,8 +234,8 @@ fn rule_for(mix: &Mix) -> Rule {
     rule.min_valid_runs = MIN_VALID_RUNS;
     rule.requires_failover = mix.expects_failover();
     if !mix.listed_faults().is_empty() {
-        // Require every listed fault to take effect, even in a short search. The default threshold is too high,
-        // because few searches of real processes reach that many runs.
+        // Every fault listed in `--nemesis` must take effect at least once. By default, this is only enforced after
+        // more runs than most searches of real processes reach, so enforce it from the first run.
         rule.enough_runs = 1;
     }
     rule
@@ -296,7 +298,8 @@ impl Search<'_> {
         }
     }
 
-    /// Runs the case of a seed, and repeats the run if its result says nothing about the system.
+    /// Runs the case for a seed. Retries if the system doesn't support the workload, or if the run timed out while
+    /// the machine was overloaded.
     fn run_case(&self, seed: u64, folder: &Path, ticket: Ticket<'_>) -> Result<(Case, Ended), Refusal> {
         let must_stop = || self.must_stop();
         let run = |case: &Case| {
@@ -325,7 +328,8 @@ impl Search<'_> {
         Ok((case, overload::settle(response.ended, rerun)))
     }
 
-    /// Returns the case that a seed ran. The case of a run from before a resumed part is generated again.
+    /// Returns the case that was run for a seed. If it isn't in memory, for example because the search was resumed
+    /// after that run, generates it again from the seed.
     fn case_of(&self, seed: u64) -> Result<Case, Refusal> {
         let case = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed).cloned();
         case.map_or_else(|| self.mix.case(seed), Ok)
@@ -355,8 +359,8 @@ impl Search<'_> {
         self.ignored.iter().any(|pattern| finding.matches(pattern))
     }
 
-    /// Reduces one run of each finding, and adds the results to `reductions`. A part doesn't save an interrupted
-    /// reduction, so that it starts again when the part resumes.
+    /// Reduces one failed run for each finding, and adds the results to `reductions`. With `--part`, an interrupted
+    /// reduction isn't saved, so it starts over when the search is resumed.
     fn reduce_findings(
         &self,
         series: &mut Series,
@@ -364,8 +368,8 @@ impl Search<'_> {
         reductions: &mut Reductions,
     ) -> Result<(), Refusal> {
         let groups = series.totals().failures.clone();
-        // Crashes and outages come first, in case the user stops the search. They are bugs in any system, while a
-        // violation may be a documented weakness.
+        // Reduce crashes and outages first, in case the user stops the search early. They are bugs in any system,
+        // while a consistency violation may be a documented weakness.
         let is_violation = |kind| matches!(kind, Some(Kind::History | Kind::Invariant));
         let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| is_violation(group.smallest.kind));
         for (number, (signature, group)) in numbered {
@@ -427,7 +431,8 @@ impl Engine for Search<'_> {
             self.cases.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, case);
         }
 
-        // Filter out known and ignored findings, and then decide whether the run's files are worth keeping.
+        // Filter out the findings that match `--known` or `--ignore`, and then decide whether the run's files are
+        // worth keeping.
         let mut is_kept = self.keep == KeepArg::Always;
         let mut kinds = BTreeSet::new();
         match &mut ended {
@@ -469,7 +474,8 @@ impl Engine for Search<'_> {
                     "the run was interrupted",
                 )]);
             }
-            // A generated case that is rejected tests nothing. Any other error might hide a violation.
+            // If the generated settings were rejected, the run tested nothing, so it is inconclusive. Any other error
+            // might hide a violation, so it counts as undecided.
             Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
                 if *is_users || *is_rejected_setting =>
             {

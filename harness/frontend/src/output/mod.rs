@@ -1,4 +1,4 @@
-//! The output of commands: results, progress, HTML reports and report files for CI.
+//! Prints a command's progress and results, and writes its HTML reports and CI report files.
 
 pub(crate) mod board;
 pub mod formats;

@@ -1,11 +1,12 @@
 //! Runs an [`Engine`] on a range of seeds, and combines the results into one verdict. This is called a *series*.
 //!
-//! `--part` splits a series across processes or machines. Each [`Part`] computes its seeds from its own number, so
-//! parts never need to communicate. A part saves its totals as it goes, and can resume after being killed.
+//! `--part` splits a series across processes or machines. Each [`Part`] works out which seeds to run from its part
+//! number, so parts never need to communicate. A part saves its totals as it goes, and can resume after being killed.
 //! `harness merge` then combines the parts.
 //!
-//! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. Whole
-//! series, parts and `harness merge` all compute their verdicts with the same code, so they can't disagree.
+//! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. The same
+//! code computes the verdict for an unsplit series, a single part and `harness merge`, so their verdicts are
+//! consistent.
 
 mod doubts;
 mod finding;
@@ -63,8 +64,8 @@ pub trait Engine: Sync {
     /// ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Reduces the run that serves as a finding's example. Saves the reduced run in `out`, and updates `example`.
-    /// This is only called for runs that haven't been saved to a directory yet.
+    /// Reduces `example`, the failed run that was chosen to illustrate a finding. Saves the reduced run in `out`, and
+    /// updates `example` to match. This is only called for runs that haven't been saved to a directory yet.
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
@@ -108,7 +109,8 @@ impl Series {
         self.record.repeat = Some(command);
     }
 
-    /// True if `--part` was given. A part continues after a failure, and finishes with [`Series::conclude_part`].
+    /// True if `--part` was given. A part keeps going after a run fails, and must be finished by calling
+    /// [`Series::conclude_part`].
     pub fn is_part(&self) -> bool {
         self.part_folder.is_some()
     }
@@ -123,7 +125,7 @@ impl Series {
         self.record.unfinished()
     }
 
-    /// Returns the remaining time [budget](Definition::within). The engine must end the series when it runs out.
+    /// Returns the remaining time [budget](Definition::within). The engine must end the series when no time is left.
     pub fn time_left(&self) -> Option<Duration> {
         self.record.time_left()
     }
@@ -146,7 +148,8 @@ impl Series {
         format!("part {}: seeds {:?}{earlier}\n", self.record.part, self.record.seeds())
     }
 
-    /// Runs the remaining seeds. `take` receives each run in seed order, and can break to end the series.
+    /// Runs the remaining seeds. `take` is called with each result in seed order, and can return `Break` to end the
+    /// series.
     pub fn run<E: Engine>(
         &mut self,
         engine: &E,
@@ -238,8 +241,8 @@ impl Series {
         self.save()
     }
 
-    /// Each group of similar runs keeps one run as its example. This applies `change` to the example with this
-    /// seed, if there is one. Call it after saving or reducing the run.
+    /// Applies `change` to the run with this seed, if that run was chosen as the example for a finding. Call this
+    /// after saving or reducing the run.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -297,8 +300,8 @@ impl Series {
         summary
     }
 
-    /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own directory. A
-    /// whole series saves them in a new directory under `OUT/series`.
+    /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own directory. An
+    /// unsplit series saves them in a new directory under `OUT/series`.
     pub fn saved_summary(&self) -> Summary {
         let folder = if self.is_part() {
             Folder::open(&self.out)
@@ -312,7 +315,8 @@ impl Series {
         summary
     }
 
-    /// Returns the summary, and saves its HTML report and JSON in a directory that belongs to this series alone.
+    /// Returns the summary, and saves it as an HTML report and as JSON in the given directory. No other series may
+    /// use that directory.
     pub fn summary_saved_in(&self, folder: &Folder) -> Summary {
         let mut summary = self.summary();
         summary.save(Ok(folder.clone()));

@@ -1,4 +1,4 @@
-//! The last example of the course: our Raft core as a Maelstrom node for the `lin-kv` workload.
+//! Runs our Raft core as a Maelstrom node for the `lin-kv` workload. This is the last example in the course.
 //!
 //! The core does no I/O, and this file is all the code that is needed to run it. Each line on standard input and each
 //! expired timer becomes an [`Input`]. The core returns an [`Output`], which lists the messages to send, the timers
@@ -28,7 +28,7 @@ const ELECTION_MS: u64 = 300;
 struct Node {
     raft: Raft,
     config: Config,
-    /// The names of all nodes. The core numbers them from 1.
+    /// The names of all nodes. The first name belongs to Raft node ID 1, the second to ID 2, and so on.
     names: Vec<String>,
     started: Instant,
     timers: BTreeMap<Timer, Instant>,

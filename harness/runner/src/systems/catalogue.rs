@@ -1,7 +1,8 @@
 //! The catalog of third-party and example systems, such as etcd and Redis.
 //!
-//! Each entry is an ordinary system file with its scripts, embedded in the binary. Entries use no special features,
-//! so a user can unpack one and adapt it. The servers themselves must be installed separately.
+//! Each entry is an ordinary system file with its scripts, embedded in the binary. Entries only use features that are
+//! available to any system file, so a user can unpack one and adapt it. The servers themselves must be installed
+//! separately.
 //!
 //! To add a system, create a directory in `harness/runner/catalogue`, and add a line to `ENTRIES`.
 
@@ -31,7 +32,7 @@ macro_rules! entry {
     };
 }
 
-/// Embeds files of the Python package. Each path starts with the package's directory, `distributed_harness/`.
+/// Embeds files from the Python package. Each path starts with the package's directory, `distributed_harness/`.
 macro_rules! python_files {
     ($($file:literal),+) => {
         &[$((
@@ -103,7 +104,7 @@ impl Entry {
         self.files.iter().map(|(name, _)| *name).chain(package)
     }
 
-    /// Returns the name, default value and description of each option of the system.
+    /// Returns the name, default value and description of each of the system's options.
     pub fn options(&'static self) -> Vec<(String, String, String)> {
         let options = self.description().options.into_iter();
         options.map(|(name, option)| (name, option.default, option.about)).collect()

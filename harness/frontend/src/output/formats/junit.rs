@@ -18,7 +18,7 @@ pub(super) const FORMAT: Format = Format {
 
 const HEADER: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=";
 
-/// True if a file that starts with this text was written by the harness, in this release or an earlier one.
+/// Checks the start of a file, and returns true if it is a `JUnit` report written by this or an earlier release.
 fn is_ours(beginning: &str) -> bool {
     let is_old_format = beginning.starts_with("<?xml ") && beginning.contains("<testsuite name=\"bugs-");
     is_old_format || beginning.starts_with(HEADER) && beginning.contains("\">\n  <testcase classname=")

@@ -86,7 +86,7 @@ pub fn flags() -> impl Iterator<Item = &'static str> {
     FORMATS.iter().map(|format| format.flag)
 }
 
-/// True if a file that starts with this text is one of our reports, and so is safe to replace.
+/// Checks the start of a file, and returns true if it is a report that the harness wrote and may overwrite.
 pub(crate) fn is_ours(beginning: &str) -> bool {
     FORMATS.iter().any(|format| matches!(format.writing, Writing::Replace(is_ours) if is_ours(beginning)))
 }
@@ -103,7 +103,7 @@ impl Reports {
         self.files.push((format, path));
     }
 
-    /// Checks that the files can be written, before a long run starts.
+    /// Checks that the files are writable, so that a bad path is reported before a long run starts.
     pub fn check(&self) -> Result<(), Refusal> {
         for (format, path) in &self.files {
             match format.writing {

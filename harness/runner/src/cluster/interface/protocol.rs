@@ -1,7 +1,8 @@
 //! The interface between the runner and a client protocol, such as etcd's API or SQL.
 //!
-//! Each system names the [`Protocol`] that it speaks, so one implementation serves every system with that protocol. A
-//! protocol provides a [`Client`], which executes operations, and a [`Probe`], which queries the state of a node.
+//! Each system declares which [`Protocol`] it speaks, so systems that speak the same protocol share one
+//! implementation. A protocol provides a [`Client`], which executes operations, and a [`Probe`], which queries the
+//! state of a node.
 //!
 //! A client sends each operation exactly once. It records `fail` only if the operation definitely didn't happen, and
 //! `info` if it can't tell. A hidden retry or a wrong `fail` could make a correct system look broken.
@@ -47,8 +48,8 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the supported workloads, starting with the default. This list can only contain workloads that have a
-    /// [`Name`](workload::Name). To support other workloads, override [`serves`](Protocol::serves).
+    /// Returns the supported workloads, starting with the default. Only the workloads in the [`Name`](workload::Name)
+    /// enum can be listed here. To support any other workload, override [`serves`](Protocol::serves).
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
     }
@@ -182,7 +183,7 @@ pub enum NoAgreement {
     Unreadable(NodeId, String),
 }
 
-/// A client that executes the operations of one process on one node, over its own connection.
+/// A client that sends the operations of one logical process to one node. Each client has its own connection.
 pub trait Client: Send {
     /// Sends the operation once, without retrying, and records the outcome in `pending`.
     ///
@@ -191,17 +192,17 @@ pub trait Client: Send {
     /// protocol.
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
 
-    /// Pauses the client until its next operation. This includes background work, such as renewing a lease.
+    /// Pauses the client until its next operation. Its background work, such as renewing a lease, is paused too.
     fn stand_still(&mut self) {}
 }
 
 /// The reason why a client could not record an outcome for an operation.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The node's response contains data that no client wrote. This is a violation.
+    /// The node returned data that no client wrote, which counts as a bug in the system under test.
     #[error(transparent)]
     InvalidResponse(#[from] InvalidResponse),
-    /// The user's client program violated the client protocol. This says nothing about the node.
+    /// The user's client program violated the client protocol. The node is not at fault.
     #[error("{0}")]
     Program(String),
 }
@@ -256,7 +257,8 @@ pub trait PendingOp: Send {
     /// complete.
     fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
 
-    /// Handles a reply like [`replied`](PendingOp::replied), but can return any kind of [`Call`].
+    /// Handles a reply like [`replied`](PendingOp::replied), except that the next step can be any kind of [`Call`],
+    /// not just a [`Request`].
     fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
         Ok(self.replied(reply)?.map(Call::from))
     }

@@ -76,8 +76,8 @@ pub(crate) trait Place: Send + Sync {
         Duration::ZERO
     }
 
-    /// True if the nodes' addresses still refer to the same machines after the run has ended. `harness heal` undoes
-    /// leftover faults by running commands with those addresses, which is only safe if this is true.
+    /// True if the nodes' addresses still refer to the same machines after the run has ended. Only then can
+    /// `harness heal` safely use those addresses to undo leftover faults.
     fn addresses_outlive_run(&self) -> bool {
         true
     }
@@ -125,8 +125,8 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// Describes a feature that a node needed and this environment lacks, if any. The node may have misbehaved only
-    /// because of the missing feature, so its behavior isn't reported as a finding.
+    /// If a node needed a feature that this environment lacks, describes that feature. Any misbehavior by the node
+    /// could then be the environment's fault, so it isn't reported as a finding.
     fn obstacle(&self) -> Option<String> {
         None
     }
