@@ -1,8 +1,8 @@
 //! Reads and writes histories. A history records the clients' requests and responses, and the faults injected
 //! during a run.
 //!
-//! Every verdict is based on a history, so people must be able to read it without special tools. The format has one
-//! JSON object per line:
+//! Every verdict is based on a history, so histories must be readable without special tools. The format has one JSON
+//! object per line:
 //!
 //! ```text
 //! {"index":0,"time":1023045,"process":2,"type":"invoke","f":"write","key":"x","value":3,"node":"n2"}
@@ -17,8 +17,8 @@
 //! enforce the same well-formedness rules (see [`Breach`]). [`History`] pairs each invocation with its completion,
 //! and is the input to the checkers.
 //!
-//! Workloads define their ops by implementing [`Operation`]. This crate provides three implementations:
-//! [`MutexOp`], [`Txn`], and [`Plain`], which accepts any op.
+//! Workloads define their ops by implementing [`Operation`]. This crate provides three implementations: [`MutexOp`]
+//! for locks, [`Txn`] for transactions, and [`Plain`] for arbitrary ops.
 //!
 //! This crate also reads histories from other tools. [`Format`] selects the file format, and [`Reading`] controls
 //! how ambiguous lines are interpreted. See [`Untimed`] for transaction histories without timestamps.

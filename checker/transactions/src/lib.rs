@@ -10,14 +10,15 @@
 //! transactions that explains every read. A search either finds such an order or proves that none exists.
 //!
 //! `check` uses the modules in this order:
-//! - `greedy` tries to build a witness for lists without searching. It works on the compact representation in
-//!   `packed`.
+//! - `greedy` tries to build a witness for a list-append history without searching. It uses the compact history
+//!   representation from `packed`.
 //! - `inferred`, `lists`, `registers` and `time` infer dependencies, and find reads that no write explains.
 //! - `graph` and `cycles` find dependency cycles.
 //! - `search` looks for a witness if the earlier steps reached no verdict, and `uncommitted` checks the weakest
-//!   level. `decide` chooses which searches to run.
+//!   isolation level. `decide` chooses which searches to run.
 //! - `replay` verifies a witness, and `explain` describes an anomaly in a sentence.
-//! - `durability` finds commits that are missing at the end of the history, regardless of the level.
+//! - `durability` finds committed writes that are missing at the end of the history. This check applies to every
+//!   isolation level.
 //!
 //! The `checker` crate checks linearizability, and the `history` crate reads history files.
 #![forbid(unsafe_code)]

@@ -1,8 +1,8 @@
 //! Turns a case into the plan for a run.
 //!
-//! A case holds only the flags that were chosen or generated. This module fills in the rest, first from the system's
-//! defaults and then from the harness's own. It also validates the combination, so that a mistake such as an
-//! unsupported fault is reported before any node starts.
+//! A case holds only the flags that the user chose or the harness generated. This module fills in the rest, first
+//! from the system's defaults and then from the harness's defaults. It also validates the resulting flags, so that a
+//! mistake such as an unsupported fault is reported before any node starts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub(crate) struct Settings {
     pub(crate) workload: Choice,
     pub(crate) overrides: Overrides,
     pub(crate) layout: Layout,
-    /// The capabilities of the place where the nodes run.
+    /// The capabilities of the environment that the nodes run in, such as which faults it supports.
     pub(crate) place: Capabilities,
     /// The faults that `--nemesis all` skips because the cluster has too few nodes for them.
     pub(crate) left_out: Kinds,
@@ -67,7 +67,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
         return Err(Refusal::wrong("--failover-timeout needs several nodes, and a way to find the leader"));
     }
 
-    // Fill in the system's defaults. Flags that the case sets take precedence.
+    // Fill in the system's defaults. Flags set in the case take precedence.
     let default_flags = apply_defaults(&mut args, &layout)?;
     args.common.usual_nodes = u16::try_from(layout.client_nodes().len()).ok();
     if let Some(clients) = system.usual_clients() {
@@ -97,8 +97,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
     let time_limit = time_limit(&args, &faults, rhythm, &*system, &layout, &overrides)?;
 
-    // A default flag of the system applies only if the workload accepts it. Flags from the case are always passed on,
-    // so that an unsupported flag is reported.
+    // Drop any of the system's default flags that the workload doesn't accept. Keep all flags from the case, so that
+    // the user gets an error for an unsupported flag.
     let entry = common.registered_workload()?;
     let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
     let flags = default_flags
@@ -112,8 +112,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     // Anything that is still unset gets the harness's own default.
     let default = Plan::default();
     let plan = Plan {
-        // This field and the next two hold only built-in workloads and faults, for systems and clients to read. The
-        // complete values are in `overrides`.
+        // The types of `workload`, `nemesis` and `schedule` can only represent built-in workloads and faults, so any
+        // other workload falls back to the default here. Systems and clients read these fields, but the workload and
+        // faults that actually run are in `overrides`.
         workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
         schedule: schedule.map(AnySchedule::built_in),
@@ -142,8 +143,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    // Every command reaches this point before it writes a file or starts a node, so it is still safe to restart in
-    // the full build.
+    // If the plan needs a server that this build omits, build the full program and rerun the command with it. This
+    // is safe because no command has written a file or started a node yet.
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
@@ -198,8 +199,8 @@ fn time_limit(
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// Converts flags into [`Overrides`]. Also returns the `--bin` path without a role, which is the program for the
-/// nodes that clients connect to.
+/// Converts flags into [`Overrides`]. If a `--bin` flag names no role, its path is returned separately. That program
+/// runs on the nodes that clients connect to.
 fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
@@ -233,12 +234,13 @@ fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     Ok((bin, overrides))
 }
 
-/// Applies the system's defaults to the flags that the case doesn't set. Workload flags are returned instead, because
-/// they apply only if the workload accepts them.
+/// Fills in unset flags from the system's defaults. Defaults for workload flags are returned instead of applied,
+/// because the caller must first check that the workload accepts them.
 fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Refusal> {
     let mut workload_flags = Vec::new();
     for (name, value) in layout.defaults() {
-        // The system's guarantees are checked in addition to those in `--expect`, so the flag doesn't replace them.
+        // An explicit flag overrides the default. The exception is `--expect`, which adds to the guarantees that the
+        // system declares.
         if name != "expect" && args.has(name) {
             continue;
         }
@@ -286,7 +288,8 @@ fn faults(
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
 
-    // `all` selects only the system's usual faults that work where the nodes run. Other faults must be named.
+    // `all` selects the system's default faults, minus any that the nodes' environment doesn't support. The user
+    // must request other faults by name.
     let is_all = text.split(',').any(|name| name.trim() == "all");
     let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
     if is_all {
@@ -314,8 +317,8 @@ fn faults(
         }
         return Ok((faults, left_out));
     }
-    // Bit flips are exempt. Their minimum exists for the simulator, where the damaged node stays down and the others
-    // must form a majority.
+    // Don't enforce the minimum for bit flips. It only matters in the simulator, where the corrupted node stays down
+    // and the remaining nodes must form a majority.
     match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
     {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),

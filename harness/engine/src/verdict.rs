@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub enum Verdict {
     /// No violation was found, and the test was thorough enough that it could have found one.
     Valid,
-    /// No violation was found, but the evidence is too weak to call the system correct.
+    /// No violation was found, but the test was inconclusive.
     Unknown,
     /// A violation was found. Further results can't change this verdict.
     Invalid,

@@ -1,12 +1,14 @@
-//! The command-line code that all engines share: common flags, running a series of seeds, and output.
+//! Command-line code shared by all test engines. It defines the common flags, runs a series of seeds and prints the
+//! results.
 //!
 //! This crate doesn't depend on any particular engine. Verdicts, findings and the rule that combines them are in the
 //! `engine` crate.
 //!
-//! - [`series`] runs an engine on many seeds, optionally split into parts, and summarizes the results.
+//! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across processes or
+//!   machines.
 //! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] provides the common
 //!   layout of HTML reports.
-//! - [`recheck`] decides whether a saved finding is fixed.
+//! - [`recheck`] decides whether a failure saved by an earlier run has been fixed.
 //! - [`past_runs`] finds the runs in an output directory.
 //! - [`TerminalSummary`] is the summary that a command prints last.
 //! - [`render`] prints other results, [`Board`] shows progress, and [`exit`] defines errors and exit codes.

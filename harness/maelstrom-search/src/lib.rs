@@ -1,9 +1,10 @@
-//! Runs Maelstrom node programs in virtual time, and reduces failing runs. Flags and reports are in `maelstrom`.
+//! Runs Maelstrom node programs in virtual time, and reduces failing runs. The `maelstrom` crate provides the
+//! command line and the reports.
 //!
 //! Reducing a failure works best if runs are repeatable. In `maelstrom-core`, a run depends only on its seed and on
 //! the nodes' output. Under `virtual-time`, a node's output depends only on a seed and on its input. The `place`
-//! module connects those two crates, so a [`Case`] fully determines its [`Run`]. [`shrink`] can therefore find out
-//! which operations and faults a failure needs.
+//! module combines these two crates, so a [`Case`] fully determines its [`Run`]. [`shrink`] can therefore rerun a
+//! case to find out which operations and faults are needed to reproduce a failure.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

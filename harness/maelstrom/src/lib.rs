@@ -1,12 +1,12 @@
-//! `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written for Maelstrom. The
-//! phases of a run and its checks are in the `maelstrom-core` crate, which does no I/O.
+//! Implements `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written for
+//! Maelstrom. The logic that drives and checks a run is in the `maelstrom-core` crate, which does no I/O.
 //!
 //! - `args` parses Maelstrom's command line. `challenges` defines the Gossip Glomers challenges.
-//! - `test` runs the node `program` in real time, connected through `pipes`. `live` shows progress and writes the
-//!   node logs.
-//! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the steps of the
-//!   course.
-//! - `finding` explains a violation. `report` writes the summary and the files of a run, and `serve` shows them in a
+//! - `test` runs the nodes in real time, using the `program` and `pipes` modules. `live` shows progress and writes
+//!   the node logs.
+//! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the exercises in
+//!   the course, where learners write their own node.
+//! - `finding` explains a violation. `report` writes a run's summary and output files, and `serve` shows them in a
 //!   browser.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]

@@ -1,7 +1,7 @@
 //! Looks up the three components of a run by name: a workload, a client, and a network environment for the nodes.
 //!
 //! The components are independent of each other. `harness list`, `--help`, system files and the error messages for
-//! unknown names all use these lists, so a new entry appears everywhere.
+//! unknown names all get their names from this registry, so a new entry only has to be added once.
 //!
 //! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered in
 //! [`workload::registry`], and environments in `cluster/places`.
@@ -42,7 +42,7 @@ pub(crate) fn http_client(service: HttpService, primary: NodeId, options: Option
 }
 
 /// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom operations,
-/// in which case the program supports only those.
+/// in which case the program is assumed to support no other operations.
 pub(crate) fn program_client(
     launch: LaunchClient,
     programs: Programs,

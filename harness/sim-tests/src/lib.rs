@@ -1,4 +1,4 @@
-//! The integration tests of `sim` and `model`. The library is empty.
+//! This package holds the integration tests for `sim` and `model`. Its library is empty.
 //!
 //! Cargo compiles a package's tests with that package's optimization settings. `sim` and `model` are optimized even
 //! in test builds, so their tests live in this unoptimized package, where they compile several times faster.

@@ -10,14 +10,14 @@
 //! * [`mod@run`] executes one run. It drives clients and faults, heals the faults, and checks progress and
 //!   correctness.
 //! * `cluster` simulates nodes, links, [disks](disk) and clocks, along with their faults and membership changes.
-//! * `clients` turns operations into calls, and interprets the replies.
+//! * `clients` turns workload operations into requests to the nodes, and interprets the replies.
 //! * `checks` verifies invariants after every step, and determines the outcome and coverage of a run.
 //! * [`mod@sweep`] runs many seeds, and `shrink` reduces a failure.
 //! * [`bug_search`] verifies that the simulator finds known bugs.
 //!
 //! # Limits
-//! The simulator doesn't test real disks and sockets, the event loop of `node`, threads or running out of memory. It
-//! can only find bugs that are triggered by behavior that it simulates.
+//! The simulator can only find bugs in behavior that it models. It doesn't cover real disks, sockets, threads, the
+//! `node` crate's event loop or out-of-memory conditions.
 #![forbid(unsafe_code)]
 
 pub mod bug_search;

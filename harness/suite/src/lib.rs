@@ -1,11 +1,11 @@
-//! `harness suite`: tests the testing tools by checking that they find known bugs.
+//! Implements `harness suite`, which checks that the testing tools can find known bugs.
 //!
-//! `bugs-raft` searches for each switchable bug in `raft`, using the model checker, the simulator or real processes.
-//! As a control, it also runs a longer search with no bug enabled, which must find nothing. The results can be saved
-//! as a table that shows which method finds which bug.
+//! `bugs-raft` enables each of the deliberate bugs in `raft` in turn, and searches for it using the model checker,
+//! the simulator or real processes. As a control, it also runs a longer search with no bug enabled, which must find
+//! nothing. The results can be saved as a table that shows which method finds which bug.
 //!
-//! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. They cover watches and leases, the
-//! event store and the cache, respectively.
+//! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. `bugs-kv` covers watches and leases,
+//! and the other two cover the event store and the cache.
 #![forbid(unsafe_code)]
 
 mod model_checker;

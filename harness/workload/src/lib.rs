@@ -4,10 +4,10 @@
 //! history. It does no I/O and has no clock, so the runner and the simulator can share the same workloads. The
 //! [`registry`] finds a workload by name.
 //!
-//! Generators are composed from smaller generators. Most start with [`per_key`], which invokes the operations of a
-//! [`Subject`] on a rotating set of [`Keys`]. [`FinalReads`] reads everything at the end of a run. Combinators wrap
-//! other generators: [`stagger`] sets the rate, [`until`] sets the end time, and [`mix`], [`phases`] and [`reserve`]
-//! combine several generators. Each combinator documents its guarantee.
+//! Generators are composed from smaller generators. Most are built on [`per_key`], which takes operations from a
+//! [`Subject`] and spreads them over a rotating set of [`Keys`]. [`FinalReads`] reads the data back at the end of a
+//! run. Combinators wrap other generators: [`stagger`] sets the rate, [`until`] sets the end time, and [`mix`],
+//! [`phases`] and [`reserve`] combine several generators. See each combinator for what it guarantees.
 //!
 //! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner and the
 //! simulator translate into their own messages.

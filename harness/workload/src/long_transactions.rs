@@ -1,4 +1,5 @@
-//! Transactions that stay open while many others commit, for [`ListAppend`](crate::ListAppend) on SQL databases.
+//! Generates transactions that stay open while many others commit. [`ListAppend`](crate::ListAppend) uses them to
+//! test SQL databases.
 //!
 //! A serializable database must notice when two concurrent transactions each miss the other's write. To do so, it
 //! remembers what a committed transaction has read for as long as any overlapping transaction is open. Memory is
@@ -28,7 +29,8 @@ pub(crate) const MARK: i64 = 64;
 /// The delay between the start of the long transaction and the start of the short transaction on the same keys.
 const SHORT_TXN_DELAY: std::ops::Range<Duration> = Duration::from_millis(2)..Duration::from_millis(20);
 
-/// The number of long transactions that use a pair of keys before the pair is retired.
+/// The number of long transactions that use a pair of keys before the pair is retired. Each pair picks a random
+/// count from this range.
 const USES_PER_PAIR: std::ops::RangeInclusive<u32> = 1..=32;
 
 /// Returns the number of other transactions that should commit while `txn` is open. The result is 0 for an ordinary
@@ -59,7 +61,7 @@ pub(crate) struct LongTransactions {
 #[derive(Clone, Debug)]
 struct Pair {
     keys: [Key; 2],
-    /// The number of long transactions that remain before this pair is retired.
+    /// The number of long transactions that can still use this pair before it is retired.
     uses: u32,
     /// The process whose long transaction is currently using this pair.
     open: Option<Process>,
@@ -70,8 +72,8 @@ struct Pair {
 impl LongTransactions {
     /// Returns the steps of the next transaction for this process, or `None` if no transaction is due.
     ///
-    /// At most `max_open` long transactions are open at a time. `value` generates the value to append, and must
-    /// return a multiple of [`MARK`] exactly when its argument is true.
+    /// At most `max_open` long transactions are open at a time. The `value` callback generates the value to append.
+    /// Its argument is true for a long transaction, and it must return a multiple of [`MARK`] in that case only.
     pub(crate) fn next(
         &mut self,
         (now, process): (u64, Process),

@@ -5,7 +5,7 @@
 //! ([`types`], [`Server`], [`Client`]) and manages the proxies. `nemesis_net::proxy` forwards the traffic.
 //!
 //! Only run the server on a trusted network, because any client can open a port that forwards to any address. The
-//! server limits its memory use, so that one faulty test can't crash a server that other tests share.
+//! server limits its memory use, so that one faulty test can't crash it while other tests are using it.
 #![forbid(unsafe_code)]
 
 pub mod client;

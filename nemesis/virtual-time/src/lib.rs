@@ -1,8 +1,10 @@
-//! Runs an unmodified program in virtual time, reproducibly from a seed. This works with any network protocol.
+//! Runs an unmodified program in virtual time, so that a run can be reproduced from its seed. The program can use
+//! any network protocol.
 //!
-//! A program uses system calls to read the time, get random bytes and wait. A seccomp filter intercepts those
-//! calls, and a tracer emulates them. Clocks return the virtual time, random bytes come from the seed, and a thread
-//! that would block is left stopped. Only one thread runs at a time, and the seed determines which.
+//! A program uses system calls to read the time, get random bytes and wait. A seccomp filter intercepts those calls,
+//! and a tracer emulates them. Clocks return the virtual time, random bytes come from the seed, and a thread that
+//! makes a blocking call is suspended by the tracer. Only one thread runs at a time, and the seed determines the
+//! order.
 //!
 //! When all threads are blocked, [`Process::run`] returns. The caller then advances the time to
 //! [`Process::next_wakeup`] or to the next input. Waiting therefore takes no real time, and the same inputs at the
@@ -13,13 +15,13 @@
 //!
 //! In a [`Cluster`], the processes run on several hosts, and their TCP connections go through a [`Network`].
 //!
-//! Start reading at `scheduler`, which decides which thread runs, keeps the virtual time and does no I/O. `tracer`
-//! traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
+//! Start reading at `scheduler`. It picks the next thread to run and keeps the virtual time, without doing any I/O.
+//! `tracer` traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
 //!
 //! Only x86-64 is supported. Threads only switch at system calls, so races in the code that runs between system
 //! calls are never explored. The `rdrand` instruction and the contents of files, including `/proc`, aren't
-//! virtualized. File timestamps are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the calls that are
-//! known to expose real time or randomness.
+//! virtualized. File timestamps are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the system calls
+//! that are known to leak real time or real randomness into the program.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 

@@ -1,14 +1,15 @@
-//! Skews the wall clock of programs that read the time without a shared libc, such as Go programs and static
-//! binaries. The caller decides when to skew the clock, and by how much.
+//! Skews the wall clock of programs that don't read the time through a dynamically linked libc, such as Go programs
+//! and static binaries. The caller decides when to skew the clock, and by how much.
 //!
 //! `LD_PRELOAD` has no effect on such programs. However, they look up the clock functions in the vDSO, a small
 //! library that the kernel maps into every process. A tracer stops the process at `exec`, before its first
-//! instruction, and redirects those symbols to stubs. Each stub calls the kernel's function, adds an offset and
-//! increments a counter. The offset and the counter are in a shared memory-mapped file, so a new offset takes
-//! effect immediately and survives a restart.
+//! instruction, and redirects those symbols to stubs. Each stub calls the kernel's function, adds an offset to the
+//! result, and counts the call. The offset and the counter are in a shared memory-mapped file, so a new offset takes
+//! effect immediately and still applies after the program restarts.
 //!
-//! To use this crate, call [`helper`] at the start of `main` and open a [`Clock`]. Then run your own executable
-//! again as [`HELPER`], with [`Clock::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Clock`]. Then launch the target program
+//! through a second instance of your own executable, which you start as [`HELPER`] with the arguments from
+//! [`Clock::helper_arguments`].
 //!
 //! Start reading at `tracer`, which traces the processes. `tracer::patch` injects the code in `stubs.s` into a
 //! process. All `unsafe` code is in `sys`.

@@ -1,8 +1,8 @@
 //! Serves reads and subscriptions.
 //!
 //! A read can cover more events than fit in memory, so both reads and subscriptions fetch one page at a time. The
-//! next page is prefetched while the current page is sent. A slow client therefore holds at most two pages in
-//! memory.
+//! next page is prefetched while the current page is sent. The server therefore keeps at most two pages in memory
+//! for each read, however slow the client is.
 //!
 //! A subscription is a read that doesn't stop at the last event. Instead, it waits for a notification and continues
 //! from its cursor. The notification is cleared *before* each page is read, so an event that arrives during the
@@ -61,7 +61,7 @@ pub(crate) struct Reader {
     figures: Figures,
 }
 
-/// A job that reads one page from a view.
+/// A job that reads one page of events from a snapshot of the store.
 #[derive(Clone)]
 struct PageJob {
     cursor: Cursor,
@@ -81,7 +81,8 @@ impl Job for PageJob {
     }
 }
 
-/// A job that opens a cursor for a read. It also finds the source's last position or revision.
+/// A job that opens a cursor for a read. It also finds the position or revision of the last event in the stream
+/// being read.
 #[derive(Clone)]
 struct Open {
     request: Request,
@@ -164,7 +165,8 @@ impl ReadOptions {
             }
             _ => (None, u64::MAX),
         };
-        // Only send the last revision to clients that have declared support for that message.
+        // The stream's last revision is sent as an extra message, so only send it to clients that declare support
+        // for it.
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
         let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
         let mut request = Request::new(source, begin);
@@ -217,7 +219,7 @@ impl Reader {
         self.handle.clock().now().wall
     }
 
-    /// The event files.
+    /// Returns the handle for reading event files.
     pub(crate) fn shelf(&self) -> &Shelf {
         &self.shelf
     }
@@ -235,7 +237,7 @@ impl Reader {
         }
     }
 
-    /// Reads the page at a cursor.
+    /// Reads one page of events, starting at the cursor.
     async fn page(self, cursor: Cursor) -> Result<Read, Error> {
         let view = self.view(false).await?;
         // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it has
@@ -261,8 +263,7 @@ impl Reader {
     /// store is restored from a backup that is older than the checkpoint. If the subscription were accepted, the
     /// subscriber would miss all new events up to that checkpoint.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
-        // The checkpoint may only seem to be past the end because this node is lagging, so check again with an
-        // up-to-date view.
+        // On a lagging node, a valid checkpoint can appear to be past the end. Check again with an up-to-date view.
         let view = self.view(true).await?;
         let last = self.last_place(&view, source.clone()).await?;
         if last >= Some(checkpoint) {
@@ -390,8 +391,8 @@ struct Follower {
     is_of_all: bool,
     /// The number of events between checkpoints, or `u64::MAX` if checkpoints are disabled.
     interval: u64,
-    /// The position just after the last checkpoint, or the start of the subscription. The client knows that it has
-    /// all matching events before this position.
+    /// The position just after the last checkpoint, or the starting position if no checkpoint has been sent. The
+    /// client knows that it has all matching events before this position.
     known: u64,
     has_caught_up: bool,
     _counted: Subscription,
@@ -502,7 +503,8 @@ impl Follower {
         let timestamp = Some(timestamp(now));
         let last = cursor.done().unwrap_or(0);
         let place = read_resp::Position { commit_position: last, prepare_position: last };
-        // Send a checkpoint after a full interval or on catching up, but only if the cursor has advanced.
+        // Send a checkpoint after scanning `interval` events, or when the subscription first catches up. Skip it if
+        // the cursor hasn't moved since the previous checkpoint.
         let scanned = next.saturating_sub(self.known);
         let is_due = self.interval != u64::MAX && scanned > 0 && (catches_up || scanned >= self.interval);
         if is_due {

@@ -49,7 +49,7 @@ impl Default for Store {
 
 /// The result of looking up a write's event IDs among the recent events.
 enum Known {
-    /// The write is treated as new.
+    /// The write isn't recognized as a retry.
     New,
     /// The write has already been applied, and its last event is at this location.
     Done(Place),
@@ -95,8 +95,8 @@ impl Store {
         }
     }
 
-    /// Returns the limits at which an event file counts as full, as set by a command or a snapshot. Returns `None`
-    /// if no limits have been replicated yet, in which case each node uses its own.
+    /// Returns the replicated limits that determine when an event file is full. Returns `None` if no command or
+    /// snapshot has set them yet, in which case each node uses its local limits.
     pub fn limits(&self) -> Option<Limits> {
         self.view.limits()
     }
@@ -121,13 +121,13 @@ impl Store {
         self.view.files.len()
     }
 
-    /// The stream of the event at a position, if the event is in memory.
+    /// Returns the name of the stream that contains the event at `position`, if that event is in memory.
     pub fn stream_at(&self, position: u64) -> Option<Bytes> {
         self.view.event(position).map(|event| event.stream)
     }
 
-    /// Applies an append atomically. If `renews_deleted` is true, an event that was appended before its stream was
-    /// deleted can be appended again, and isn't treated as a retry.
+    /// Applies an append atomically. If `renews_deleted` is true, retry detection ignores events from before the
+    /// stream was deleted, so a client can append those events again.
     pub(crate) fn append(
         &mut self,
         entry: &Entry,
@@ -146,7 +146,7 @@ impl Store {
         if let Some(reply) = self.done_before(&writes, renews_deleted)? {
             return Ok(reply);
         }
-        // The last event of an append is flagged as such, so count down the remaining events.
+        // Count down the remaining events, because the last event of the append must be marked with `is_last`.
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
@@ -177,8 +177,8 @@ impl Store {
     /// Applies an atomic append to multiple streams.
     fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
         let streams = append.streams();
-        // Check for a retry first. The original attempt has changed the streams, so a retry could fail its own
-        // conditions.
+        // Check for a retry first. The original attempt has changed the streams, so the append's conditions may no
+        // longer hold.
         if let Some(reply) = self.retried(&append, &streams)? {
             return Ok(reply);
         }
@@ -272,8 +272,8 @@ impl Store {
         });
         let ids = write.events.iter().map(|event| event.id);
         match places.last() {
-            // A write can contain the same ID twice. The lookup above then finds only the later event, so also
-            // compare the whole sequence of IDs.
+            // If a write contains the same ID twice, the lookup above finds only the later event, and `is_run` is
+            // false even for a real retry. Fall back to comparing the whole sequence of IDs.
             Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
             _ => Known::Partly,
         }

@@ -17,12 +17,12 @@
 //! acknowledged. A follower whose log ends before that commit index must therefore have lost entries. This holds
 //! even if the heartbeat was delayed, because an older heartbeat has a lower commit index.
 //!
-//! The loss is usually detected in time. A restarted node waits one minimum election timeout before it votes, and a
-//! healthy leader sends several heartbeats during that wait. If no heartbeat arrives by then, the node may vote
-//! with an incomplete log.
+//! The loss is usually detected before the node can vote. A restarted node waits one minimum election timeout before
+//! it votes, and a healthy leader sends several heartbeats during that wait. If no heartbeat arrives by then, the
+//! node may vote with an incomplete log.
 //!
 //! Heartbeats don't detect these cases:
-//! - The lost entries are uncommitted. The loss only shows once they are committed.
+//! - The lost entries are uncommitted. The loss isn't detected until they are committed.
 //! - The log has a different entry at the index of a lost entry. The node may then apply the wrong entry. It only
 //!   halts when an append reveals the conflict.
 //! - The entries were acknowledged to an earlier leader, so the current leader doesn't know that the node had them.
@@ -66,7 +66,7 @@ impl Raft {
         }
         let Some(suffix) = self.skip_compacted(from, suffix, out) else { return };
         let after = suffix.after();
-        // The new entries only fit if both logs have the same preceding entry (§5.3).
+        // Only accept the new entries if both logs agree on the entry that precedes them (§5.3).
         if !self.rules().logs_match(self.log.term_at(after.index), after.term) {
             // Every leader has all committed entries, so a mismatch at a committed index means that data was lost.
             if after.index <= self.commit {
@@ -118,8 +118,8 @@ impl Raft {
     }
 
     /// True if a correct leader of this term could have sent these entries. No entry may come from a later term, or
-    /// have an earlier timestamp than its predecessor. Such entries would break the ordering of this log, and of
-    /// the next leader's log.
+    /// have an earlier timestamp than its predecessor. Accepting such entries would put terms or timestamps out of
+    /// order in this log, and in the next leader's log.
     fn is_possible(&self, suffix: &Suffix) -> bool {
         let before = self.log.stamp_at(suffix.after().index).unwrap_or(Wall(0));
         let first = suffix.entries().first();

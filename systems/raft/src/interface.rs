@@ -42,7 +42,8 @@ pub struct Persist {
     pub suffix: Option<Suffix>,
 }
 
-/// A timer that the caller runs for the core. Starting a running timer resets its deadline.
+/// A timer that the caller runs for the core. If the timer is already running, starting it again resets its
+/// deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The election timeout. When it fires, a follower or candidate starts an election, and a leader checks that a
@@ -68,12 +69,12 @@ pub enum Input {
     Persisted(PersistId),
     /// Proposals from this node's clients. The leader writes and replicates them as a batch.
     Propose(Vec<Proposal>),
-    /// Reads from this node's clients, which must observe everything committed so far. A single heartbeat round
-    /// confirms all of them.
+    /// Read requests from this node's clients. Each read must observe everything committed so far. The leader
+    /// confirms its leadership for the whole batch with a single heartbeat round.
     Read(Vec<RequestId>),
     /// A request to transfer leadership (dissertation §3.10).
     Transfer {
-        /// The request ID, which identifies this request in the result.
+        /// The ID that the caller uses to match the result to this request.
         id: RequestId,
         /// The new leader, or `None` to pick the voter with the longest log.
         to: Option<NodeId>,
@@ -84,7 +85,7 @@ pub enum Input {
     Fetched(Checkpoint),
 }
 
-/// A snapshot that the leader offers.
+/// A snapshot that the leader has offered to this node for download.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Offer {
     /// The node that has the snapshot.
@@ -208,15 +209,17 @@ pub enum Unchanged {
     /// The learner's log is too far behind to make it a voter.
     #[error("{0} has not caught up with the leader")]
     Behind(NodeId),
-    /// Too few of the new voters have responded recently, so the cluster couldn't commit anything after the change.
+    /// Too few voters in the proposed membership have responded recently, so the cluster couldn't commit anything
+    /// after the change.
     #[error("{heard} of the voters were heard of, and {needed} would have to decide")]
     NoQuorum {
-        /// The number of new voters that have responded, counting this node if it is a voter.
+        /// The number of voters in the proposed membership that have responded, including this node if it is one of
+        /// them.
         heard: u16,
         /// The size of the quorum.
         needed: u16,
     },
-    /// The change was conditional on a membership that is no longer current.
+    /// The change required a specific membership, but the membership has since changed.
     #[error("the membership has changed meanwhile")]
     Outdated,
 }
@@ -283,7 +286,7 @@ pub enum Diverged {
 pub enum Role {
     /// Replicates the leader's log, or waits for a leader to be elected.
     Follower,
-    /// Asks its peers whether it would win an election before starting it (dissertation §9.6).
+    /// Before starting an election, asks its peers whether they would vote for it (dissertation §9.6).
     PreCandidate,
     /// Requests votes to become leader.
     Candidate,

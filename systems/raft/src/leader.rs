@@ -5,9 +5,9 @@
 //! that it writes in parallel with its followers (dissertation §10.2.1). It therefore only counts itself toward the
 //! quorum once its own write is durable. See `Raft::durable`.
 //!
-//! The leader only counts replicas of entries from its own term (§5.4.2). As Figure 8 shows, an older entry can be
-//! stored on a majority and still be overwritten. Older entries are committed indirectly, along with a later entry
-//! from the current term.
+//! A quorum is only enough to commit an entry from the leader's current term (§5.4.2). As Figure 8 shows, an older
+//! entry can be stored on a majority and still be overwritten. Older entries are committed indirectly, along with a
+//! later entry from the current term.
 //!
 //! Flow control for each follower is in `progress.rs`, and reads are in `read.rs`.
 
@@ -111,7 +111,7 @@ impl Raft {
         for Proposal { request, wanted } in proposals {
             let is_change = matches!(wanted, Wanted::Change(_));
             if is_change && self.log.changes_members_for(request.id) {
-                // This is a duplicate of a change that is already in the log.
+                // Skip this duplicate request, because its membership change is already in the log.
                 continue;
             }
             let payload = if has_change && is_change {
@@ -206,7 +206,7 @@ impl Raft {
         appended
     }
 
-    /// Sends every follower the entries that fit into its window.
+    /// Sends each follower as many entries as its send window allows.
     fn send_appends(&mut self, out: &mut Output) {
         for follower in self.followers() {
             self.send_append(follower, out);
@@ -283,7 +283,8 @@ impl Raft {
         progress.matched(upto, base);
         self.advance_commit(out);
         self.send_append(from, out);
-        // A leadership transfer or a removal may have been waiting for this follower to catch up.
+        // A leadership transfer or the follower's removal from the cluster may have been waiting for the follower to
+        // catch up.
         self.send_timeout_now_if_ready(from, out);
         self.notify_removed(from, out);
     }

@@ -8,7 +8,7 @@
 //! The same inputs always produce the same outputs, so the same code runs in a server, in the simulator and in the
 //! model checker.
 //!
-//! Reading order:
+//! Read the files in this order:
 //!
 //! | File | About |
 //! |---|---|
@@ -23,9 +23,9 @@
 //! | [`snapshot`], [`checkpoint`] | log compaction (§7) |
 //! | `transfer.rs` | leadership transfer (dissertation §3.10) |
 //!
-//! [`invariants`] checks the safety properties of Figure 3, and [`bug`] enables known bugs that violate them.
-//! References such as `§5.2` are to the extended version of the Raft paper. "Dissertation" refers to Diego Ongaro's
-//! PhD dissertation.
+//! [`invariants`] checks the safety properties of Figure 3, and [`bug`] can switch on deliberate bugs that violate
+//! them. References such as `§5.2` are to the extended version of the Raft paper. "Dissertation" refers to Diego
+//! Ongaro's PhD dissertation.
 #![forbid(unsafe_code)]
 
 pub mod bug;

@@ -4,9 +4,8 @@
 //! file is durable. The file is on the same disk as the log. It is written one chunk at a time, so that a log write
 //! never waits for more than one chunk.
 //!
-//! Attachments must be written faster than new data arrives, or they would pile up in memory. Each chunk is
-//! therefore at least twice as large as the entries that were applied since the previous chunk, and at least 64
-//! KiB.
+//! Attachments must be written faster than new data arrives, or they would pile up in memory. Each chunk therefore
+//! holds at least twice as many bytes as were applied since the previous chunk, with a minimum of 64 KiB.
 //!
 //! A snapshot waits for pending attachments, so that it doesn't have to include their data. [`Rule`](crate::Rule)
 //! limits that wait.
@@ -31,8 +30,8 @@ pub(crate) struct Storing {
     content: Option<Content>,
     /// The number of bytes applied since the previous chunk.
     pub(crate) executed: u64,
-    /// The index at which to retry after a failed write. The replica retries sooner if it applies enough bytes to
-    /// trigger a snapshot.
+    /// After a failed write, the replica retries once it has applied this log index. It retries sooner if it applies
+    /// enough bytes to trigger a snapshot.
     not_before: Index,
 }
 
@@ -87,8 +86,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.wal.sync_attachment(Source::Taken);
         } else {
             self.storing.content = None;
-            // This call can only reject an attachment that was fetched from a peer. This attachment was created
-            // locally, so ignore the result.
+            // Ignore the result. This call only fails for attachments fetched from a peer, and this attachment was
+            // created locally.
             let _ = self.wal.finish_attachment(Source::Taken, None);
             if self.config.bugs.has(Bug::SnapshotBeforeFiles)
                 && let Some(whole) = self.wal.whole_attachment(Source::Taken)

@@ -23,7 +23,7 @@ use crate::interface::{CallId, Failed, Outcome, Unknown};
 #[derive(Debug)]
 pub(crate) struct Waiting<Q> {
     writes: BTreeMap<RequestId, Write>,
-    /// Writes in this node's own log, by index.
+    /// The pending writes that this node appended to its log as leader, keyed by log index.
     placed: BTreeMap<Index, (EntryId, RequestId)>,
     reads: BTreeMap<RequestId, Read<Q>>,
     /// Pending leadership transfers. They need no deadline here, because the Raft core times them out.
@@ -63,7 +63,7 @@ struct Read<Q> {
     at: Option<Index>,
 }
 
-/// The outcomes to return to the replica's caller.
+/// The outcomes of completed calls, which the replica returns to its caller.
 type Replies<R> = Vec<(CallId, Outcome<R>)>;
 
 impl<Q> Waiting<Q> {
@@ -206,8 +206,8 @@ impl<Q> Waiting<Q> {
         ready
     }
 
-    /// Handles a change or loss of the leader. Writes that were already proposed get an unknown outcome, and reads
-    /// that have no read index yet fail.
+    /// Called when the leader changes or is no longer known. Writes that were already proposed get an unknown
+    /// outcome. Reads fail if they haven't received a read index yet.
     pub(crate) fn leader_changed<R: Clone>(&mut self, replies: &mut Replies<R>) {
         let in_doubt_ids: Vec<RequestId> =
             self.writes.iter().filter(|(_, write)| write.place != Place::Unsent).map(|(id, _)| *id).collect();

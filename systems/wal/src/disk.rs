@@ -1,8 +1,9 @@
 //! The disk interface that the write-ahead log uses.
 //!
-//! Reads are synchronous, but changes are queued. A disk can block for seconds, and a node that waited for it would
-//! stop sending heartbeats. Each change therefore returns a [`Ticket`], and its result is reported later. The
-//! implementation decides how to deliver results, for example through a callback or a simulator's event queue.
+//! Reads are synchronous, but changes such as writes, syncs and renames are queued. A disk can block for seconds,
+//! and a node that waited for it would stop sending heartbeats. Each change therefore returns a [`Ticket`], and its
+//! result is reported later. The implementation decides how to deliver results, for example through a callback or a
+//! simulator's event queue.
 //!
 //! This crate has three implementations:
 //! - [`FolderDisk`](crate::FolderDisk) uses a real directory.
@@ -116,13 +117,13 @@ pub trait Disk {
         self.request(Change::Remove(path.to_owned()))
     }
 
-    /// Makes creations, removals and renames of files durable.
+    /// Syncs the directory, so that earlier file creations, removals and renames survive a crash.
     fn sync_dir(&mut self) -> Ticket {
         self.request(Change::SyncDir)
     }
 
-    /// Blocks until this change and all earlier changes have completed. This is meant for startup and shutdown,
-    /// when there is no other work to do. The result may also be reported in the usual way.
+    /// Blocks until this change and all earlier changes have completed. This is meant for startup and shutdown, when
+    /// there is no other work to do. The disk may still report the result asynchronously as well.
     ///
     /// # Errors
     /// Returns an error if the change failed. Opening a new [draft](DRAFT) discards the errors of earlier drafts.

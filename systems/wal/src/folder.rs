@@ -10,7 +10,7 @@
 //! The exception is a failed change to a temporary file (a *draft*). Nothing depends on a draft yet, so the disk
 //! stays usable and the draft can be rewritten from scratch.
 
-// The only file in this crate, besides `lossy.rs`, that does real I/O.
+// This file and `lossy.rs` are the only files in this crate that do real I/O.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a real disk")]
 
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub struct FolderDisk {
     _lock: File,
 }
 
-/// A job with its ticket.
+/// A job in the worker's queue, along with the ticket that identifies it.
 struct Queued {
     ticket: Ticket,
     job: Job,
@@ -130,7 +130,7 @@ struct Progress {
 struct State {
     done: Option<Ticket>,
     failures: Failures,
-    /// True if a caller is waiting. If no caller is waiting, the worker skips the notification to save a system
+    /// True if a caller is blocked in `wait`. Otherwise the worker doesn't signal `moved`, which saves a system
     /// call.
     is_awaited: bool,
 }
@@ -142,8 +142,8 @@ impl Progress {
 }
 
 impl FolderDisk {
-    /// Locks the directory, and creates it first if necessary. The worker thread calls `report` with the result of
-    /// each change, in order.
+    /// Creates the directory if necessary, and locks it. The worker thread calls `report` with the result of each
+    /// change, in order.
     pub fn open(
         folder: impl Into<PathBuf>,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,

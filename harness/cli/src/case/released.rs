@@ -1,8 +1,8 @@
-//! Loads the cases and run directories of earlier releases, which recorded command lines instead of data.
+//! Loads cases and run directories written by earlier releases, which saved a run's flags as a command line.
 //!
-//! This is the only code that parses a command that the harness printed. A case distinguishes the flags that the
-//! user chose from the flags that were generated. Earlier releases didn't record that distinction, so their flags
-//! are treated as chosen.
+//! A case keeps the flags that the user chose separate from those that the harness generated, such as the seed.
+//! Earlier releases didn't record that distinction, so their flags are loaded as if the user had chosen them. No
+//! other module parses a command line that the harness printed.
 
 use std::path::Path;
 
@@ -21,12 +21,12 @@ struct OldResults {
     commands: Commands,
 }
 
-/// Parses the `flags` of a `case.json` in format 1.
+/// Parses the `flags` field of a `case.json` file that uses format version 1.
 pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
     Ok(RunArgs::parse(words)?.flags)
 }
 
-/// Reconstructs the case of a run directory that has no `case.json`.
+/// Reconstructs a case from the command lines recorded in an old run directory, which has no `case.json`.
 pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let not_a_run =
         || Refusal::wrong(format_args!("{}: this is not a run directory from `harness run`", run.display()));

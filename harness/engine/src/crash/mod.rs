@@ -1,11 +1,12 @@
 //! Identifies a crash from the output and the exit status of a process, so that crashes can be grouped by bug.
 //!
-//! Two crashes are the same bug if they have the same signal or exception, the same top application frames and the
-//! same source line. The message of a stack trace is ignored, because it often contains keys and addresses.
+//! Two crashes count as the same bug if they have the same *signature*, which consists of the signal or exception,
+//! the top stack frames in application code, and the source line. The error message in a stack trace is ignored,
+//! because it often contains keys and addresses.
 //!
-//! Each language runtime has a parser that turns its stack traces into a [`Trace`], and [`blame`] decides which
-//! trace, if any, explains the exit. Without a trace, the signature is the signal or exit code, followed by the words
-//! of the last error message that don't vary between runs.
+//! There is one parser per language runtime, which turns a stack trace into a [`Trace`]. [`blame`] then decides
+//! which trace, if any, explains the exit. Without a trace, the signature is the signal or exit code, followed by
+//! the last error message. Words that vary between runs are removed from that message.
 //!
 //! All of this is a heuristic, because a program can print anything. Each line is examined a bounded number of times,
 //! so the running time is linear in the size of the output.
@@ -74,8 +75,8 @@ impl Crash {
         traces.map(|trace| Crash::from_trace(&trace, &lines, "stack trace")).collect()
     }
 
-    /// Returns a short name that is the same on every run, node and machine. Examples are
-    /// `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
+    /// Returns a short name for the crash. The same bug gets the same name on every run, node and machine. Examples
+    /// are `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
     pub fn signature(&self) -> String {
         self.signature.clone()
     }
@@ -85,8 +86,8 @@ impl Crash {
         &self.trace
     }
 
-    /// True for a fatal signal, a panic, a sanitizer report or a fatal error of the runtime. False for an error
-    /// exit code or an uncaught exception, which may just be the server's way of rejecting an invalid setting.
+    /// True for a fatal signal, a panic, a sanitizer report or a fatal runtime error. False for an error exit code
+    /// or an uncaught exception, which may just be the server's way of rejecting an invalid setting.
     pub fn is_signal_or_panic(&self) -> bool {
         self.is_signal_or_panic
     }
@@ -100,7 +101,8 @@ impl Crash {
     }
 }
 
-/// Makes a name safe to print and limits its length. A shortened name ends with a hash, so that it stays distinct.
+/// Makes a name safe to print and limits its length. A shortened name ends with a hash of the full name, so that
+/// names with the same prefix stay distinct.
 fn to_signature(name: &str) -> String {
     let is_safe = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
     let safe = name.chars().map(|c| if is_safe(c) { c } else { '?' });

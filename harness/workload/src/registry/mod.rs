@@ -1,4 +1,4 @@
-//! The registry of all workloads, which finds a workload by name.
+//! Lists all workloads, and looks them up by name.
 //!
 //! Each workload has its own operation and result types, so a lookup by name can't return the workload itself. It
 //! returns an [`Entry`], which has no type parameters. Code that needs the concrete types implements [`Visitor`], and
@@ -72,7 +72,7 @@ pub fn flags() -> Vec<Flag> {
 
 /// A callback that is generic over the workload type. A closure can't be generic, so this is a trait.
 pub trait Visitor {
-    /// The result of the visitor.
+    /// The type that the visitor returns.
     type Out;
 
     /// Runs the visitor with the definition of the selected workload.
@@ -99,7 +99,8 @@ impl Registry for Vec<Entry> {
     }
 }
 
-/// Finds a workload by name. It is offered every workload definition, and runs the visitor on the one that matches.
+/// Finds a workload by name. `register_all` passes it every definition, and it runs the visitor on the definition
+/// whose name matches.
 struct Search<V: Visitor> {
     name: &'static str,
     visitor: Option<V>,

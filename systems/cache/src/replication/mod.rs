@@ -1,45 +1,47 @@
 //! In-memory primary-backup replication for each shard. A failover never undoes a result that a client has seen.
 //!
 //! A shard's primary executes commands immediately, and sends their effects to the other members. **It holds back
-//! every reply, even for a read, until all members have acknowledged the batch that produced it.** Everything that
-//! a client has seen is therefore on every node that could become the next primary.
+//! every reply, even for a read, until all of the shard's members have acknowledged the corresponding batch.**
+//! Everything that a client has seen is therefore on every node that could become the next primary.
 //!
-//! The same rule stops a deposed primary from replying, without relying on clocks. A new primary is always a node
-//! that the old primary's replies wait for (D3, D4). Its acknowledgments carry the version of the [map](crate::map)
-//! that records the failover, and the old primary must read that map before it processes them (D1). The old primary
-//! therefore learns that it was replaced before it can send another reply.
+//! The same rule stops a deposed primary from replying, without relying on clocks. A new primary is always one of
+//! the nodes whose acknowledgment the old primary needs before it can reply (rules D3 and D4 below). The new
+//! primary's acknowledgments carry the version of the [map](crate::map) that records the failover, and the old
+//! primary must read that map before it processes them (D1). The old primary therefore learns that it was replaced
+//! before it can send another reply.
 //!
 //! A *batch* is everything that a process sends to its peers in one pass of its event loop. A *record* holds the
 //! changes that one pass made to one shard. A *primary term* is an uninterrupted period in which one process is a
-//! shard's primary. It is identified by the index of the log entry that started it (`since`), and is unrelated to
-//! Raft's terms.
+//! shard's primary. It is identified by the index of the Raft log entry that started it (`since`), and is unrelated
+//! to Raft's terms.
 //!
 //! The code refers to these rules by name:
 //!
-//! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, it
-//!   is queued in order.
+//! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, the
+//!   receiver queues it, and keeps queued messages in order.
 //! * **D2** A replica buffers incoming records in a *tail*. It applies them once their sender confirms that all
 //!   members have the batch. A confirmation from a different primary doesn't count, because each process numbers
 //!   its batches independently.
-//! * **D3** A reply waits for all current members, and for a node that is being added. Writes need at least
-//!   `min_in_sync` members.
+//! * **D3** Before it replies, a primary waits for acknowledgments from all current members, and from any node that
+//!   is being added (see D4). Writes need at least `min_in_sync` members.
 //! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies wait for
-//!   the new node too. When the new node and the remaining members have acknowledged the batch with that piece, the
-//!   primary proposes the new node as a member.
+//!   the new node too. When the new node and the existing members have acknowledged the batch that contains that
+//!   piece, the primary proposes the new node as a member.
 //! * **D5** A new primary applies its tail, and sends it to the members before anything else.
 //! * **D6** A primary has been replaced if the map shows a different primary, *or a later primary term on the same
 //!   node*. A later term means that another node was the primary in between.
-//! * **D7** A planned handover pauses the shard until the map shows the outcome.
+//! * **D7** During a planned handover to a new primary, the shard is paused until the map shows whether the handover
+//!   succeeded.
 //! * **D8** A node keeps a shard's data while it is a member, or while it is receiving a copy from the current
 //!   primary.
-//! * **D9** A proposal is retried until the shard's epoch changes.
+//! * **D9** A primary keeps retrying a proposed map change until the shard's epoch changes.
 //!
 //! In [async mode](early), replies may be sent earlier, and a failover may lose the latest writes.
 //!
 //! A [`Node`] uses no clocks, sockets or threads. The server passes it commands, messages and maps, calls
 //! [`flush`](Node::flush) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
-//! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand over. Safety
-//! doesn't depend on those decisions.
+//! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand a shard over to
+//! another primary. Safety doesn't depend on those decisions.
 
 mod early;
 mod memory;
@@ -96,7 +98,7 @@ pub struct Node {
     /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
     memory: memory::Memory,
-    /// In async mode, the batch that the peers must have acknowledged before any reply can be sent early.
+    /// In async mode, replies can only be sent ahead of replication once the peers have acknowledged this batch.
     trusted: u64,
     /// In async mode, the writes that were acknowledged to clients before they were fully replicated.
     answered: early::Answered,
@@ -113,8 +115,8 @@ struct Holding {
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
     /// shard's primary.
     ended_with: u64,
-    /// In async mode, the last batch whose writes may have been lost when an earlier primary term of this process
-    /// ended.
+    /// In async mode, writes up to and including this batch may have been lost. They date from an earlier primary
+    /// term, which ended before all members had acknowledged them.
     unsure: u64,
 }
 
@@ -126,7 +128,7 @@ struct Data {
     seq: u64,
     /// The records that have been received but not yet confirmed, each with its batch number (D2).
     tail: VecDeque<(u64, Record)>,
-    /// The primary term in which the tail was sent.
+    /// The primary term in which the records in `tail` were sent.
     office: Index,
     /// The progress of an incoming copy. It is kept until this process becomes a member.
     copy: Option<Copying>,
@@ -147,14 +149,15 @@ struct Lead {
     since: Index,
     /// The changes made in the current pass.
     effects: Record,
-    /// The data that a new primary must send first (D5): the number of its last applied record, and its tail.
+    /// The data that a new primary must send before anything else (D5). It consists of the number of the last
+    /// applied record, and the records in the tail.
     takeover: Option<(u64, Vec<Record>)>,
     /// The last batch that involved this shard.
     last: u64,
     joining: Option<Joining>,
     /// The next primary during a planned handover. The shard is paused until the handover ends (D7).
     handover: Option<NodeId>,
-    /// The map change that this primary has proposed, until its outcome is known (D9).
+    /// The map change that this primary has proposed. It is kept for retries until its outcome is known (D9).
     proposed: Option<Change>,
     /// True if new commands are rejected because their replies would wait for an unresponsive node.
     is_stalled: bool,
@@ -170,7 +173,7 @@ struct Joining {
     incarnation: Incarnation,
     /// The data that remains to be copied, or `None` before the first piece is sent.
     rest: Option<VecDeque<Effect>>,
-    /// The last record that the copy contains.
+    /// The sequence number of the last record that the copy contains.
     seq: u64,
     pieces: u32,
     /// The batch that contained the latest piece.
@@ -337,7 +340,7 @@ impl Node {
         led.filter_map(|holding| holding.data.as_ref()).map(|data| data.store.len()).sum()
     }
 
-    /// The smallest number of replicas of any shard that this process leads.
+    /// Returns the lowest replica count among the shards that this process leads, not counting the primary.
     pub fn replicas(&self) -> usize {
         let led = (0..self.shards.len()).filter(|shard| self.leads(*shard));
         led.map(|shard| self.map.shards[shard].members.len().saturating_sub(1)).min().unwrap_or(0)
@@ -382,8 +385,8 @@ impl Node {
         self.bugs.has(bug)
     }
 
-    /// Returns the nodes that must acknowledge a batch before this shard can reply: the other members, and a new
-    /// node that has been sent a complete copy (D3, D4).
+    /// Returns the nodes that must acknowledge a batch before the primary can reply for this shard: the other
+    /// members, and a new node that has been sent a complete copy (D3, D4).
     fn required(&self, shard: usize) -> impl Iterator<Item = NodeId> {
         let joining = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
         let joining = joining.filter(|joining| {
@@ -400,7 +403,7 @@ impl Node {
         nodes.map(|node| self.peers.get(&node).map_or(0, |peer| peer.acked)).min().unwrap_or(u64::MAX)
     }
 
-    /// Recomputes `awaited` and `confirmed` after a change of members.
+    /// Recomputes `awaited` and `confirmed` after a membership change.
     fn confirm(&mut self) {
         let led = (0..self.shards.len()).filter(|shard| self.shards[*shard].lead.is_some());
         self.awaited = led.flat_map(|shard| self.required(shard)).collect();
