@@ -1,8 +1,8 @@
 #!/bin/sh
 # One SET of a value of several pages in Redis with `appendfsync always`, for `harness crash`.
 #
-# Usage: redis.sh set FOLDER
-#        redis.sh check FOLDER OUTPUT
+# Usage: redis.sh set DIRECTORY
+#        redis.sh check DIRECTORY OUTPUT
 set -eu
 cd "$2"
 value=$(head -c 12000 /dev/zero | tr '\0' x)

@@ -1,9 +1,9 @@
 #!/bin/sh
 # One insert into SQLite with a rollback journal, for `harness crash`.
 #
-# Usage: sqlite.sh setup FOLDER
-#        sqlite.sh insert FOLDER OFF|NORMAL|FULL|EXTRA    (the value of `PRAGMA synchronous`)
-#        sqlite.sh check FOLDER OUTPUT
+# Usage: sqlite.sh setup DIRECTORY
+#        sqlite.sh insert DIRECTORY OFF|NORMAL|FULL|EXTRA    (the value of `PRAGMA synchronous`)
+#        sqlite.sh check DIRECTORY OUTPUT
 set -eu
 database=$2/db
 

@@ -242,6 +242,11 @@ impl Diagnosis {
         self.accounts.iter().map(|account| &account.synopsis)
     }
 
+    /// For each of the [synopses](Diagnosis::synopses), returns the indexes at which its operations were invoked.
+    pub fn op_indexes(&self) -> impl Iterator<Item = Vec<u64>> {
+        self.accounts.iter().map(|account| account.ops.ops.iter().map(|op| op.invoked).collect())
+    }
+
     /// The operations that the [synopsis](Diagnosis::synopsis) describes. They may not be those of the checker's witness.
     pub(crate) fn described_ops(&self) -> Option<&Witness> {
         self.accounts.first().map(|account| &account.ops)

@@ -96,7 +96,9 @@ impl UnsupportedWorkloads {
 /// Describes how a run failed, if an unsupported workload could fail in that way.
 fn symptom(ended: &Ended) -> Option<String> {
     match ended {
-        Ended::Failure(failure) if failure.is_users && !failure.is_rejected_setting => {
+        Ended::Failure(failure)
+            if failure.is_users && !failure.is_of_system && !failure.is_rejected_setting =>
+        {
             Some(failure.why.clone())
         }
         Ended::Outcome(outcome) if may_be_unsupported(outcome) => {

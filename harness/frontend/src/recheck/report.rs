@@ -139,7 +139,7 @@ impl Recheck {
         let (headline, hint) = match self.ending {
             _ if self.suspicious > 0 => (
                 format!("{} of {} may hide a bug", self.suspicious, count(self.runs, "run")),
-                "find out why this run has no verdict",
+                "read the report of this run, and check that the changed system still serves every operation",
             ),
             Ending::NothingTested => (
                 "the runs could not have shown the bug".to_owned(),

@@ -108,7 +108,9 @@ impl Reason {
             Reason::LossAllowed => {
                 "add nodes, or choose faults that leave a copy of the data, such as partition"
             }
-            Reason::NoFailover => "if the system needs longer to elect a leader, raise --failover-timeout",
+            Reason::NoFailover => {
+                "if the system needs longer to elect a leader, raise --failover-timeout, and --time-limit if you set it"
+            }
             Reason::MembershipStuck | Reason::NodeKeepsFailing | Reason::NoAgreement => {
                 "look for the cause in nodes.log, next to the report"
             }

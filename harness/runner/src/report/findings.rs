@@ -104,7 +104,8 @@ impl Timeline<'_> {
 
         // The diagnosis has the circumstances of its main anomaly only.
         let mut main = named(diagnosis.anomaly().unwrap_or(check.name));
-        main.ops = witness.ops.iter().map(|op| op.invoked).collect();
+        // A bug report lists these operations below the synopsis, which may describe others than the witness does.
+        main.ops = diagnosis.op_indexes().next().unwrap_or_default();
         main.nodes =
             witness.ops.iter().filter_map(|op| op.node).unique().map(|node| node.to_string()).collect();
         let mut synopsis = diagnosis.synopsis();
@@ -114,8 +115,10 @@ impl Timeline<'_> {
         }
         main.synopsis = Some(synopsis);
 
-        let others = diagnosis.anomalies().zip(diagnosis.synopses()).skip(1).map(|(name, synopsis)| {
+        let accounts = diagnosis.anomalies().zip(diagnosis.synopses()).zip(diagnosis.op_indexes());
+        let others = accounts.skip(1).map(|((name, synopsis), ops)| {
             let mut finding = named(name);
+            finding.ops = ops;
             finding.synopsis = Some(synopsis.clone());
             finding
         });

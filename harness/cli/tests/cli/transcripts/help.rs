@@ -89,8 +89,15 @@ fn flags_in_the_manual_exist() {
             // Quoted strings, comments and the words after `--` belong to other programs.
             let command = code.trim_start_matches("$ ").trim_start_matches("cargo ");
             let words = shlex::split(command).unwrap_or_default();
-            let words: Vec<&str> = words.iter().map(String::as_str).take_while(|word| !["--", "|", "&&"].contains(word)).collect();
-            let Some(help) = [3, 2].iter().find_map(|length| help.get(&words.get(..*length)?.join(" "))) else { continue };
+            let words: Vec<&str> = words
+                .iter()
+                .map(String::as_str)
+                .take_while(|word| !["--", "|", "&&"].contains(word))
+                .collect();
+            let Some(help) = [3, 2].iter().find_map(|length| help.get(&words.get(..*length)?.join(" ")))
+            else {
+                continue;
+            };
             for flag in words.iter().filter(|word| word.starts_with("--")) {
                 checked += 1;
                 let name = flag.split('=').next().unwrap();

@@ -83,7 +83,11 @@ pub(super) fn steps(page: &Path, text: &str) -> Vec<Step> {
     let mut lines = text.lines();
     let mut previous = "";
     while let Some(line) = lines.next() {
-        assert!(!line.starts_with(' ') || line.trim() != "```console", "{}: indented example", page.display());
+        assert!(
+            !line.starts_with(' ') || line.trim() != "```console",
+            "{}: indented example",
+            page.display()
+        );
         if let Some(language) = line.trim_end().strip_prefix("```") {
             let block: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
             let content = block.join("\n") + "\n";
