@@ -466,8 +466,8 @@ impl Map {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
 
-    /// If all members of a shard are leaving the cluster, discards the shard's data and reassigns the shard to a
-    /// node that is staying. Returns true if the shard was reassigned.
+    /// Reassigns a shard to a node that is staying, if all of the shard's members are leaving the cluster. The shard's
+    /// data is discarded. Returns true if the shard was reassigned.
     fn abandon(&mut self, index: Index, shard: usize) -> bool {
         let next = self.homes(shard).chain(self.staying()).find(|home| !self.leaving.contains(home));
         let (Some(next), Some(known)) = (next, self.shards.get_mut(shard)) else { return false };

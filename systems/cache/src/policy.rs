@@ -128,8 +128,8 @@ pub struct Policy {
     placed: Option<Duration>,
     /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that change.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. Each value holds the epoch in which the silence was noticed
-    /// and, once the shard has a newer epoch, the time at which this node first saw it. See `may_force`.
+    /// The shards whose other members are all silent. The first value is the shard's epoch when this node noticed the
+    /// silence. The second is the time at which this node first saw a newer epoch, if it has seen one. See `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,

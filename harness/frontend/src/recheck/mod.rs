@@ -208,8 +208,8 @@ impl SavedFinding {
         Ok(recheck)
     }
 
-    /// Adds a run's result to a recheck. If the recheck should now stop, returns the reason. `streak` is the number
-    /// of consecutive runs that could not have exposed the bug.
+    /// Adds a run's result to a recheck, and returns the reason to stop if there is one. `streak` is the number of
+    /// consecutive runs that could not have exposed the bug.
     fn count(
         &self,
         recheck: &mut Recheck,

@@ -143,7 +143,8 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
-    /// Merges in the results for the keys of a long history that were checked separately.
+    /// Adds the results for the keys that the final check left out. In a long history, most keys are checked one at a
+    /// time and then dropped to save memory.
     fn including(mut self, omitted: Option<Omitted>) -> Checked {
         let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
         self.totals = Some(totals);
@@ -547,7 +548,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 }
 
-/// If the run tested too little to detect a violation, returns the reason.
+/// Returns the reason why the run tested too little to detect a violation, if it did.
 fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
     let why = proof::unproven(history)?;
     Some(match history.attempts.first().map(|first| &first.outcome) {

@@ -169,7 +169,7 @@ struct Clients {
 }
 
 impl Clients {
-    /// For each lock holder that matches `is_selected`, returns the time at which its next operation is due.
+    /// Returns the time of the next operation of each lock holder that matches `is_selected`.
     fn ends(&self, is_selected: impl Fn(Process) -> bool) -> impl Iterator<Item = (u64, Process)> {
         let holders = self.held.iter().filter(move |(process, _)| is_selected(**process));
         holders.map(|(process, holder)| (if self.concluded { 0 } else { holder.until }, *process))

@@ -125,8 +125,8 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// If a node needed a feature that this environment lacks, describes that feature. Any misbehavior by the node
-    /// could then be the environment's fault, so it isn't reported as a finding.
+    /// Describes a feature that a node needed but this environment doesn't support, if there is one. The missing
+    /// feature may have caused the node to misbehave, so the misbehavior isn't reported as a finding.
     fn obstacle(&self) -> Option<String> {
         None
     }
