@@ -213,7 +213,9 @@ impl Rule {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Doubt::NoFailover => f.write_str("faults hit the leader, but no other node ever took over"),
+            Doubt::NoFailover => {
+                f.write_str("faults hit the leader, but no other node took over while they lasted")
+            }
             Doubt::NoEffect(kind) => write!(f, "not tested: {kind} had no effect in any run"),
             Doubt::Inconclusive { runs, of, why } => {
                 if runs == of {

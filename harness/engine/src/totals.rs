@@ -143,15 +143,15 @@ impl Tally {
 }
 
 impl Totals {
-    /// The name of the situation in which another node becomes the leader.
-    pub const LEADER_CHANGE: &str = "leader change";
+    /// The name of the situation in which another node becomes the leader while a fault is active.
+    pub const TAKEOVER: &str = "leader change during a fault";
     /// The name of the situation in which a fault stops or isolates the leader of a cluster.
     pub const LEADER_FAULT: &str = "fault at the leader";
 
-    /// True if a fault hit the leader in some run, and yet the leader never changed in any run.
+    /// True if a fault hit the leader in some run, and yet no node ever took over during a fault.
     pub fn lacks_failover(&self) -> bool {
         let has_occurred = |name| self.situations.get(name).is_some_and(|tally| tally.runs > 0);
-        has_occurred(Totals::LEADER_FAULT) && !has_occurred(Totals::LEADER_CHANGE)
+        has_occurred(Totals::LEADER_FAULT) && !has_occurred(Totals::TAKEOVER)
     }
 
     /// Adds the totals of other runs.

@@ -8,6 +8,8 @@ const FAST_FAILOVER: Duration = Duration::from_secs(1);
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
 /// The minimum time that a step waits for the system to recover from earlier faults.
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
+/// The upper limit for a fault that was stretched to match a slow failover.
+const MAX_STRETCHED: Duration = Duration::from_mins(1);
 /// Waits last this many times as long as the typical duration, because that duration varies from one fault to the next.
 const MARGIN: u32 = 2;
 
@@ -46,7 +48,7 @@ impl ChainStyle {
     /// Stretches a duration that suits a fast system in proportion to this system's failover time.
     pub(super) fn stretch(&self, duration: Duration) -> Duration {
         let factor = self.failover.unwrap_or_default().max(FAST_FAILOVER).div_duration_f64(FAST_FAILOVER);
-        duration.mul_f64(factor)
+        duration.mul_f64(factor).min(MAX_STRETCHED)
     }
 }
 

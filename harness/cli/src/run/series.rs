@@ -127,15 +127,32 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, results: &Results) -> Ou
     outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
     outcome.requested_faults = requested_faults(settings, plan);
     outcome.coverage = results.coverage.clone();
-    outcome.situations.insert(Totals::LEADER_CHANGE.to_owned(), report.figures.leader_changes);
+    outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
     if results.has_hit_leader && settings.layout.can_show_failover() {
         outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);
+    }
+    if has_takeover(results) {
+        outcome.situations.insert(Totals::TAKEOVER.to_owned(), 1);
     }
     let note = runner::report::note_on_service(&results.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
     outcome.repeat.clone_from(&report.commands.repeat);
     outcome.folder = Some(report.folder.clone());
     outcome
+}
+
+/// True if the leader changed during a fault. A requested transfer doesn't count, and neither does an election after
+/// the nodes were restarted, because neither shows that the system replaces a leader that is unreachable.
+fn has_takeover(results: &Results) -> bool {
+    let is_requested = |kind| matches!(kind, nemesis::Kind::Transfer | nemesis::Kind::Membership);
+    let built_in = results.report.faults.iter().filter(|report| !is_requested(report.fault.kind()));
+    let built_in = built_in.map(|report| (report.began, report.heal_requested));
+    let own = results.own_faults.iter().map(|report| (report.began, report.heal_requested));
+
+    let mut periods = built_in.chain(own);
+    periods.any(|(began, healed)| {
+        results.report.leaders.iter().any(|change| (began..=healed).contains(&change.at))
+    })
 }
 
 /// The kinds of fault that a run asks for, built in or the user's own.

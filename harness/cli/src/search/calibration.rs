@@ -80,7 +80,10 @@ pub(super) fn calibrate(
     let Some(run) = outcome.folder.and_then(|folder| RecordedRun::read(&folder).ok()) else {
         return Ok(None);
     };
-    Ok(Some(Calibration::from_run(&run, leader_fault.map(|_| wait))))
+    // The first step is skipped if no leader was ever seen.
+    let first_fault = run.faults.first().map(|fault| &fault["fault"]);
+    let has_waited = leader_fault.is_some_and(|kind| first_fault.is_some_and(|name| name == kind.name()));
+    Ok(Some(Calibration::from_run(&run, has_waited.then_some(wait))))
 }
 
 fn schedule(leader_fault: Option<Kind>, wait: Duration, restart: Option<Kind>) -> Option<String> {
@@ -107,8 +110,11 @@ impl Calibration {
             // The fault is healed as soon as the failover is complete.
             let lasted = healed.since(began);
             let has_new_leader = run.leader_changes().any(|time| (began..=healed).contains(&time));
-            failover =
-                if has_new_leader { Failover::After(rounded(lasted)) } else { Failover::NoneWithin(wait) };
+            failover = if has_new_leader && lasted < wait {
+                Failover::After(rounded(lasted))
+            } else {
+                Failover::NoneWithin(wait)
+            };
         }
         let duration = |seconds: f64| rounded(Duration::try_from_secs_f64(seconds).unwrap_or_default());
         Calibration { startup: duration(run.startup_s), failover, recovery: run.recovery_s.map(duration) }
@@ -179,6 +185,8 @@ mod tests {
         };
         assert_eq!(measured(18.0, Some(MAX_WAIT)), "startup 2.1 s, failover 17.3 s, recovery 1.0 s");
         assert_eq!(measured(19.05, Some(MAX_WAIT)), "startup 2.1 s, no failover within 60 s, recovery 1.0 s");
+        let without_write = measured(18.0, Some(Duration::from_secs(17)));
+        assert_eq!(without_write, "startup 2.1 s, no failover within 17 s, recovery 1.0 s");
         assert_eq!(measured(18.0, None), "startup 2.1 s, recovery 1.0 s");
     }
 }

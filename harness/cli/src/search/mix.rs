@@ -39,6 +39,8 @@ const MAX_KINDS: usize = 4;
 /// The faults that the first run of a search gets, because they find the most bugs. On a slow system, there may be
 /// time for only a few runs.
 const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
+/// The kinds of fault that `--long-fault` applies to.
+const LONG_FAULTS: [Kind; 3] = [Kind::Partition, Kind::Kill, Kind::Pause];
 /// The operations per second in runs that mostly wait.
 const LOW_RATE: f64 = 100.0;
 
@@ -100,6 +102,12 @@ impl Mix {
             None if mix.has_running_nodes() || mix.is_fixed("schedule") => Vec::new(),
             None => mix.possible_faults(),
         };
+        let needs_chain = mix.is_fixed("long-fault") || mix.is_fixed("steer-elections");
+        if needs_chain && (mix.faults.is_empty() || mix.is_fixed("interval")) {
+            return Err(Refusal::wrong(
+                "--long-fault and --steer-elections can't be combined with --interval, --schedule or --nemesis none",
+            ));
+        }
         mix.workloads = mix.possible_workloads();
         mix.check_variations()?;
         Ok(mix)
@@ -155,6 +163,11 @@ impl Mix {
     /// True if the user has given this flag.
     pub(super) fn is_fixed(&self, flag: &str) -> bool {
         self.fixed.chosen.has(flag)
+    }
+
+    /// True if the system file lists the workloads to try, so that each of them must work.
+    pub(super) fn lists_workloads(&self) -> bool {
+        self.system.variations().iter().flat_map(Variation::settings).any(|(name, _)| name == "workload")
     }
 
     /// True if runs can get this fault, without a special target.
@@ -290,7 +303,11 @@ impl Mix {
 
     fn draw_faults(&self, rng: &mut impl Rng, position: Option<u64>, flags: &mut RunFlags) {
         let opening = position.and_then(|position| self.opening_faults(position));
-        let chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
+        let mut chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
+        let can_last_long = |entry: &&String| LONG_FAULTS.iter().any(|kind| kind.name() == *entry);
+        if self.long_fault(position).is_some() && !chosen.iter().any(can_last_long) {
+            chosen.extend(self.faults.iter().find(can_last_long));
+        }
         let has_roles = self.settings.layout.roles().as_slice().len() > 1;
         let mut entries = Vec::new();
         for entry in chosen {
@@ -333,20 +350,24 @@ impl Mix {
             flags.steer_elections = self.plan.nodes > 3 || !flags.common.node_counts.is_empty();
         }
 
-        let Some(pace) = self.pace else { return };
-        pace.store_times(flags);
-        let has_peers = self.settings.layout.roles().nodes().len() > 1;
-        if let Some(position) = position
-            && has_peers
-            && !self.is_fixed("time-limit")
-            && let Some(duration) = pace.long_fault(position, self.is_leader_hidden())
-        {
-            flags.long_fault = Some(duration.as_secs_f64());
-            // A minute at full speed would cost more CPU time than many short runs.
-            if flags.common.rate == Some(0.0) {
-                flags.common.rate = Some(LOW_RATE);
-            }
+        if let Some(pace) = self.pace {
+            pace.store_times(flags);
         }
+        flags.long_fault = self.long_fault(position).map(|duration| duration.as_secs_f64());
+        // A minute at full speed would cost more CPU time than many short runs.
+        if flags.long_fault.is_some() && flags.common.rate == Some(0.0) {
+            flags.common.rate = Some(LOW_RATE);
+        }
+    }
+
+    /// Returns the duration of the long fault in the run at this position, if it has one.
+    fn long_fault(&self, position: Option<u64>) -> Option<Duration> {
+        let has_peers = self.settings.layout.roles().nodes().len() > 1;
+        if !has_peers || self.is_fixed("time-limit") || !LONG_FAULTS.iter().any(|kind| self.has_fault(*kind))
+        {
+            return None;
+        }
+        self.pace?.long_fault(position?, self.is_leader_hidden())
     }
 
     /// The usual workload needs no flags.

@@ -9,8 +9,8 @@
 //! 4. Each finding is [reduced](reduce) and gets a [bug report](bug_report), unless the user has listed it with
 //!    [`--known`](known). The search then runs [variations] of the case to measure how often it fails.
 //!
-//! Real processes are not deterministic. Unless the search uses virtual time, the same seed produces the same case,
-//! but the timing differs from run to run.
+//! Real processes are not deterministic. Unless the search uses virtual time, the timing of a case differs from run to
+//! run. The case itself depends on the seed, on the seed's position in the search, and on the measured speed.
 
 mod admission;
 mod bug_report;
@@ -124,7 +124,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let mut mix = Mix::new(case.clone())?;
     // With `--known`, keep running after a violation. It may be one that the user has already listed, and stopping
     // there would hide any new ones.
-    mix.stops_at_violation = known.is_empty();
+    mix.stops_at_violation = known.is_empty() && args.ignore.is_empty();
     use_threads(args.threads, mix.settings())?;
 
     // All parts of a split search must use the same seed range. Other searches start at a random seed by default, so
@@ -310,7 +310,7 @@ impl Search<'_> {
 
         // If the system can't run the sampled workload, give the seed another chance with the default one.
         let board = &self.announcer.board;
-        if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop)? {
+        if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
             case = self.unsupported.avoid(case);
             response = run(&case)?;
         }
@@ -438,7 +438,11 @@ impl Engine for Search<'_> {
         match &mut ended {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
-                outcome.notes.extend(self.unsupported.notes());
+                for (workload, reason) in self.unsupported.reasons() {
+                    outcome
+                        .notes
+                        .insert(workload.clone(), format!("skipped the workload {workload}: {reason}"));
+                }
                 self.known.separate(seed, outcome);
                 discount(outcome, "ignored", |finding| self.is_ignored(finding));
                 is_kept = self.is_worth_keeping(outcome);

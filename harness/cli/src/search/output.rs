@@ -55,7 +55,7 @@ pub(super) fn print_text(summary: &Summary, novelty: &Novelty, output: &Output) 
     let mut terminal = summary.terminal();
     // A system that must fail over has made the verdict unknown instead.
     if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
-        terminal.field("note", "faults hit the leader, but no other node ever took over");
+        terminal.field("note", "faults hit the leader, but no other node took over while they lasted");
     }
     // After a finding, nobody asks whether the search was long enough.
     if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {

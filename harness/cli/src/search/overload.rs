@@ -10,27 +10,45 @@ use super::process::{Ended, Response};
 /// Returns the result of a seed, given its `first` run on an overloaded machine and its `rerun` with no other runs.
 pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     let Ended::Outcome(mut first) = first else { return first };
-    let Ended::Outcome(mut outcome) = rerun.ended else {
+    let Ended::Outcome(mut second) = rerun.ended else {
         doubt_timeouts(&mut first, "the run could not be repeated alone");
         return Ended::Outcome(first);
     };
-    // The rerun can't take back a finding that doesn't depend on timing.
-    if first.findings().any(|finding| finding.verdict() == Verdict::Invalid && !finding.is_timeout) {
-        return Ended::Outcome(first);
-    }
     if rerun.may_be_overload {
-        doubt_timeouts(&mut outcome, "that happened again when the run was repeated alone");
+        doubt_timeouts(&mut second, "that happened again when the run was repeated alone");
     }
-    let is_repeated =
-        |timeout: &Finding| outcome.findings().any(|finding| finding.signature == timeout.signature);
-    let vanished: Vec<&Finding> =
-        first.findings().filter(|finding| finding.is_timeout && !is_repeated(finding)).collect();
-    for Finding { signature, .. } in vanished {
-        let note =
-            format!("not counted, because it only happened while the machine was overloaded: {signature}");
-        outcome.notes.insert(signature.clone(), note);
+
+    // A rerun that has tested nothing can't clear the system.
+    let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.kind != Kind::Inconclusive);
+    if !is_cleared {
+        doubt_timeouts(&mut first, "the run was inconclusive when it was repeated alone");
     }
-    Ended::Outcome(outcome)
+
+    // The rerun decides about the timeouts. It can't take back anything else that the first run has seen.
+    let mut findings: Vec<Finding> = second.findings().cloned().collect();
+    for finding in first.findings().filter(|finding| finding.kind != Kind::Inconclusive) {
+        let signature = &finding.signature;
+        if findings.iter().any(|other| other.signature == *signature) {
+            continue;
+        }
+        if finding.is_timeout && is_cleared {
+            let note = format!(
+                "not counted, because it only happened while the machine was overloaded: {signature}"
+            );
+            second.notes.insert(signature.clone(), note);
+        } else {
+            findings.push(finding.clone());
+        }
+    }
+    // The directory of the first run has the evidence if the rerun has found no bug.
+    let has_bug = |outcome: &Outcome| outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
+    if !has_bug(&second)
+        && findings.iter().any(|finding| first.findings().any(|own| own.signature == finding.signature))
+    {
+        second.folder = first.folder.take();
+    }
+    second.set_findings(findings);
+    Ended::Outcome(second)
 }
 
 /// Turns the timeouts into doubts, which make the search unknown.
@@ -80,6 +98,12 @@ mod tests {
         assert_eq!(settled(&timeout, ended(&timeout), false), (Verdict::Invalid, 0));
         assert_eq!(settled(&timeout, ended(&timeout), true), (Verdict::Unknown, 0));
         assert_eq!(settled(&timeout, Ended::Interrupted, false), (Verdict::Unknown, 0));
-        assert_eq!(settled(&[Kind::History, Kind::Liveness], ended(&[]), false), (Verdict::Invalid, 0));
+        assert_eq!(settled(&timeout, ended(&[Kind::Inconclusive]), false), (Verdict::Unknown, 0));
+    }
+
+    #[test]
+    fn rerun_takes_back_only_the_timeouts() {
+        assert_eq!(settled(&[Kind::History, Kind::Liveness], ended(&[]), false), (Verdict::Invalid, 1));
+        assert_eq!(settled(&[Kind::Undecided, Kind::Liveness], ended(&[]), false), (Verdict::Unknown, 1));
     }
 }

@@ -18,11 +18,13 @@ const MIN_FAULT_TIME: Duration = Duration::from_secs(16);
 const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
 /// The durations of successive long faults, in seconds. They grow, because the system's timeouts are unknown.
-const LONG_FAULTS: [u64; 6] = [6, 15, 30, 6, 15, 60];
+const LONG_FAULTS: [u64; 6] = [6, 20, 40, 6, 20, 60];
 /// One in this many runs has a long fault. If the leader isn't visible, these are the only runs that can cause a slow
 /// failover, so there are more of them.
 const RUNS_PER_LONG_FAULT: u64 = 8;
 const RUNS_PER_BLIND_LONG_FAULT: u64 = 2;
+/// The position of a run with a long fault. It must be among the first five runs, which are enough for a verdict.
+const FIRST_LONG_FAULT: u64 = 3;
 
 /// The timing of the runs of a search.
 #[derive(Clone, Copy)]
@@ -50,7 +52,7 @@ impl Pace {
 
         let worth_the_overhead = faults_in(overhead * FAULT_TIME_PER_OVERHEAD);
         let affordable = faults_in((self.budget / RUNS_PER_SEARCH).max(MIN_FAULT_TIME));
-        // Beyond the overhead, a slow system gets about as much time for faults as a fast one, times two.
+        // Each fault takes longer on a system that fails over slowly, so such a system gets fewer of them.
         let usual = usual.min(faults_in(FAST_FAILOVER * usual * 2).max(MIN_CHAIN + usual / 8));
         usual.max(worth_the_overhead).min(affordable).clamp(MIN_CHAIN, MAX_CHAIN)
     }
@@ -58,7 +60,7 @@ impl Pace {
     /// Returns the duration of the long fault in the run at this position of the search, if it has one.
     pub(super) fn long_fault(&self, position: u64, is_leader_hidden: bool) -> Option<Duration> {
         let period = if is_leader_hidden { RUNS_PER_BLIND_LONG_FAULT } else { RUNS_PER_LONG_FAULT };
-        if position % period != period - 1 {
+        if position % period != FIRST_LONG_FAULT % period {
             return None;
         }
         let turn = usize::try_from(position / period).unwrap_or_default();
@@ -94,9 +96,9 @@ mod tests {
                 (0..16).filter_map(|position| pace(0, 1, budget).long_fault(position, is_leader_hidden));
             faults.map(|fault| fault.as_secs()).collect::<Vec<_>>()
         };
-        assert_eq!(seconds(600, true), [6, 15, 30, 6, 15, 60, 6, 15]);
-        assert_eq!(seconds(40, true), [6, 15, 20, 6, 15, 20, 6, 15]);
-        assert_eq!(seconds(600, false), [6, 15]);
+        assert_eq!(seconds(600, true), [6, 20, 40, 6, 20, 60, 6, 20]);
+        assert_eq!(seconds(40, true), [6, 20, 20, 6, 20, 20, 6, 20]);
+        assert_eq!(seconds(600, false), [6, 20]);
     }
 
     #[test]

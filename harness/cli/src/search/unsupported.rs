@@ -5,11 +5,10 @@
 //! faults tells the two apart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use engine::{Kind, Outcome, Verdict};
 use frontend::Board;
-use frontend::exit::Refusal;
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
@@ -20,16 +19,18 @@ use crate::run::Job;
 
 const TRIAL_SECONDS: f64 = 2.0;
 
-/// The workloads that have had a trial, each with the reason why it can't run, if there is one.
+/// The result of a workload's trial: the reason why it can't run, if there is one.
+type Trial = Arc<OnceLock<Option<String>>>;
+
+/// The trials of workloads, by name.
 #[derive(Default)]
-pub(super) struct UnsupportedWorkloads(Mutex<BTreeMap<String, Option<String>>>);
+pub(super) struct UnsupportedWorkloads(Mutex<BTreeMap<String, Trial>>);
 
 impl UnsupportedWorkloads {
     /// Replaces the sampled workload of a case by the system's default, if it is known not to run.
     pub(super) fn avoid(&self, mut case: Case) -> Case {
-        let trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let workload = case.generated.common.workload.as_ref();
-        if workload.is_some_and(|name| matches!(trials.get(name), Some(Some(_)))) {
+        let is_unsupported = |name: &String| self.reasons().contains_key(name);
+        if case.generated.common.workload.as_ref().is_some_and(is_unsupported) {
             case.generated.common.workload = None;
             case.generated.workload_flags.0.clear();
         }
@@ -45,52 +46,48 @@ impl UnsupportedWorkloads {
         launcher: &Launcher,
         board: &Board,
         must_stop: &dyn Fn() -> bool,
-    ) -> Result<bool, Refusal> {
-        let Some(workload) = &case.generated.common.workload else { return Ok(false) };
-        if symptom(ended).is_none() {
-            return Ok(false);
+    ) -> bool {
+        let Some(workload) = &case.generated.common.workload else { return false };
+        if mix.lists_workloads() || symptom(ended).is_none() {
+            return false;
         }
-        // The lock is held during the trial, so that each workload gets only one.
-        let mut trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(reason) = trials.get(workload) {
-            return Ok(reason.is_some());
-        }
-
-        let trial = |workload: Option<&Case>| {
-            let mut trial = mix.plain_case();
-            trial.chosen.common.time_limit = Some(TRIAL_SECONDS);
-            if let Some(case) = workload {
-                trial.generated.common.workload.clone_from(&case.generated.common.workload);
-                trial.generated.workload_flags.clone_from(&case.generated.workload_flags);
-            }
-            let directory = tempfile::tempdir().map_err(Refusal::broken)?;
-            let job = Job::new(trial, directory.path().to_owned(), KeepArg::Never);
-            launcher.run(Job { repeats_failures: false, ..job }, must_stop).map(|ended| symptom(&ended))
-        };
-        // If the default workload doesn't run either, the problem is the system or its setup.
-        let mut reason = trial(Some(case))?;
-        if reason.is_some() && trial(None)?.is_some() {
-            reason = None;
-        }
-        if let Some(reason) = &reason {
+        let trial = Arc::clone(self.trials().entry(workload.clone()).or_default());
+        let reason = trial.get_or_init(|| {
+            let reason = try_workload(case, mix, launcher, must_stop)?;
             board.line(&format!(
                 "note: skipping the workload {workload}, which fails even without faults: {reason}"
             ));
-        }
-        Ok(trials.entry(workload.clone()).or_insert(reason).is_some())
+            Some(reason)
+        });
+        reason.is_some()
     }
 
-    /// A sentence for each workload that was skipped, by a name for that note.
-    pub(super) fn notes(&self) -> Vec<(String, String)> {
-        let trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let note = |(workload, reason): (&String, &Option<String>)| {
-            Some((
-                format!("workload {workload}"),
-                format!("skipped the workload {workload}: {}", reason.as_ref()?),
-            ))
-        };
-        trials.iter().filter_map(note).collect()
+    /// The workloads that can't run, each with the reason.
+    pub(super) fn reasons(&self) -> BTreeMap<String, String> {
+        self.trials().iter().filter_map(|(name, trial)| Some((name.clone(), trial.get()?.clone()?))).collect()
     }
+
+    fn trials(&self) -> MutexGuard<'_, BTreeMap<String, Trial>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the reason why the workload of a case can't run. If in doubt it returns `None`, so that the run still counts.
+fn try_workload(case: &Case, mix: &Mix, launcher: &Launcher, must_stop: &dyn Fn() -> bool) -> Option<String> {
+    let directory = tempfile::tempdir().ok()?;
+    let run = |case: Case| {
+        let job = Job::new(case, directory.path().to_owned(), KeepArg::Never);
+        launcher.run(Job { repeats_failures: false, ..job }, must_stop).ok()
+    };
+    let mut control = mix.plain_case();
+    control.chosen.common.time_limit = Some(TRIAL_SECONDS);
+    let mut trial = control.clone();
+    trial.generated.common.workload.clone_from(&case.generated.common.workload);
+    trial.generated.workload_flags.clone_from(&case.generated.workload_flags);
+
+    let reason = symptom(&run(trial)?)?;
+    // If the default workload doesn't pass either, the problem is the system or its setup.
+    matches!(run(control)?, Ended::Outcome(outcome) if outcome.finding.is_none()).then_some(reason)
 }
 
 /// Describes how a run failed, if an unsupported workload could fail in that way.
