@@ -219,7 +219,8 @@ impl<'m, T> Numbers<'m, T> {
     }
 }
 
-/// The exclusive upper bound on IDs. Values from here up are reserved for use in the search's transition tables.
+/// The exclusive upper bound on IDs. This value and all higher values are reserved for the search's transition
+/// tables.
 const ID_LIMIT: u32 = 1 << 31;
 
 fn hash_of(item: &impl Hash) -> u64 {

@@ -112,9 +112,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     // Anything that is still unset gets the harness's own default.
     let default = Plan::default();
     let plan = Plan {
-        // The types of `workload`, `nemesis` and `schedule` can only represent built-in workloads and faults, so any
-        // other workload falls back to the default here. Systems and clients read these fields, but the workload and
-        // faults that actually run are in `overrides`.
+        // The workload and faults that actually run are in `overrides`. The next three fields are copies for systems
+        // and clients to read. Their types can only represent built-in workloads and faults, so `workload` holds the
+        // default as a placeholder for any other workload.
         workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
         schedule: schedule.map(AnySchedule::built_in),
@@ -143,8 +143,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    // If the plan needs a server that this build omits, build the full program and rerun the command with it. This
-    // is safe because no command has written a file or started a node yet.
+    // A build without the `full` feature omits some servers. If the plan needs one of them, build the full program
+    // and rerun the command with it. This is safe because no command has written a file or started a node yet.
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
@@ -199,8 +199,8 @@ fn time_limit(
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// Converts flags into [`Overrides`]. If a `--bin` flag names no role, its path is returned separately. That program
-/// runs on the nodes that clients connect to.
+/// Converts flags into [`Overrides`]. Also returns the path from a `--bin` flag that names no role, which is the
+/// program for the nodes that clients connect to.
 fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
@@ -282,7 +282,8 @@ fn faults(
     layout: &Layout,
     place: Capabilities,
 ) -> Result<(Faults, Kinds), Refusal> {
-    // If the system can explain why it doesn't support a fault, prefer that explanation to a generic parse error.
+    // Check for unsupported faults first, because the system's own explanation is more useful than a generic parse
+    // error.
     let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
     if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));

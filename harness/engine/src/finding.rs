@@ -125,7 +125,7 @@ pub struct Outcome {
     pub seed: u64,
     /// The most serious finding, which decides the verdict. `None` if the run is valid.
     pub finding: Option<Finding>,
-    /// The remaining findings. [`Outcome::set_findings`] fills both fields.
+    /// The remaining findings. Use [`Outcome::set_findings`] to set this field together with `finding`.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
     /// The previously saved findings that the user listed with `--known`, keyed by directory. If this run hits one of
@@ -136,8 +136,8 @@ pub struct Outcome {
     pub ops: u64,
     /// The number of faults that were injected.
     pub faults: u64,
-    /// The kinds of fault that the user asked for. This can be fewer than in `coverage`, which lists every kind that
-    /// was possible.
+    /// The kinds of fault that the user asked for. `coverage` may list more kinds, because it includes every kind
+    /// that the run could have injected.
     pub requested_faults: BTreeSet<String>,
     /// The faults and situations that the run exercised.
     pub coverage: Coverage,

@@ -11,9 +11,9 @@
 //! - The system is expected to fail over, but the leader never changed even though faults hit it.
 //! - Some seeds have not run.
 //!
-//! A finding is *known* if it matches one that the user saved earlier. A run that has only known findings doesn't
-//! count as a failure. Such a run shows that the series can find bugs, so the minimum number of valid runs no longer
-//! applies.
+//! The user can list previously saved findings with `--known`. A run that hits only those findings doesn't count as a
+//! failure. It does prove that the series can find bugs, so the series is then never unknown for having too few valid
+//! runs.
 //!
 //! The rule reads only [`Totals`], so the verdict doesn't depend on whether the series ran as a whole or was split
 //! into parts.
@@ -24,7 +24,7 @@ use crate::finding::{Finding, Kind, Outcome};
 use crate::totals::{Example, Group, Inconclusive, Note, Tally, Totals};
 use crate::verdict::Verdict;
 
-/// By default, each requested kind of fault must have taken effect after this many runs.
+/// The default value of [`Rule::enough_runs`].
 pub const ENOUGH_RUNS: u64 = 100;
 
 /// The parameters of the rule.
@@ -33,14 +33,14 @@ pub const ENOUGH_RUNS: u64 = 100;
 pub struct Rule {
     /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,
-    /// The number of runs after which every requested kind of fault must have taken effect. In a shorter series, only
-    /// one kind has to take effect.
+    /// In a series with at least this many runs, every requested kind of fault must take effect at least once. In a
+    /// shorter series, only one kind has to take effect.
     pub enough_runs: u64,
     /// True if a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
     /// The minimum number of valid runs in the whole series.
     pub min_valid_runs: u64,
-    /// True if the leader must change at least once, provided that a fault has hit it.
+    /// True if a series in which faults hit the leader must include at least one leader change.
     pub requires_failover: bool,
 }
 
@@ -167,8 +167,8 @@ impl Rule {
         if !totals.failures.is_empty() {
             return doubts;
         }
-        // A run that hit a known bug shows that the series can find bugs, so don't require a minimum number of valid
-        // runs.
+        // Require a minimum number of valid runs. Skip this check if a run hit a bug listed with `--known`, because
+        // that already proves that the series can find bugs.
         if is_whole && totals.known_runs == 0 && totals.valid_runs() < self.min_valid_runs {
             doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
         }

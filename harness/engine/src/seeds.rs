@@ -38,8 +38,7 @@ pub fn run_seeds<R: Send, B>(
             let unstarted = &unstarted;
             scope.spawn(move || {
                 while let Some((seed, result)) = claim(unstarted, &queue) {
-                    // The send fails if the caller has stopped collecting results. This result isn't needed in that
-                    // case.
+                    // Ignore a failed send. It only means that the caller has stopped collecting results.
                     let _ = result.send(run(seed));
                 }
             });

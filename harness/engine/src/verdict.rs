@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::exhaustive_enums, reason = "the exit codes allow no other verdict")]
 pub enum Verdict {
-    /// No violation was found, and the test was thorough enough that it could have found one.
+    /// No violation was found, and the test exercised the system enough for that result to be meaningful.
     Valid,
     /// No violation was found, but the test was inconclusive.
     Unknown,

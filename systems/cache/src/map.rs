@@ -86,8 +86,8 @@ pub struct Map {
     pub placement: Placement,
     /// The state of async mode, in which a primary acknowledges writes without waiting for its replicas.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. It isn't serialized as a field. Instead, a cluster that uses the hash ring writes
-    /// snapshots with a different format version, so that older releases without ring support reject them.
+    /// The placement algorithm. A snapshot records it in its format version instead of in a field, so that older
+    /// releases without hash ring support reject snapshots that use the ring.
     #[serde(skip)]
     strategy: Strategy,
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
@@ -210,7 +210,7 @@ pub enum Proposal {
     },
     /// Assigns new home nodes to the shards.
     Place {
-        /// The value of [`Placement::changed`] that the homes were computed for.
+        /// The value of [`Placement::changed`] when the homes were computed.
         of: Index,
         /// The home nodes of each shard.
         homes: Vec<Vec<NodeId>>,
@@ -466,8 +466,8 @@ impl Map {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
 
-    /// Reassigns a shard to a node that is staying, if all of the shard's members are leaving the cluster. The shard's
-    /// data is discarded. Returns true if the shard was reassigned.
+    /// Discards the data of a shard whose members are all leaving the cluster, and reassigns the shard to a node that
+    /// is staying. Returns true if the shard was reassigned.
     fn abandon(&mut self, index: Index, shard: usize) -> bool {
         let next = self.homes(shard).chain(self.staying()).find(|home| !self.leaving.contains(home));
         let (Some(next), Some(known)) = (next, self.shards.get_mut(shard)) else { return false };
@@ -615,8 +615,8 @@ impl Map {
     }
 }
 
-/// Assigns the initial homes round-robin. The nodes take turns as primary, and the nodes that follow a primary in the
-/// list are its replicas.
+/// Assigns the initial homes round-robin. The nodes take turns as primary, and a shard's replicas are the nodes that
+/// come after its primary in `nodes`.
 fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
     let of =
         |shard: usize| nodes.iter().copied().cycle().skip(shard % nodes.len().max(1)).take(copies).collect();
@@ -624,8 +624,8 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 }
 
 impl Shard {
-    /// Removes a member whose process has exited. Returns true if that member had the last copy, in which case the
-    /// data is lost, and the node stays on as the only member of the empty shard.
+    /// Removes a member whose process has exited. Returns true if that member had the last copy. The data is then
+    /// lost, and the node remains the only member of the now empty shard.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {

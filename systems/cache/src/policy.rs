@@ -4,15 +4,14 @@
 //! decisions: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
 //! proposed.
 //!
-//! * **A1** A peer is *silent* if it has left a batch unacknowledged for too long. A node *hears* every peer that
-//!   isn't silent. This single check detects message loss in either direction, a lagging peer, and a peer whose
-//!   cluster map has stopped updating.
-//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a
-//!   successor: either itself or a member that it hears. Successors are chosen to balance the load
-//!   (`primaries.rs`).
+//! * **A1** A peer is *silent* if it takes too long to acknowledge a replication batch, and *responsive* otherwise.
+//!   This single check detects message loss in either direction, a lagging peer, and a peer whose cluster map has
+//!   stopped updating.
+//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a successor:
+//!   either itself or another responsive member. Successors are chosen to balance the load (`primaries.rs`).
 //! * **A3** A node that can send but not receive sees all of its peers go silent. Such a node must not make itself
-//!   primary, because it would never learn of the change. A node therefore only proposes a member set if it hears
-//!   at least `min_in_sync` of those members, counting itself. See also `SILENCE_MARGIN`.
+//!   primary, because it would never learn of the change. A node therefore only proposes a member set if at least
+//!   `min_in_sync` of those members are responsive, counting itself. See also `SILENCE_MARGIN`.
 //! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that delay.
 //! * **A5** Each shard is assigned a list of *home* nodes ([`Map::homes`](crate::map::Map::homes)). It is copied to
 //!   those nodes, or to other nodes if too few of them are available. A newly registered node gets its copies
@@ -22,10 +21,10 @@
 //!   the shards. While that node is down, its shards are spread evenly over the surviving nodes.
 //! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
 //!   also hands over the shards that it leads.
-//! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The remaining
-//!   member then makes itself the only member, with a forced change (rule C5 in `map`). Like any change, this needs a
-//!   Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an operator requests the
-//!   takeover.
+//! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The surviving
+//!   member then takes over the shard by removing them with a forced change (rule C5 in `map`). Like any change, the
+//!   takeover needs a Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an
+//!   operator requests the takeover.
 //! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
 //!   ([`placement`](crate::placement)). To move a shard, its primary copies it to the new home, removes the old
 //!   member, and hands over the shard if necessary. A primary moves one shard at a time. After each copy, it pauses
@@ -44,9 +43,9 @@ use crate::replication::Node;
 
 /// A peer is silent once it has left a batch unacknowledged for longer than this (A1).
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
-/// If a peer leaves a batch unacknowledged for this long, this node may be cut off and about to be replaced as
-/// primary. The timeout is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached
-/// values before a failover happens.
+/// How long a primary waits for an acknowledgment before it suspects that it is cut off and about to be replaced.
+/// This is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached values before a
+/// failover happens.
 const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
 /// A safety margin that helps a node tell a peer's failure from a failure of its own network connection (A3).
 ///
@@ -55,9 +54,9 @@ const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
 /// remove a silent peer, the remaining members must therefore have acknowledged a batch that was sent at least this
 /// long after the silent peer stopped responding.
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
-/// Once a peer has left a batch unacknowledged for this long, new commands that depend on the peer are rejected.
+/// How long a peer can leave a batch unacknowledged before new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// A gap between ticks that is longer than this means that the node's own event loop has stalled (A4).
+/// The longest normal gap between ticks. A longer gap means that the node's own event loop has stalled (A4).
 const MAX_TICK_GAP: Duration = Duration::from_millis(100);
 /// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
 /// halves when the map changes, so that retries don't flood a slow Raft log.
@@ -66,7 +65,7 @@ const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// A peer's rejoin backoff returns to the minimum once the peer has stayed healthy for this long.
 const BACKOFF_RESET: Duration = Duration::from_mins(1);
-/// A shard is only handed over to its preferred primary once the same node has been preferred for this long (A6).
+/// How long a node must remain a shard's preferred primary before the shard is handed over to it (A6).
 const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of shards that a node copies to its peers concurrently.
 const MAX_CONCURRENT_COPIES: usize = 32;
@@ -78,9 +77,9 @@ const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The extra time that silent members get to respond after Raft has resumed committing, before a forced takeover
 /// (A8). See `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
-/// New homes are only computed once the set of nodes, and their weights and zones, have been unchanged for this long.
+/// How long the cluster's nodes, weights and zones must stay unchanged before shards are assigned new home nodes.
 const REBALANCE_DELAY: Duration = Duration::from_secs(1);
-/// The time for which an operator's takeover request stays in effect.
+/// How long an operator's takeover request stays in effect.
 const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
 /// The minimum and maximum pause between shard moves (A9). The pause lasts as long as the previous copy took, so
 /// without a maximum, one slow copy could hold up the whole rebalance.
@@ -100,7 +99,7 @@ pub struct Policy {
     peers: BTreeMap<NodeId, Sight>,
     /// The epoch and the members of each shard at the last tick.
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
-    /// The preferred primary of each shard at this tick.
+    /// The preferred primary of each shard, recomputed on every tick.
     preferred: Vec<Option<NodeId>>,
     /// The target of each upcoming handover, and the time at which it became the shard's preferred primary.
     handovers: BTreeMap<usize, (NodeId, Duration)>,
@@ -128,8 +127,8 @@ pub struct Policy {
     placed: Option<Duration>,
     /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that change.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. The first value is the shard's epoch when this node noticed the
-    /// silence. The second is the time at which this node first saw a newer epoch, if it has seen one. See `may_force`.
+    /// The shards whose other members are all silent. Each entry holds the shard's epoch when this node noticed the
+    /// silence, and the time at which it first saw a newer epoch, if any. See `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,
@@ -200,9 +199,9 @@ impl Policy {
 
     /// Makes the node wait until the map uses this placement strategy before it registers.
     ///
-    /// A new cluster doesn't assign shards until all of its initial nodes have registered. If one of those nodes
-    /// requires the hash ring, the cluster therefore can't start with the default strategy. To switch the map to
-    /// the ring, the caller must propose [`Machine::select_ring`](crate::map::Machine::select_ring).
+    /// A new cluster doesn't assign shards until all of its initial nodes have registered. A single initial node that
+    /// requires the hash ring therefore keeps the cluster from starting with the default strategy. To switch the map
+    /// to the ring, the caller must propose [`Machine::select_ring`](crate::map::Machine::select_ring).
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
@@ -218,8 +217,9 @@ impl Policy {
         self.leaving.get_or_insert(now);
     }
 
-    /// True if a node that is shutting down can exit now. This is the case if the node isn't registered, holds no
-    /// shards, hears no peer that could take its shards, or has exceeded `SHUTDOWN_TIMEOUT`.
+    /// True if a node that is shutting down can exit now. Any one of four conditions is enough: the node isn't
+    /// registered, it holds no shards, it has no responsive peer to take its shards, or `SHUTDOWN_TIMEOUT` has
+    /// passed.
     pub fn may_end(&self, node: &Node, now: Duration) -> bool {
         let Some(since) = self.leaving else { return false };
         let holds = node.map().shards.iter().any(|shard| shard.members.contains(&node.id()));
@@ -229,7 +229,7 @@ impl Policy {
             || now.saturating_sub(since) > SHUTDOWN_TIMEOUT
     }
 
-    /// True if this node hears at least one peer.
+    /// True if at least one peer is responsive (A1).
     pub fn hears_any(&self, now: Duration) -> bool {
         self.peers.keys().any(|peer| self.hears(*peer, now))
     }
@@ -299,7 +299,7 @@ impl Policy {
         proposals
     }
 
-    /// Returns the nodes that can lead shards: the peers that this node hears, and itself unless it is stopping.
+    /// Returns the nodes that can lead shards: all responsive peers, plus this node if it isn't shutting down.
     fn available(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         let mut available: BTreeSet<NodeId> =
             self.peers.keys().copied().filter(|peer| self.hears(*peer, now)).collect();
@@ -364,7 +364,7 @@ impl Policy {
                 let (of, homes) = (map.placement.changed, map.next_homes());
                 proposals.push(Proposal::Place { of, homes });
             }
-            // If all members of a shard are leaving and unreachable, there is no copy left to move.
+            // Abandon a shard whose members are all leaving and unreachable, because there is no copy left to move.
             let is_lost = |known: &Shard| {
                 known.members.iter().all(|member| {
                     map.leaving.contains(member) && self.is_silent(*member, TAKEOVER_TIMEOUT, now)
@@ -469,7 +469,8 @@ impl Policy {
     /// Updates the failure detector (A1, A4) and the backoff of peers that were removed from a shard (A5).
     fn update_peers(&mut self, node: &Node, now: Duration) {
         let last = self.last.replace(now).unwrap_or(now);
-        // If this node's own event loop stalled, don't blame its peers for the delay (A4).
+        // Restart the silence timers after this node's own event loop stalls, because the peers didn't cause the
+        // delay (A4).
         if now.saturating_sub(last) > MAX_TICK_GAP {
             for sight in self.peers.values_mut() {
                 sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
@@ -551,8 +552,8 @@ impl Policy {
         self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// Returns the peers whose acknowledgments are overdue and are needed before this node can reply to clients.
-    /// These peers may be about to replace this node as primary, or may have done so already.
+    /// Returns the peers whose overdue acknowledgments are holding up replies to clients. These peers may be about to
+    /// replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
@@ -706,8 +707,8 @@ impl Policy {
         None
     }
 
-    /// Builds a change that gives the shard this primary and these members. Returns `None` if this node hears too few
-    /// of those members (A3).
+    /// Builds a change that gives the shard this primary and these members. Returns `None` if too few of those
+    /// members are responsive (A3).
     fn proposal(
         &self,
         node: &Node,

@@ -15,8 +15,8 @@ use crate::event::{Event, EventId};
 /// The number of event IDs to track. It affects the result of an append, so it must be the same on all nodes.
 const MAX_EVENTS: usize = 100_000;
 
-/// An event ID and the hash of its stream's name. Events in different streams are distinct even if their IDs are
-/// equal.
+/// Identifies an event by its ID and the hash of its stream's name. The stream is included because events in
+/// different streams can have the same ID.
 pub(crate) type Key = (EventId, u64);
 
 /// The locations of the most recent events, indexed by stream and event ID.

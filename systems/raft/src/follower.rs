@@ -38,8 +38,8 @@ use crate::raft::{Raft, Standing};
 use crate::rules;
 
 impl Raft {
-    /// Accepts `from` as the leader of this term. If the term already has a different leader, halts the node and
-    /// returns false.
+    /// Accepts `from` as the leader of this term. Halts the node and returns false if the term already has a
+    /// different leader.
     pub(crate) fn accept_leader(&mut self, from: NodeId, out: &mut Output) -> bool {
         let known = match &self.standing {
             Standing::Leader(_) => Some(self.config.id),
@@ -117,9 +117,9 @@ impl Raft {
         Some(rest)
     }
 
-    /// True if a correct leader of this term could have sent these entries. No entry may come from a later term, or
-    /// have an earlier timestamp than its predecessor. Accepting such entries would put terms or timestamps out of
-    /// order in this log, and in the next leader's log.
+    /// True if a correct leader of this term could have sent these entries. An entry is impossible if it comes from a
+    /// later term, or has an earlier timestamp than its predecessor. Accepting it would put terms or timestamps out
+    /// of order in this log, and in the next leader's log.
     fn is_possible(&self, suffix: &Suffix) -> bool {
         let before = self.log.stamp_at(suffix.after().index).unwrap_or(Wall(0));
         let first = suffix.entries().first();

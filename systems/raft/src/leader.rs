@@ -67,8 +67,7 @@ impl Raft {
         }
     }
 
-    /// Rejects requests. The rejection goes to the node that forwarded them, or to local clients if `origin` is
-    /// `None`.
+    /// Rejects requests. `origin` is the node that forwarded them, or `None` if they came from local clients.
     pub(crate) fn refuse(&self, origin: Option<NodeId>, ids: Vec<RequestId>, why: Refusal, out: &mut Output) {
         match origin {
             Some(node) if !ids.is_empty() => self.send_now(node, Message::Refused { ids, why }, out),

@@ -12,7 +12,7 @@
 //! A new leader doesn't know the commit index yet, so reads wait until it has committed an entry in its own term. A
 //! follower can serve reads too: it asks the leader for the read index, and waits until it has applied that index.
 //!
-//! If [leases](crate::lease) are enabled, they replace step 2 with a bound on clock drift.
+//! A leader that holds a [lease](crate::lease) skips step 2, and relies on a bound on clock drift instead.
 
 use std::collections::BTreeMap;
 

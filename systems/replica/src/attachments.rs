@@ -4,11 +4,12 @@
 //! file is durable. The file is on the same disk as the log. It is written one chunk at a time, so that a log write
 //! never waits for more than one chunk.
 //!
-//! Attachments must be written faster than new data arrives, or they would pile up in memory. Each chunk therefore
-//! holds at least twice as many bytes as were applied since the previous chunk, with a minimum of 64 KiB.
+//! Attachments must be written faster than new data arrives, or they would pile up in memory. The chunk size
+//! therefore grows with the load. It is twice the number of bytes applied to the state machine since the previous
+//! chunk, and at least 64 KiB.
 //!
-//! A snapshot waits for pending attachments, so that it doesn't have to include their data. [`Rule`](crate::Rule)
-//! limits that wait.
+//! The replica delays a snapshot until pending attachments are stored, so that the snapshot doesn't have to include
+//! their data. [`Rule`](crate::Rule) limits the delay.
 //!
 //! After a restart, a node only relies on the attachments that its snapshot lists. Replaying the log produces any
 //! later attachments again, with the same contents.

@@ -130,7 +130,8 @@ pub trait Disk {
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 }
 
-/// Allows a boxed trait object to be used as a disk, so that generic code is compiled once for all kinds of disk.
+/// Allows a boxed trait object to be used as a disk, so that generic code doesn't have to be compiled for each disk
+/// type.
 impl<D: Disk + ?Sized> Disk for Box<D> {
     fn list(&self) -> io::Result<Vec<String>> {
         (**self).list()

@@ -1,7 +1,7 @@
 //! A disk that is backed by a real directory. A lock file keeps other processes from using the same directory.
 //!
-//! A background thread executes the changes in the order in which they were requested. Its queue needs no limit,
-//! because the log has at most one group of writes in flight.
+//! A background thread executes disk changes, such as writes and syncs, in the order they were requested. Its queue
+//! needs no limit, because the log has at most one group of writes in flight.
 //!
 //! Once a change fails, all later changes fail with the same error without being attempted. In particular, a failed
 //! sync must not be retried. The kernel marks the pages that it couldn't write as clean, so a second sync would
@@ -270,8 +270,8 @@ fn sync_directory(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs the worker thread. Reporting a result wakes the caller's thread. To save wakeups, the worker finishes a
-/// whole batch before it reports any results.
+/// Runs the worker thread. The worker finishes a whole batch before it reports any results, so that the caller's
+/// thread is woken less often.
 fn work(
     batches: &Receiver<Vec<Queued>>,
     progress: &Progress,
@@ -326,7 +326,7 @@ fn execute(job: Job, hardware: &Hardware, draft: bool) -> io::Result<()> {
 fn remove(path: &Path) -> io::Result<()> {
     let file = File::open(path);
     std::fs::remove_file(path)?;
-    // If no thread can be started, the file is closed here.
+    // Ignore a failure to spawn the thread. The file is then closed on this thread instead.
     let _ = std::thread::Builder::new().name("remove".into()).spawn(move || drop(file));
     Ok(())
 }
@@ -409,7 +409,7 @@ impl Drop for FolderDisk {
         self.queue = None;
         self.hardware.give_up();
         if let Some(worker) = self.worker.take() {
-            // If the callback panicked, the panic message has already been printed.
+            // Ignore a panic in the `report` callback, because its message has already been printed.
             let _ = worker.join();
         }
     }

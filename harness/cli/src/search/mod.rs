@@ -1,13 +1,13 @@
 //! `harness search` and `harness reduce`: look for bugs in many short runs of real processes, and reduce each finding
-//! to a small run that still shows it.
+//! to a small run that still reproduces it.
 //!
 //! A search has four steps:
 //!
 //! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
 //! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](pace) of its faults to those measurements.
 //! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
-//! 4. Each finding is [reduced](reduce) and gets a [bug report](bug_report), unless the user has listed it with
-//!    [`--known`](known). The search then runs [variations] of the case to measure how often it fails.
+//! 4. Each new finding is [reduced](reduce) and gets a [bug report](bug_report). The search then runs [variations] of
+//!    the case to measure how often it fails. Findings that the user listed with [`--known`](known) skip this step.
 //!
 //! Real processes are not deterministic. Unless the search uses virtual time, the timing of a case differs from run to
 //! run. The case itself depends on the seed, on the seed's position in the search, and on the measured speed.
@@ -76,8 +76,8 @@ const MIN_VALID_RUNS: u64 = 5;
 /// The default number of concurrent runs per core. A run spends most of its time waiting, so several can share a
 /// core.
 const RUNS_PER_CORE: usize = 4;
-/// The search aborts after this many errors if no run has produced a result, because the system or a flag must be
-/// wrong.
+/// The search aborts if this many runs end in an error before any run produces a result. That usually means that the
+/// system or a flag is misconfigured.
 const MAX_EARLY_ERRORS: u64 = 3;
 /// The maximum number of failed runs that the reducer tries as a starting point for one finding.
 const MAX_REDUCED_RUNS: usize = 3;
@@ -135,7 +135,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let seeds = given.clone().unwrap_or(first..first.saturating_add(DEFAULT_SEED_COUNT));
     let definition =
         mix.definition(seeds.clone(), budget, &args.ignore, &known, rule_for(&mix)).within(budget);
-    // With `--part`, the series creates the directory itself.
+    // Create the search directory. With `--part`, `Series` creates it instead.
     let directory = part.is_none().then(|| Folder::begin_search(&destination.out)).transpose()?;
     let out = directory.as_ref().map_or(destination.out.as_path(), Folder::path);
     let mut series = Series::open(out, definition, part)?;
@@ -146,8 +146,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     mix.first_seed = seeds.start;
     let calibration = if series.unfinished().is_empty() { None } else { calibrate(&mix, &launcher, budget)? };
     if calibration::is_needed(&mix) {
-        // If calibration failed, assume that the system is fast. Some runs get a long fault anyway, so a slow system
-        // is still tested.
+        // Assume that the system is fast if calibration failed. A slow system is still tested, because some runs
+        // always get a long-lasting fault.
         mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
     }
 
@@ -234,8 +234,8 @@ fn rule_for(mix: &Mix) -> Rule {
     rule.min_valid_runs = MIN_VALID_RUNS;
     rule.requires_failover = mix.expects_failover();
     if !mix.listed_faults().is_empty() {
-        // Every fault listed in `--nemesis` must take effect at least once. By default, this is only enforced after
-        // more runs than most searches of real processes reach, so enforce it from the first run.
+        // Every fault listed in `--nemesis` must take effect at least once. The default rule only checks this after
+        // 100 runs, and most searches of real processes end sooner, so check it from the first run.
         rule.enough_runs = 1;
     }
     rule
@@ -308,7 +308,7 @@ impl Search<'_> {
         let mut case = self.unsupported.avoid(self.mix.case(seed)?);
         let mut response = run(&case)?;
 
-        // If the system can't run the sampled workload, give the seed another chance with the default one.
+        // Rerun the seed with the default workload if the system can't run the sampled workload.
         let board = &self.announcer.board;
         if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
             case = self.unsupported.avoid(case);
@@ -328,8 +328,8 @@ impl Search<'_> {
         Ok((case, overload::settle(response.ended, rerun)))
     }
 
-    /// Returns the case that was run for a seed. If it isn't in memory, for example because the search was resumed
-    /// after that run, generates it again from the seed.
+    /// Returns the case that was run for a seed. The case is regenerated from the seed if it is no longer in memory,
+    /// for example in a resumed search.
     fn case_of(&self, seed: u64) -> Result<Case, Refusal> {
         let case = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed).cloned();
         case.map_or_else(|| self.mix.case(seed), Ok)
@@ -379,7 +379,7 @@ impl Search<'_> {
                 continue;
             }
 
-            // Start with the smallest run that showed the finding.
+            // Start with the smallest run that has this finding.
             let run = if series.is_part() { series.out().join(folder) } else { folder };
             let report = series.out().join(format!("finding-{number}"));
             let reduce = |seed, folder: &Path| {

@@ -6,7 +6,7 @@
 //!
 //! 1. When a finding is saved, [`SavedFinding::measure`] records how often its variations fail.
 //! 2. Later, [`SavedFinding::recheck`] runs the same variations on the changed system. It stops when one fails, or
-//!    when so many have passed that an unfixed system would almost certainly have failed.
+//!    when so many have passed that the bug would almost certainly have shown up if it were still there.
 //!
 //! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict, and
 //! the faults that the bug needs must have taken effect.
@@ -43,8 +43,9 @@ const MIN_MEASURED_RUNS: u64 = 5;
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. After
-/// even one such run, the bug can't be reported as fixed, but it is worth trying a few more times to reproduce it.
+/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. Even one
+/// such run prevents the bug from being reported as fixed. The limit is higher than one because a later run may still
+/// reproduce the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
 /// Runs a saved failing case, or any number of variations of that case.

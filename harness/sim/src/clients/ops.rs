@@ -68,8 +68,8 @@ pub(crate) trait Ops<M: Machine> {
 pub(crate) enum Then<Q> {
     /// The operation is complete, and its outcome has been recorded.
     Over,
-    /// The operation needs another call. The call goes to the given node, or to the same node as before if none is
-    /// given.
+    /// The operation needs another call. The call goes to the given node. `None` means the same node as the previous
+    /// call.
     Call(Call<Q>, Option<raft::NodeId>),
 }
 
@@ -96,7 +96,8 @@ pub(crate) trait ClientHistory {
     /// Returns the number of `ok`, `fail` and `info` outcomes so far.
     fn counts(&self) -> Counts;
 
-    /// Checks the history. If the run tested too little to detect a violation, also returns the reason.
+    /// Checks the history and returns the result. The string is set if the run exercised too little to reveal a bug,
+    /// and explains why.
     fn check(&self) -> (RunOutcome, Option<String>);
 
     /// Hashes every line of the history into `digest`.

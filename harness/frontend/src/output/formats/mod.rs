@@ -36,7 +36,7 @@ enum Writing {
     /// Append to the file.
     Append,
     /// Replace the file, but only if the harness wrote it, so that the user's own files aren't overwritten by
-    /// mistake. The function checks this by looking at the start of the existing file.
+    /// mistake. The function receives the start of the existing file, and returns true if the harness wrote it.
     Replace(fn(&str) -> bool),
 }
 

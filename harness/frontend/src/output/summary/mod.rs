@@ -82,7 +82,7 @@ impl TerminalSummary {
         self.add(Block::Text { label: None, text: one_line(text) });
     }
 
-    /// Adds `label: text`, which is wrapped and may be shortened.
+    /// Adds a `label: text` line, which is wrapped and may be shortened.
     pub fn field(&mut self, label: &str, text: impl Display) {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }

@@ -103,8 +103,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Checks that the plan can run on these nodes, after [`prepare`](Protocol::prepare). If it can't, returns the
-    /// reason, and the run ends with a usage error.
+    /// Returns the reason why the plan can't run on these nodes, if any. The run then ends with a usage error. Called
+    /// after [`prepare`](Protocol::prepare).
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -213,8 +213,8 @@ pub trait PendingOp: Send {
     /// Returns the key and the operation as they appear in the history.
     fn asked(&self) -> (Option<&Key>, Asked);
 
-    /// Records `ok` with this result, which is in the history's format. If the result doesn't fit the operation, the
-    /// error says whether the node or the client program is at fault.
+    /// Records `ok` with a result in the history's format. Returns an error if the result is impossible for this
+    /// operation. The error says whether the node or the client program is at fault.
     fn answered(&mut self, answer: &Answered) -> Result<(), ClientError>;
 
     /// Records `fail`: the operation definitely didn't happen.
@@ -239,8 +239,8 @@ pub trait PendingOp: Send {
     /// Records `info`: the operation may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 
-    /// Records `info` because a check inside the client was inconclusive. The run's verdict is then at best
-    /// unknown.
+    /// Records `info` because a check inside the client was inconclusive. The run can then be unknown or invalid, but
+    /// not valid.
     fn doubted(&mut self, why: String) {
         self.unknown(why);
     }
@@ -280,7 +280,7 @@ pub trait PendingOp: Send {
         None
     }
 
-    /// True if the client caches the values that it reads until the server invalidates them.
+    /// True if the client caches each value that it reads, and keeps it until the server invalidates it.
     fn keeps_values(&self) -> bool {
         false
     }

@@ -125,8 +125,8 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// Describes a feature that a node needed but this environment doesn't support, if there is one. The missing
-    /// feature may have caused the node to misbehave, so the misbehavior isn't reported as a finding.
+    /// Returns a description of any unsupported feature that a node tried to use in this environment. If there is
+    /// one, the node's misbehavior isn't reported as a finding, because the environment may have caused it.
     fn obstacle(&self) -> Option<String> {
         None
     }
