@@ -30,8 +30,8 @@ impl Synopsis {
         Synopsis { headline: headline.into(), ..Synopsis::default() }
     }
 
-    /// Adds a message as a sentence, and ends it with a period. The first word is only capitalized if it is a
-    /// common English word, so that a name such as `n1` keeps its case.
+    /// Adds a message as a sentence, and ends it with a period. Capitalizes the first word if it is a common English
+    /// word. A name such as `n1` keeps its case.
     pub fn add_sentence(&mut self, message: &str) {
         if !message.is_empty() {
             self.sentences.push(as_sentence(message));

@@ -5,7 +5,7 @@
 //! one file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
 //! `harness maelstrom`.
 //!
-//! A panic is a failure of the harness, not a verdict, and has its own exit code.
+//! A panic means that the harness itself failed, so its exit code is different from those of the verdicts.
 //!
 //! All `unsafe` code is in `abort`, `allocator` and `name_service`.
 #![deny(unsafe_code)]
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         return code;
     }
 
-    // If this binary was invoked under the name of a built-in server, run that server instead of the harness.
+    // Run a built-in server instead of the harness if this binary was invoked under that server's name.
     let called = arguments.first().map(Path::new).and_then(Path::file_name);
     match called.and_then(OsStr::to_str) {
         Some("raft-node") => return raft_node::main_from(arguments),

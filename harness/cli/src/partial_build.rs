@@ -1,7 +1,7 @@
 //! Handles the commands and servers that are missing from a build without the `full` feature.
 //!
-//! `cargo harness` makes such a *partial build*, because doing so halves the wait for the first test result. When the
-//! user asks for a missing command or server, this module builds the full program with Cargo, and then executes it in
+//! `cargo harness` uses such a *partial build* because it halves the wait for the first test result. When the user
+//! asks for a missing command or server, this module builds the full program with Cargo, and then executes it in
 //! place of the current process. An installed binary never builds anything.
 
 use std::env;
@@ -113,7 +113,7 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
 #[expect(clippy::print_stderr, reason = "standard output is for results")]
 fn run_with_notice(mut command: Command, notice: &str) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
-    // Stay quiet if the build is already up to date, in which case Cargo exits quickly.
+    // Cargo exits quickly if the build is already up to date, so wait a second before printing the notice.
     for _ in 0..10 {
         if let Some(status) = child.try_wait()? {
             return Ok(status);

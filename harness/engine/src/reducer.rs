@@ -16,19 +16,20 @@ use delta_debugging::minimise;
 
 use crate::seeds::run_seeds;
 
-/// An engine whose failing cases can be reduced. The implementation also knows which failure to look for.
+/// An engine whose failing cases can be reduced. The implementation also decides whether a run reproduces the
+/// original failure.
 pub trait Reducible: Sync {
     /// The complete input of a run.
     type Case: Clone + Send + Sync;
     /// The result of a run.
     type Run: Send;
-    /// A failure of the harness or the machine, which stops the reduction.
+    /// An error in the harness or on the host. It stops the reduction.
     type Error: Send;
 
     /// Runs a case.
     fn run(&self, case: &Self::Case) -> Result<Self::Run, Self::Error>;
 
-    /// True if this run shows the failure that is being reduced.
+    /// True if this run reproduces the original failure.
     fn fails_alike(&self, run: &Self::Run) -> bool;
 
     /// Returns the amount to charge to the budget for this run. If the cost measures work instead of elapsed time,
@@ -62,7 +63,8 @@ pub struct Reducer<'a, E: Reducible> {
 }
 
 impl<'a, E: Reducible> Reducer<'a, E> {
-    /// Starts a reduction by reproducing the failure. Returns `None` if the case passes in all `tries`.
+    /// Starts a reduction by reproducing the failure. Runs the case up to `tries` times, and returns `None` if the
+    /// failure never occurs.
     ///
     /// `progress` is called with each case that is kept, and with the budget spent so far.
     pub fn start(
@@ -117,8 +119,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
             (case, run)
         };
 
-        // If a candidate fails at all, it usually fails on the first try. Run that try alone, and only start the
-        // other tries if it passes.
+        // Run the first try alone, and only start the others if it passes. Most candidates that still have the bug
+        // fail on the first try.
         for batch in [0..1, 1..tries] {
             if self.is_done() {
                 break;

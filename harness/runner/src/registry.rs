@@ -41,8 +41,8 @@ pub(crate) fn http_client(service: HttpService, primary: NodeId, options: Option
     Box::new(Http { service: Arc::new(service), primary, options })
 }
 
-/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom operations,
-/// in which case the program is assumed to support no other operations.
+/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom operations.
+/// The program is then assumed to support only those operations.
 pub(crate) fn program_client(
     launch: LaunchClient,
     programs: Programs,

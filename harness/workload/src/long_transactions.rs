@@ -2,9 +2,9 @@
 //! test SQL databases.
 //!
 //! A serializable database must notice when two concurrent transactions each miss the other's write. To do so, it
-//! remembers what a committed transaction has read for as long as any overlapping transaction is open. Memory is
-//! limited, so the database merges or discards old read records, and a bug can make it discard too many. Two
-//! transactions on a pair of keys expose such a bug:
+//! remembers what a committed transaction has read until all overlapping transactions have ended. Memory is limited,
+//! so the database merges or discards old read records, and a bug can make it discard too many. Two transactions on a
+//! pair of keys expose such a bug:
 //!
 //! ```text
 //! long:   reads a ·················· many others commit ·················· appends to b
@@ -73,7 +73,8 @@ impl LongTransactions {
     /// Returns the steps of the next transaction for this process, or `None` if no transaction is due.
     ///
     /// At most `max_open` long transactions are open at a time. The `value` callback generates the value to append.
-    /// Its argument is true for a long transaction, and it must return a multiple of [`MARK`] in that case only.
+    /// Its argument is true for a long transaction. It must return a multiple of [`MARK`] if and only if the argument
+    /// is true.
     pub(crate) fn next(
         &mut self,
         (now, process): (u64, Process),

@@ -9,7 +9,7 @@
 //! read triggers another read. Filtered subscriptions also send *checkpoints*, which tell the client how far the
 //! server has scanned.
 //!
-//! Persistent subscriptions are in `groups`.
+//! The `groups` module implements persistent subscriptions.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -224,8 +224,8 @@ impl Reader {
         &self.shelf
     }
 
-    /// Returns a view of this node's state. If `is_fresh` is true, the view includes everything committed before
-    /// the call.
+    /// Returns a view of this node's state. With `is_fresh`, the view includes everything committed before the call.
+    /// Otherwise it may be stale.
     pub(crate) async fn view(&self, is_fresh: bool) -> Result<View, Error> {
         let outcome = if is_fresh { self.handle.read(()).await } else { self.handle.stale(()).await };
         match answered(outcome)? {
@@ -302,7 +302,7 @@ impl Reader {
             self.check_checkpoint(&source, checkpoint).await?;
         }
         let last = last.filter(|_| wants_last);
-        // A missing stream gets a single "not found" response, and a subscription starts with a confirmation.
+        // Choose the first response: "not found" for a missing stream, or a confirmation for a subscription.
         let (first, cursor, follower) = match opened {
             Err(why) => (Some(absent(why, &source)?), None, None),
             Ok(cursor) if !cursor.follows() => (None, Some(cursor), None),
@@ -384,7 +384,8 @@ struct Read {
     end: Option<Error>,
 }
 
-/// The state that a subscription needs to wait for events, and to send checkpoints and the "caught up" message.
+/// The state of a subscription. It is used to wait for events, and to decide when to send checkpoints and the "caught
+/// up" message.
 struct Follower {
     /// Notifies the subscription when there may be new events.
     news: Listener,

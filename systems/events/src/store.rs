@@ -7,7 +7,7 @@
 //! `recent.rs`), and returns the original result instead of adding the events again.
 //!
 //! Deleting a stream also adds an event. A soft delete adds a metadata event that hides the existing events, and a
-//! permanent delete adds a tombstone. Reads don't go through the log, and use a [`View`] instead.
+//! permanent delete adds a tombstone. Reads bypass the log and are served from a [`View`].
 
 use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher};
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// Creates an empty store with the given limits on the events that it keeps in memory. All nodes must use the
-    /// same limits, either by passing the same value here or by setting them in the first command.
+    /// same limits. A command can also carry limits, which then replace these on every node (see [`Store::limits`]).
     pub fn with(limits: Limits) -> Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
@@ -225,8 +225,8 @@ impl Store {
 
     /// Returns the original reply if the event IDs show that this append has already been applied.
     ///
-    /// An append that expects an exact revision never gets this far when it is retried, because the first attempt
-    /// changed the revision. The server recognizes those retries afterward, with [`View::done_before`].
+    /// This doesn't cover appends that expect an exact revision. The first attempt changed the revision, so a retry
+    /// is rejected before it gets here. The server then recognizes the retry with [`View::done_before`].
     fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
@@ -306,7 +306,7 @@ impl Store {
     ) {
         let known = self.view.rules(stream).filter(|_| !self.view.bugs.has(Bug::DropMetadata));
         let data = known.map_or_else(|| Rules::default().truncated(before), |rules| rules.truncated(before));
-        // If the client supplied no event ID, derive it from the state, so that all nodes generate the same ID.
+        // Derive a missing event ID from the replicated state, so that all nodes generate the same ID.
         let own = || u128::from(hash(stream)) << 64 | u128::from(self.view.position());
         let id = id.unwrap_or_else(|| EventId(own().to_be_bytes()));
         let kind = Bytes::from_static(METADATA_TYPE);

@@ -11,8 +11,7 @@
 //!   reconnects.
 //! - A node that has recently heard from a leader ignores pre-vote and vote requests (dissertation §4.2.3). See
 //!   `Raft::must_ignore`.
-//! - A node that has been removed doesn't start elections once its removal is committed. See
-//!   `Raft::may_run_for_election`.
+//! - A removed node stops starting elections once its removal is committed. See `Raft::may_run_for_election`.
 //!
 //! *Check-quorum* (dissertation §6.2) makes a leader step down if it hasn't heard from a quorum for an election
 //! timeout. Such a leader can't commit anything, but its heartbeats could still keep other nodes from starting an

@@ -29,7 +29,7 @@ pub struct HardState {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PersistId(pub u64);
 
-/// A disk write. The caller must write the parts that are present in this order: `base`, `hard`, `suffix`.
+/// A disk write. The caller must write `base`, then `hard`, then `suffix`, skipping any that are `None`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Persist {
     /// [`Input::Persisted`] reports this ID when the write is on disk.
@@ -42,8 +42,7 @@ pub struct Persist {
     pub suffix: Option<Suffix>,
 }
 
-/// A timer that the caller runs for the core. If the timer is already running, starting it again resets its
-/// deadline.
+/// A timer that the caller runs for the core. Starting a timer that is already running resets its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The election timeout. When it fires, a follower or candidate starts an election, and a leader checks that a
@@ -141,8 +140,8 @@ pub enum Answer {
         /// The node that the request was forwarded to.
         to: NodeId,
     },
-    /// The request was rejected. If it was a forwarded proposal, it may still be committed: the network may have
-    /// duplicated the message, and the leader may accept the other copy.
+    /// The request was rejected. A forwarded proposal may still be committed after a rejection, because the network
+    /// may have duplicated the message, and the leader may accept the other copy.
     Refused {
         /// The request.
         id: RequestId,
@@ -219,7 +218,7 @@ pub enum Unchanged {
         /// The size of the quorum.
         needed: u16,
     },
-    /// The change required a specific membership, but the membership has since changed.
+    /// The request was conditional (`Change::Since`), and the membership is no longer the one that it expected.
     #[error("the membership has changed meanwhile")]
     Outdated,
 }

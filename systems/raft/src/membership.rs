@@ -8,10 +8,10 @@
 //!   overlaps every new majority (dissertation §4.1). A larger change goes through a *joint* membership, in which
 //!   every decision needs a majority of both the old and the new voters. Once the joint membership is committed,
 //!   the leader appends the final membership (dissertation §4.3).
-//! - **Make one change at a time.** A leader rejects a change while another change is uncommitted, and until it has
-//!   committed an entry in its own term. Without the second condition, two successive leaders could start from the
-//!   same membership, each add or remove one voter, and end up with disjoint majorities. The original dissertation
-//!   missed this condition.
+//! - **Make one change at a time.** A leader rejects a change while another change is uncommitted. A new leader also
+//!   rejects changes until it has committed an entry in its own term. Without this second condition, two successive
+//!   leaders could start from the same membership, each add or remove one voter, and end up with disjoint majorities.
+//!   The original dissertation missed this condition.
 //!
 //! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty log
 //! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).

@@ -42,8 +42,8 @@ struct Write {
     /// The calls that are waiting for this write. There are several if the client retried the request.
     calls: Vec<CallId>,
     place: Place,
-    /// The deadline of the current attempt. If the client has used this request ID before, `deadlines` may also
-    /// contain an older deadline for it.
+    /// The deadline of the current attempt. `deadlines` may still hold the deadline of an earlier attempt with the
+    /// same request ID.
     deadline: Mono,
 }
 
@@ -173,8 +173,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Handles a committed entry. If this node had appended a different entry at the same index, the write in that
-    /// entry has failed: it was proposed only once, so it can never be committed now.
+    /// Handles a committed entry, and fails any pending write that the entry has overwritten in this node's log. That
+    /// write was proposed only once, so it can never be committed now.
     pub(crate) fn committed<R: Clone>(&mut self, entry: &Entry, replies: &mut Replies<R>) {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id

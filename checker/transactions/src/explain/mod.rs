@@ -6,8 +6,7 @@
 //! data is collected while the sentence is written, so both describe the same dependencies.
 //!
 //! To keep the sentence short, a chain such as "T1 ended before T2 began, and T2 ended before T3 began" becomes "T1
-//! ended before T3 began". Very long paths are abbreviated. This module only describes anomalies that other modules
-//! have detected.
+//! ended before T3 began". Very long paths are abbreviated. Detecting anomalies is out of scope for this module.
 
 mod cases;
 

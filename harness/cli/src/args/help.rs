@@ -73,8 +73,8 @@ const SPELLINGS: &[&[&str]] = &[
     &["nodes", "node-count"],
 ];
 
-/// The aliases that the help text lists. All others work but are hidden. An alias is listed if it is our own name for
-/// a Maelstrom flag, or a term that appears in our output.
+/// The aliases that the help text lists. All others work but are hidden. An alias is listed if it is the harness's
+/// name for a Maelstrom flag, or if the harness uses the term in its output.
 const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
 
 /// The commands that also accept the system as a positional argument, as in `harness run postgres`.

@@ -198,7 +198,7 @@ impl RunFlags {
             }
         }
 
-        // JSON can't represent an infinite number, or a path that is not UTF-8.
+        // Reject infinite numbers and non-UTF-8 paths, because `case.json` can't represent them.
         self.common.rate(0.0)?;
         for (flag, value) in [
             ("--time-limit", self.common.time_limit),
@@ -236,7 +236,8 @@ impl RunFlags {
         }
     }
 
-    /// Calls `replace` on each program path and each `--set` value, and substitutes the path that it returns, if any.
+    /// Replaces each program path and each `--set` value with the result of `replace`. A value is left unchanged if
+    /// `replace` returns `None`.
     pub(crate) fn replace_paths(&mut self, replace: &mut dyn FnMut(&Path) -> Option<PathBuf>) {
         if let Some(new) = self.upgrade_to.as_deref().and_then(&mut *replace) {
             self.upgrade_to = Some(new);

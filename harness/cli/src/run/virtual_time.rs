@@ -38,8 +38,8 @@ const TRACED: &str = "harness-traced";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The files that must be identical in two runs of the same seed.
 const COMPARED_FILES: [&str; 2] = ["history.jsonl", "nodes.log"];
-/// Environment variables that describe a terminal or a login session. They differ between shells, and any change to
-/// the environment can change how a traced program runs, so they are removed. An entry such as `SSH_` matches every
+/// Environment variables that describe a terminal or a login session. They are removed from the traced programs'
+/// environment, because they differ between shells and could change the run. An entry such as `SSH_` matches every
 /// variable with that prefix.
 const SHELL_VARIABLES: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
@@ -281,7 +281,7 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
 }
 
-/// Reads the request from standard input. Also returns the raw line, so that the tracer can pass it on to the traced
+/// Reads the request from standard input. Also returns the raw line, so that the tracer can forward it to the traced
 /// process.
 fn read_request() -> Result<(Request, String), Failure> {
     let mut line = String::new();

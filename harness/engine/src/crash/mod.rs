@@ -4,9 +4,9 @@
 //! the top stack frames in application code, and the source line. The error message in a stack trace is ignored,
 //! because it often contains keys and addresses.
 //!
-//! There is one parser per language runtime, which turns a stack trace into a [`Trace`]. [`blame`] then decides
-//! which trace, if any, explains the exit. Without a trace, the signature is the signal or exit code, followed by
-//! the last error message. Words that vary between runs are removed from that message.
+//! Each language runtime has its own parser, which turns a printed stack trace into a [`Trace`]. [`blame`] then
+//! decides which trace, if any, explains the exit. Without a trace, the signature is the signal or exit code,
+//! followed by the last error message. Words that vary between runs are removed from that message.
 //!
 //! All of this is a heuristic, because a program can print anything. Each line is examined a bounded number of times,
 //! so the running time is linear in the size of the output.

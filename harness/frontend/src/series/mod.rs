@@ -1,4 +1,4 @@
-//! Runs an [`Engine`] on a range of seeds, and combines the results into one verdict. This is called a *series*.
+//! Runs a *series*: one run of an [`Engine`] for each seed in a range. The results are combined into one verdict.
 //!
 //! `--part` splits a series across processes or machines. Each [`Part`] works out which seeds to run from its part
 //! number, so parts never need to communicate. A part saves its totals as it goes, and can resume after being killed.
@@ -135,8 +135,8 @@ impl Series {
         &self.record.totals
     }
 
-    /// Returns a startup message that lists this part's seeds, and how many runs it finished before it was resumed.
-    /// Without `--part`, the string is empty.
+    /// Returns a startup message that lists this part's seeds. For a resumed part, it also says how many runs have
+    /// already finished. Without `--part`, the string is empty.
     pub fn announcement(&self) -> String {
         if !self.is_part() {
             return String::new();
@@ -241,8 +241,8 @@ impl Series {
         self.save()
     }
 
-    /// Applies `change` to the run with this seed, if that run was chosen as the example for a finding. Call this
-    /// after saving or reducing the run.
+    /// Applies `change` to the example run that has this seed. Does nothing if the run isn't the example for any
+    /// finding. Call this after saving or reducing the run.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -267,8 +267,8 @@ impl Series {
         self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
     }
 
-    /// Reduces the smallest failing run of each finding. If a reduction is interrupted, its result isn't saved, and
-    /// a resumed part starts that reduction again.
+    /// Reduces the smallest failing run of each finding. An interrupted reduction isn't saved, so it starts over when
+    /// the part resumes.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;

@@ -42,7 +42,7 @@ use crate::settings::secrets::Secrets;
 
 /// A running workload, with its types erased. It generates operations, records their outcomes and checks the history.
 pub(crate) trait Ops: Send {
-    /// Decides what the clients do next. If it returns an operation, the invocation has already been recorded.
+    /// Decides what the clients do next. For a new operation, records the invocation and returns the operation.
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error>;
 
     /// Records the outcome of an operation that a client executed. `invalid` is set if the server sent a response
@@ -54,7 +54,7 @@ pub(crate) trait Ops: Send {
         invalid: Option<InvalidResponse>,
     ) -> Result<(), Error>;
 
-    /// Asks the generator to invoke these kinds of op soon.
+    /// Asks the generator to give priority to these kinds of operation.
     fn prefer(&mut self, ops: &[String]);
 
     /// Switches to the final reads. Called after all faults have been healed.
@@ -124,7 +124,7 @@ pub(crate) struct Checked {
     pub(crate) took: Duration,
     /// The violation that was found during the run, if any.
     pub(crate) found_online: Option<String>,
-    /// Set if the run tested too little to detect a violation. The string explains why.
+    /// Set if the run exercised too little to reveal a bug. The string explains why.
     pub(crate) unproven: Option<String>,
     /// Set if a checker skipped some of the results. The string explains why.
     pub(crate) caveat: Option<String>,
@@ -350,8 +350,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             None => response,
         });
 
-        // If the response was invalid, the outcome is unknown. For any other response, the workload can adjust the
-        // client's outcome. For example, the lock workload turns a failed release into `info`.
+        // Record an invalid response as `info`. For any other response, let the workload adjust the outcome that the
+        // client reported. For example, the lock workload turns a failed release into `info`.
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
@@ -479,7 +479,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
         let OpsOf { workload, history, long, recorder, .. } = *self;
         let found_online = online.conclude();
 
-        // If part of the history was evicted from memory, its keys are checked separately and merged in at the end.
+        // Keys that were evicted from memory are checked separately. Their results are merged in at the end.
         let mut history = history.finish();
         let mut omitted = None;
         if let Some(long) = long.filter(LongHistory::has_dropped_ops) {
@@ -503,7 +503,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
             all_fates = all_fates.or(fates);
             // A violation after `may_lose_from` may be due to permitted data loss. Check the history before that
-            // point separately, because a violation there is a real bug.
+            // point separately, because an earlier violation is a real bug.
             if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
                 let before = checker.assess(&history.before(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
@@ -548,7 +548,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 }
 
-/// Returns the reason why the run tested too little to detect a violation, if it did.
+/// Checks whether the run exercised enough to reveal a bug. Returns an explanation if it didn't.
 fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
     let why = proof::unproven(history)?;
     Some(match history.attempts.first().map(|first| &first.outcome) {

@@ -125,8 +125,8 @@ impl Entry {
     pub fn unpack(&self, directory: &Path) -> io::Result<()> {
         fs::create_dir_all(directory)?;
         let mut files = self.files.to_vec();
-        // Python searches a script's own directory first. With a copy of the package there, the user doesn't have to
-        // install it, and its version always matches the script.
+        // Copy the Python package next to the scripts, where Python looks first. The user then doesn't have to
+        // install the package, and its version always matches the scripts.
         if self.imports_python_package() {
             fs::create_dir_all(directory.join("distributed_harness"))?;
             files.extend(PYTHON_PACKAGE);

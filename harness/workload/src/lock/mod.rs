@@ -93,8 +93,8 @@ impl Workload for Locks {
                     "with --fencing, `acquire` must return the number of the holder in `result`".to_owned()
                 );
             }
-            // The lock's expiry timer may have started right after the request was sent. If the response took more
-            // than half of the expiry time, the lock could expire before the client is done with it.
+            // Record `info` if the response took more than half of the expiry time. The expiry timer may have started
+            // right after the request was sent, so the lock could expire while the client is using it.
             (Op::Acquire(_), Outcome::Ok(Ret::Done | Ret::Token(_)))
                 if 2 * took > Duration::from_millis(self.expiry_ms) =>
             {
@@ -137,7 +137,7 @@ const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
 
-/// The key of a lock, and a number that identifies one acquisition of it.
+/// Identifies one acquisition of a lock, by the lock's key and the number of the `acquire` operation.
 type Hold = (Key, u64);
 
 /// The state of a client that holds a lock.

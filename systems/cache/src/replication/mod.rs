@@ -19,9 +19,9 @@
 //!
 //! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, the
 //!   receiver queues it, and keeps queued messages in order.
-//! * **D2** A replica buffers incoming records in a *tail*. It applies them once their sender confirms that all
-//!   members have the batch. A confirmation from a different primary doesn't count, because each process numbers
-//!   its batches independently.
+//! * **D2** A replica buffers incoming records in a *tail*. It applies them once the primary that sent them confirms
+//!   that all members have the batch. A confirmation from a different primary doesn't count, because each process
+//!   numbers its batches independently.
 //! * **D3** Before it replies, a primary waits for acknowledgments from all current members, and from any node that
 //!   is being added (see D4). Writes need at least `min_in_sync` members.
 //! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies wait for
@@ -36,7 +36,8 @@
 //!   primary.
 //! * **D9** A primary keeps retrying a proposed map change until the shard's epoch changes.
 //!
-//! In [async mode](early), replies may be sent earlier, and a failover may lose the latest writes.
+//! [Async mode](early) relaxes these guarantees. A primary may reply before the members have acknowledged a batch, so
+//! a failover may lose the latest writes.
 //!
 //! A [`Node`] uses no clocks, sockets or threads. The server passes it commands, messages and maps, calls
 //! [`flush`](Node::flush) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
@@ -98,7 +99,8 @@ pub struct Node {
     /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
     memory: memory::Memory,
-    /// In async mode, replies can only be sent ahead of replication once the peers have acknowledged this batch.
+    /// In async mode, the batch that the peers must acknowledge before this process can start replying without
+    /// waiting for them.
     trusted: u64,
     /// In async mode, the writes that were acknowledged to clients before they were fully replicated.
     answered: early::Answered,
@@ -115,8 +117,8 @@ struct Holding {
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
     /// shard's primary.
     ended_with: u64,
-    /// In async mode, writes up to and including this batch may have been lost. They date from an earlier primary
-    /// term, which ended before all members had acknowledged them.
+    /// In async mode, the last batch whose writes may have been lost. Those writes date from an earlier primary term,
+    /// which ended before all members had acknowledged them.
     unsure: u64,
 }
 
@@ -183,8 +185,8 @@ struct Joining {
     /// True once the last piece has been sent.
     is_whole: bool,
     is_proposed: bool,
-    /// True if replies wait for this node once its copy is complete. Only a deliberately enabled bug clears this
-    /// flag.
+    /// True if replies wait for this node once its copy is complete. It is always true unless a bug has been enabled
+    /// for testing.
     is_required: bool,
 }
 

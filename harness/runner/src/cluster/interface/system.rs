@@ -4,7 +4,7 @@
 //! apply. The runner starts, kills and connects the nodes itself, with the same code for every system. Most methods
 //! have a default, so an implementation overrides only what is unusual about its system.
 //!
-//! Talking to a running node is the job of the [`Protocol`].
+//! All communication with a running node goes through the [`Protocol`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -138,8 +138,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// True if a killed node leaks shared memory. If the machine allows user namespaces, each node then gets private
-    /// shared memory, which is freed when the node exits.
+    /// True if a killed node leaks shared memory. The runner then gives each node its own shared memory, which is
+    /// freed when the node exits. This only works on machines that allow user namespaces.
     fn leaves_shared_memory(&self) -> bool {
         false
     }
@@ -181,8 +181,8 @@ pub trait System: Send + Sync {
         !self.is_bundled()
     }
 
-    /// Returns settings that override the system's own defaults to make it easier to test. Any settings in the plan
-    /// take precedence over these.
+    /// Returns settings that make the system easier to test. They override the system's own defaults. Any settings in
+    /// the plan take precedence over these.
     fn settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
@@ -212,11 +212,11 @@ pub trait System: Send + Sync {
         Ok(Commands { stages: vec![stage], ..Commands::default() })
     }
 
-    /// Returns the command that starts this node. The cluster adds the files that capture its output.
+    /// Returns the command that starts this node. The runner redirects the command's output to log files.
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch;
 
-    /// Returns the path of the program under test. If a wrapper script starts the server, `launch` names the
-    /// script, and this method returns the server's path.
+    /// Returns the path of the program under test. Override this if `launch` runs a wrapper script instead of the
+    /// server itself.
     fn program(&self, launch: &Launch) -> PathBuf {
         launch.program.clone()
     }

@@ -47,7 +47,7 @@ impl Capabilities {
         self.default_rate
     }
 
-    /// True if a case produces the same history every time.
+    /// True if running the same case always produces the same history.
     pub fn repeats_exactly(self) -> bool {
         self.repeats_exactly
     }
