@@ -415,7 +415,8 @@ impl Policy {
         }
     }
 
-    /// Returns the next proposal that this process needs in order to register, if it is due.
+    /// Returns the next proposal to send in order to register this process. Returns `None` if the node can't join the
+    /// cluster, or if it is too early to retry.
     fn register(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         let map = node.map();
         if self.strategy.is_some_and(|required| required != map.strategy()) {

@@ -3,7 +3,7 @@
 //!
 //! The server and the simulator use the same functions, so both keep the same times.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
@@ -36,8 +36,8 @@ const EXPIRED: usize = 20;
 #[derive(Clone, Debug, Default)]
 pub struct Timers {
     began: Duration,
-    /// The nodes that may have replaced this process, or may do it soon.
-    doubtful: BTreeSet<NodeId>,
+    /// The nodes that may have replaced this process, or may do it soon, and the last batch that each has acknowledged.
+    doubtful: BTreeMap<NodeId, u64>,
     ticked: Duration,
     has_ticked: bool,
     beaten: Duration,
@@ -69,16 +69,22 @@ impl Timers {
         mem::take(&mut self.has_ticked)
     }
 
-    /// Begins a pass. Returns whether there is a new reason to doubt that this process still serves its shards: it stood still,
-    /// or another node has not acknowledged for so long that it may replace this one soon. Clients that keep values have to
-    /// discard them then.
+    /// Begins a pass. Returns true if there is a new reason to doubt that this process still serves its shards, so that
+    /// clients must discard the values that they have cached. That is the case if the process stood still, if a peer's
+    /// acknowledgment has become overdue, or if an overdue acknowledgment has arrived.
     pub fn begin_pass(&mut self, node: &mut Node, policy: &Policy, now: Duration) -> bool {
         let stood_still = now.saturating_sub(mem::replace(&mut self.began, now)) > STILL;
         if stood_still {
             node.distrust();
         }
-        let before = mem::replace(&mut self.doubtful, policy.doubts(node, now));
-        (stood_still || !self.doubtful.is_subset(&before)) && !node.has(Bug::IgnoreDoubt)
+        let doubtful =
+            policy.doubts(node, now).into_iter().map(|peer| (peer, node.acked_by_peer(peer))).collect();
+        let before = mem::replace(&mut self.doubtful, doubtful);
+        let has_new_peer = self.doubtful.keys().any(|peer| !before.contains_key(peer));
+        // A late acknowledgment releases the replies to reads that were executed after the last doubt. The peer may have
+        // replaced this process since it sent that acknowledgment, so those values can be outdated too.
+        let has_late_ack = before.iter().any(|(peer, acked)| node.acked_by_peer(*peer) > *acked);
+        (stood_still || has_new_peer || has_late_ack) && !node.has(Bug::IgnoreDoubt)
     }
 
     /// Ends a pass. `now` is the time since the start of the process, and `time` that of the wall clock.

@@ -30,8 +30,8 @@
 //! cluster is rejected (`cluster_id`).
 //!
 //! # Commands
-//! `local` implements the `cluster` command for all three servers, and `status` shows the members of a running
-//! cluster.
+//! The `local` module implements the `cluster` command for all three servers. The `status` module prints the members of
+//! a running cluster.
 //!
 //! # Security
 //! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. There are no

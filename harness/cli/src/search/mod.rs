@@ -122,7 +122,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let launcher = Launcher::new(case.take_password(password));
     let known = KnownFindings::read(&args.known)?;
     let mut mix = Mix::new(case.clone())?;
-    // With `--known`, keep running after a violation. It may be one that the user has already listed, and stopping
+    // With `--known` or `--ignore`, keep running after a violation. It may be one that the user has already listed, and stopping
     // there would hide any new ones.
     mix.stops_at_violation = known.is_empty() && args.ignore.is_empty();
     use_threads(args.threads, mix.settings())?;

@@ -400,6 +400,11 @@ impl Node {
         members.filter(|node| *node != self.id).chain(joining.map(|joining| joining.node))
     }
 
+    /// Returns the highest batch that `peer` has acknowledged.
+    pub(crate) fn acked_by_peer(&self, peer: NodeId) -> u64 {
+        self.acked_by([peer].into_iter())
+    }
+
     /// Returns the highest batch that all of these nodes have acknowledged.
     fn acked_by(&self, nodes: impl Iterator<Item = NodeId>) -> u64 {
         nodes.map(|node| self.peers.get(&node).map_or(0, |peer| peer.acked)).min().unwrap_or(u64::MAX)

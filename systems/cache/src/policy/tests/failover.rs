@@ -74,3 +74,29 @@ fn larger_cluster_is_even_once_the_copies_are_replaced() {
         assert!((62..=66).contains(&count), "{node} leads {count} shards");
     }
 }
+
+#[test]
+fn cached_values_are_invalidated_again_when_a_late_acknowledgment_arrives() {
+    let mut cluster = TestCluster::new(0);
+    let mut timers = crate::timers::Timers::default();
+    let mut doubts_during = |cluster: &mut TestCluster, millis| {
+        let doubts = (0..millis).filter(|_| {
+            cluster.step();
+            let process = cluster.processes.get_mut(&NodeId(1)).unwrap();
+            timers.begin_pass(&mut process.node, &process.policy, Duration::from_millis(cluster.now))
+        });
+        doubts.count()
+    };
+    // The first pass counts as one after a pause.
+    doubts_during(&mut cluster, 1);
+    assert_eq!(doubts_during(&mut cluster, 200), 0);
+
+    // n1 receives nothing, and doesn't learn of any takeover.
+    cluster.leaderless = u64::MAX;
+    cluster.deaf = Some(NodeId(1));
+    assert!(doubts_during(&mut cluster, 500) > 0);
+    assert_eq!(doubts_during(&mut cluster, 200), 0);
+
+    cluster.deaf = None;
+    assert_eq!(doubts_during(&mut cluster, 1), 1);
+}
