@@ -6,8 +6,8 @@
 //! privileges, and works with static binaries, memory-mapped files and `io_uring`.
 //!
 //! ```text
-//! this process                          the program, in a user and a mount namespace of its own
-//! Disk ─ state ─ model ◀─ fuse ◀─────── calls on files in the directory
+//! this process                          the program, in its own user and mount namespaces
+//! Disk ─ state ─ model ◀─ fuse ◀─────── file system calls in the directory
 //!                      ◀─ server ◀───── `sync` and `syncfs`, reported by seccomp
 //!                      ◀─ mappings ◀─── stores into mapped files, read from its memory
 //! ```

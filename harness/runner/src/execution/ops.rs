@@ -124,7 +124,7 @@ pub(crate) struct Checked {
     pub(crate) took: Duration,
     /// The violation that was found during the run, if any.
     pub(crate) found_online: Option<String>,
-    /// Set if the run exercised too little to reveal a bug. The string explains why.
+    /// Set if the run didn't test enough to reveal a bug. The string explains why.
     pub(crate) unproven: Option<String>,
     /// Set if a checker skipped some of the results. The string explains why.
     pub(crate) caveat: Option<String>,
