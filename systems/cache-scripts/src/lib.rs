@@ -5,8 +5,8 @@
 //! and can't leave state behind for the next script. `library` implements the Rust parts of the `redis` table,
 //! `json` implements `cjson`, and `bits` implements `bit`. `values` converts between Lua values and replies.
 //!
-//! `hook` enforces the time limit. Some built-in Lua functions can't be interrupted, so `interruptible.lua`,
-//! `strings` and `pattern` replace them.
+//! `hook` enforces the time limit. It can't interrupt some of Lua's built-in functions, so `interruptible.lua`,
+//! `strings` and `pattern` provide interruptible replacements.
 //!
 //! The `cmsgpack` and `struct` libraries and the debugger aren't supported.
 

@@ -49,10 +49,10 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
 const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
 /// A safety margin that helps a node tell a peer's failure from a failure of its own network connection (A3).
 ///
-/// If this node stops receiving messages, all of its peers seem to stop responding at about the same time. They
-/// time out one by one, though, so at first only one peer appears to have failed. Before this node proposes to
-/// remove a silent peer, the remaining members must therefore have acknowledged a batch that was sent at least this
-/// long after the silent peer stopped responding.
+/// If this node stops receiving messages, all of its peers seem to stop responding at about the same time. They time
+/// out one by one, though, so at first only one peer appears to have failed. Before this node proposes to remove that
+/// peer, it therefore checks that it can still hear the other members. They must have acknowledged a batch that was
+/// sent at least this long after the silent peer stopped responding.
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
 /// How long a peer can leave a batch unacknowledged before new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,7 +61,7 @@ const MAX_TICK_GAP: Duration = Duration::from_millis(100);
 /// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
 /// halves when the map changes, so that retries don't flood a slow Raft log.
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
-/// The minimum and maximum delay before a peer that was removed from a shard for being silent is added back (A5).
+/// The minimum and maximum delay before a peer is added back to a shard after being removed for silence (A5).
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// A peer's rejoin backoff returns to the minimum once the peer has stayed healthy for this long.
 const BACKOFF_RESET: Duration = Duration::from_mins(1);
@@ -71,8 +71,8 @@ const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_COPIES: usize = 32;
 /// How long all other members must be silent before a node takes over a shard by force (A8).
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Replaces `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is shorter, but still gives a slow
-/// member time to hand over its shards.
+/// The timeout to use instead of `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is shorter, but
+/// still gives a slow member time to hand over its shards.
 const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The extra time that silent members get to respond after Raft has resumed committing, before a forced takeover
 /// (A8). See `Policy::may_force`.
@@ -101,7 +101,8 @@ pub struct Policy {
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
     /// The preferred primary of each shard, recomputed on every tick.
     preferred: Vec<Option<NodeId>>,
-    /// The target of each upcoming handover, and the time at which it became the shard's preferred primary.
+    /// The node that will receive each shard in an upcoming handover, and the time at which that node became the
+    /// shard's preferred primary.
     handovers: BTreeMap<usize, (NodeId, Duration)>,
     /// The changes that this node has proposed in each shard's current epoch, and when it last proposed each
     /// change. The key is the shard number and a flag that is true for forced changes.
@@ -144,11 +145,11 @@ struct Sight {
     incarnation: Incarnation,
     /// A batch that the peer hasn't acknowledged yet, and the time at which this node started to wait for it.
     waiting: Option<(u64, Duration)>,
-    /// The last batch sent to the peer as of the previous tick.
+    /// The number of the last batch that had been sent to the peer at the previous tick.
     sent: u64,
     /// The send time of the newest batch that the peer has acknowledged, accurate to one tick.
     answered: Duration,
-    /// The earliest time at which the peer can receive copies again.
+    /// The end of the peer's rejoin backoff. No shard is copied to the peer before this time (A5).
     returns: Duration,
     /// The backoff that applies the next time the peer is removed from a shard.
     penalty: Duration,
@@ -191,7 +192,7 @@ impl Policy {
         Policy { traits, ..self }
     }
 
-    /// Sets the maximum replication lag for async mode. The node only requests this when a new cluster is created.
+    /// Sets the maximum replication lag for async mode. The setting only takes effect when a new cluster is created.
     #[must_use]
     pub fn with_window(self, window: Option<Duration>) -> Policy {
         Policy { window, ..self }
@@ -199,9 +200,9 @@ impl Policy {
 
     /// Makes the node wait until the map uses this placement strategy before it registers.
     ///
-    /// A new cluster doesn't assign shards until all of its initial nodes have registered. A single initial node that
-    /// requires the hash ring therefore keeps the cluster from starting with the default strategy. To switch the map
-    /// to the ring, the caller must propose [`Machine::select_ring`](crate::map::Machine::select_ring).
+    /// A new cluster doesn't assign shards until all of its initial nodes have registered. If even one of them
+    /// requires the hash ring, the cluster therefore can't start with the default strategy. This method doesn't
+    /// switch the map to the ring. To do that, propose [`Machine::select_ring`](crate::map::Machine::select_ring).
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
@@ -278,8 +279,8 @@ impl Policy {
                 changes.extend(self.follow(node, shard, &known, now));
             }
         }
-        // Each tick finds the same changes until they are committed, so only submit those that are new or due for a
-        // retry.
+        // Each tick produces the same changes again until they are committed. Only submit a change if it is new or
+        // due for a retry.
         changes.extend(node.proposals().cloned());
         changes.retain(|change| self.is_due(change, false, now));
         forced.retain(|change| self.is_due(change, true, now));
@@ -386,8 +387,9 @@ impl Policy {
         proposals
     }
 
-    /// Returns the proposals that report on failovers in async mode: the last record that all members have, and the
-    /// number of acknowledged writes that were lost. Each report is retried until it appears in the map.
+    /// Returns the reports to propose after a failover in async mode. A new primary reports the last record that all
+    /// members have, and the old primary reports how many acknowledged writes were lost. Each report is retried until
+    /// it appears in the map.
     fn async_reports(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let found = [node.reports(), node.lost_writes()];
         if found.iter().all(Vec::is_empty) {
@@ -422,8 +424,8 @@ impl Policy {
         if self.strategy.is_some_and(|required| required != map.strategy()) {
             return None;
         }
-        // A new cluster decides whether to use async mode when its last initial node registers. That may be this
-        // node, so propose this node's async setting before registering.
+        // Propose this node's async setting before registering. A new cluster decides whether to use async mode when
+        // its last initial node registers, and this node may be the last.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
         // A removed node can't rejoin. Any other node retries with backoff.
@@ -518,8 +520,8 @@ impl Policy {
             if *epoch == known.epoch {
                 continue;
             }
-            // Only home nodes get this delay. Any other node may have been removed by a rebalance, even though it
-            // is healthy.
+            // Only delay home nodes. The removal of any other node doesn't suggest a failure, because a rebalance
+            // also removes such nodes when they are healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(sight) = self.peers.get_mut(left)
@@ -624,8 +626,8 @@ impl Policy {
             }
             return None;
         }
-        // Copy the shard to another node if it is under-replicated or missing from a home node (A5). A node that is
-        // shutting down also starts copies, because it can't exit until its peers have enough of them.
+        // Copy the shard to another node if it is under-replicated or missing from a home node (A5). This also
+        // applies during a shutdown, because this node can't exit until other nodes hold enough copies of the shard.
         let homes: Vec<NodeId> = node.map().homes(shard).collect();
         let is_under_replicated = heard < node.map().copies;
         // Shards move off a leaving node even while rebalancing is paused.
@@ -719,8 +721,8 @@ impl Policy {
         members: BTreeSet<NodeId>,
         now: Duration,
     ) -> Option<Change> {
-        // Find the removed members that are silent. A member can also be removed while it is healthy, for example
-        // during its own shutdown.
+        // Find the silent nodes among the members that this change removes. A change can also remove a healthy
+        // member, such as one that is shutting down.
         let silent: Vec<NodeId> = known
             .members
             .difference(&members)

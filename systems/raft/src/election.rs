@@ -55,7 +55,7 @@ impl Raft {
     /// become leader again to commit the change (dissertation §4.2.2).
     fn may_run_for_election(&self) -> bool {
         let own = self.config.id;
-        // Check the membership just before the latest change, not the membership at the commit index. After a
+        // Use the membership from just before the latest change. The membership at the commit index won't do: after a
         // restart, the commit index is outdated, and may even predate the entry that added this node.
         let since = self.log.membership_since();
         let before = if since > self.commit { self.log.checkpoint(since.previous()) } else { None };

@@ -41,7 +41,7 @@ enum Writing {
 }
 
 /// One verdict in a CI report. It can describe a run, a file, a group of runs with the same finding, or a whole
-/// series.
+/// series of runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TestCase {
