@@ -1,5 +1,5 @@
-//! Skews the wall clock of programs that don't read the time through a dynamically linked libc, such as Go programs
-//! and static binaries. The caller decides when to skew the clock, and by how much.
+//! Skews the wall clock of programs, such as Go programs and static binaries, that read the time without going through
+//! a dynamically linked libc. The caller decides when to skew the clock, and by how much.
 //!
 //! `LD_PRELOAD` has no effect on such programs. However, they look up the clock functions in the vDSO, a small
 //! library that the kernel maps into every process. A tracer stops the process at `exec`, before its first
@@ -7,9 +7,8 @@
 //! result, and counts the call. The offset and the counter are in a shared memory-mapped file, so a new offset takes
 //! effect immediately and still applies after the program restarts.
 //!
-//! To use this crate, call [`helper`] at the start of `main` and open a [`Clock`]. Then launch the target program
-//! through a second instance of your own executable, which you start as [`HELPER`] with the arguments from
-//! [`Clock::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Clock`]. Then run your own executable again
+//! as [`HELPER`], with the arguments from [`Clock::helper_arguments`]. This second process launches the target program.
 //!
 //! Start reading at `tracer`, which traces the processes. `tracer::patch` injects the code in `stubs.s` into a
 //! process. All `unsafe` code is in `sys`.

@@ -66,7 +66,7 @@ pub struct FolderDisk {
 struct Queued {
     ticket: Ticket,
     job: Job,
-    /// True if the job changes a draft.
+    /// True if the job changes a draft (a temporary file).
     draft: bool,
 }
 
@@ -130,8 +130,8 @@ struct Progress {
 struct State {
     done: Option<Ticket>,
     failures: Failures,
-    /// True if a caller is blocked in `wait`. Otherwise the worker doesn't signal `moved`, which saves a system
-    /// call.
+    /// True if a caller is blocked in `wait`. The worker signals `moved` only when this is set, to avoid an unnecessary
+    /// system call.
     is_awaited: bool,
 }
 
@@ -219,7 +219,7 @@ impl FolderDisk {
         Queued { ticket: Ticket(self.next_ticket), job, draft }
     }
 
-    /// Returns the open file, and a flag that is true if the file was opened as a draft.
+    /// Returns the open file, and a flag that is true if it was opened as a draft (a temporary file).
     fn file(&self, file: FileId) -> (Arc<File>, bool) {
         self.files.get(&file).cloned().expect("a file is used only while it is open")
     }
@@ -240,8 +240,8 @@ fn lock(folder: &Path) -> Result<File, TryLockError> {
     Ok(lock)
 }
 
-/// Creates a directory and any missing ancestors, and then syncs its parent. Without that sync, a power failure
-/// could remove the directory and all synced files in it.
+/// Creates a directory and any missing ancestors, and then syncs the directory's parent. Without that sync, a power
+/// failure could remove the new directory, even if the files in it had been synced.
 ///
 /// The parent is synced even if the directory exists, because an earlier process may have crashed before the sync.
 fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {

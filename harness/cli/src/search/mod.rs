@@ -122,8 +122,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let launcher = Launcher::new(case.take_password(password));
     let known = KnownFindings::read(&args.known)?;
     let mut mix = Mix::new(case.clone())?;
-    // With `--known` or `--ignore`, keep running after a violation. It may be one that the user has already listed, and stopping
-    // there would hide any new ones.
+    // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that the user
+    // has listed, and stopping the run there would hide new violations.
     mix.stops_at_violation = known.is_empty() && args.ignore.is_empty();
     use_threads(args.threads, mix.settings())?;
 
@@ -146,8 +146,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     mix.first_seed = seeds.start;
     let calibration = if series.unfinished().is_empty() { None } else { calibrate(&mix, &launcher, budget)? };
     if calibration::is_needed(&mix) {
-        // Assume that the system is fast if calibration failed. A slow system is still tested, because some runs
-        // always get a long-lasting fault.
+        // If calibration failed, assume that the system is fast. The search still tests a slow system, because some of
+        // its runs get a long-lasting fault regardless of the calibration.
         mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
     }
 
@@ -176,7 +176,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     }
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
-    // An error must not hide earlier findings, so skip the summary only if there are no findings.
+    // If the search ended in an error, still print the summary of any findings. If there are no findings, report only
+    // the error.
     let summary = series.summary_saved_in(&directory);
     let error = match ended {
         Err(error) if summary.totals().failures.is_empty() => {
@@ -234,8 +235,8 @@ fn rule_for(mix: &Mix) -> Rule {
     rule.min_valid_runs = MIN_VALID_RUNS;
     rule.requires_failover = mix.expects_failover();
     if !mix.listed_faults().is_empty() {
-        // Every fault listed in `--nemesis` must take effect at least once. The default rule only checks this after
-        // 100 runs, and most searches of real processes end sooner, so check it from the first run.
+        // Every fault listed in `--nemesis` must take effect at least once. By default, this is only checked after 100
+        // runs. Most searches of real processes end sooner, so lower the threshold to one run.
         rule.enough_runs = 1;
     }
     rule
@@ -344,7 +345,8 @@ impl Search<'_> {
         is_interrupted() || self.is_over.load(Ordering::Relaxed)
     }
 
-    /// True if the run's directory should be kept. Each inconclusive run that is kept counts toward the limit.
+    /// True if the run's directory should be kept. Also counts inconclusive runs, so that by default at most
+    /// `MAX_KEPT_INCONCLUSIVE_RUNS` of them are kept.
     fn is_worth_keeping(&self, outcome: &Outcome) -> bool {
         match &outcome.finding {
             _ if self.keep == KeepArg::Always => true,
@@ -416,7 +418,7 @@ impl Search<'_> {
 }
 
 impl Engine for Search<'_> {
-    /// The result of the run, and the kinds of line that appeared in its logs.
+    /// The result of the run, and the distinct messages in its node logs (without numbers, addresses and paths).
     type Run = (Ended, BTreeSet<String>);
 
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
@@ -469,8 +471,8 @@ impl Engine for Search<'_> {
         match ended {
             Ended::Outcome(finished) => outcome = with_listed_faults(finished, self.mix),
             Ended::NotStarted => return None,
-            // Results are counted in seed order, and `None` would end the series. Count this run as inconclusive, so
-            // that findings from later seeds are still reported.
+            // Count an interrupted run as inconclusive. Results are processed in seed order up to the first `None`, so
+            // returning `None` here would discard the findings from later seeds.
             Ended::Interrupted => {
                 outcome.set_findings([Finding::new(
                     Kind::Inconclusive,
@@ -478,8 +480,8 @@ impl Engine for Search<'_> {
                     "the run was interrupted",
                 )]);
             }
-            // If the generated settings were rejected, the run tested nothing, so it is inconclusive. Any other error
-            // might hide a violation, so it counts as undecided.
+            // A run whose settings were rejected tested nothing, so it is `Inconclusive`. Any other error might hide a
+            // violation, so that run is `Undecided`: a violation was neither confirmed nor ruled out.
             Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
                 if *is_users || *is_rejected_setting =>
             {
@@ -501,8 +503,8 @@ impl Engine for Search<'_> {
     }
 }
 
-/// Marks every fault listed in `--nemesis` as requested. Each run samples only a few of them, and the series must
-/// also report a fault that no run sampled.
+/// Marks every fault listed in `--nemesis` as requested, even if this run didn't sample it. This lets the search report
+/// a listed fault that was never injected in any run.
 fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());
