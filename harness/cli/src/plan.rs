@@ -97,8 +97,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
     let time_limit = time_limit(&args, &faults, rhythm, &*system, &layout, &overrides)?;
 
-    // Drop any of the system's default flags that the workload doesn't accept. Keep all flags from the case, so that
-    // the user gets an error for an unsupported flag.
+    // Drop any of the system's default flags that the workload doesn't accept. Flags from the case are never dropped,
+    // because the user should get an error for passing an unsupported flag.
     let entry = common.registered_workload()?;
     let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
     let flags = default_flags
@@ -112,9 +112,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     // Anything that is still unset gets the harness's own default.
     let default = Plan::default();
     let plan = Plan {
-        // The workload and faults that actually run are in `overrides`. The next three fields are copies for systems
-        // and clients to read. Their types can only represent built-in workloads and faults, so `workload` holds the
-        // default as a placeholder for any other workload.
+        // The next three fields are informational copies for systems and clients. The run itself takes its workload and
+        // faults from `overrides`. These fields can only represent built-in workloads and faults, so if the workload
+        // isn't built in, `workload` holds the default as a placeholder.
         workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
         schedule: schedule.map(AnySchedule::built_in),
@@ -199,8 +199,8 @@ fn time_limit(
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// Converts flags into [`Overrides`]. Also returns the path from a `--bin` flag that names no role, which is the
-/// program for the nodes that clients connect to.
+/// Converts flags into [`Overrides`]. If `--bin` was given without a role, also returns its path. That program runs on
+/// the nodes that clients connect to.
 fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
@@ -282,8 +282,8 @@ fn faults(
     layout: &Layout,
     place: Capabilities,
 ) -> Result<(Faults, Kinds), Refusal> {
-    // Check for unsupported faults first, because the system's own explanation is more useful than a generic parse
-    // error.
+    // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the parser
+    // would only give a generic error.
     let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
     if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
@@ -318,8 +318,8 @@ fn faults(
         }
         return Ok((faults, left_out));
     }
-    // Don't enforce the minimum for bit flips. It only matters in the simulator, where the corrupted node stays down
-    // and the remaining nodes must form a majority.
+    // Bit flips are exempt from the minimum number of hosts. They only need extra hosts in the simulator, where the
+    // corrupted node stays down and the remaining nodes must form a majority.
     match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
     {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),

@@ -86,8 +86,8 @@ pub struct Map {
     pub placement: Placement,
     /// The state of async mode, in which a primary acknowledges writes without waiting for its replicas.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. A snapshot records it in its format version instead of in a field, so that older
-    /// releases without hash ring support reject snapshots that use the ring.
+    /// The placement algorithm. It isn't serialized as a field. Instead, a snapshot has a different format version if
+    /// the algorithm is the hash ring, so that releases without hash ring support reject the snapshot.
     #[serde(skip)]
     strategy: Strategy,
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
@@ -457,11 +457,12 @@ impl Map {
         leaves
     }
 
-    /// True if a running node can start to leave now. If only one node would remain, the removal must wait until
-    /// all earlier removals have finished.
+    /// True if `node`, which is running, may start to leave now. A removal that would leave only one node must wait
+    /// until all earlier removals have finished.
     ///
-    /// The reason is that leaving nodes don't count toward the number of copies. If two of three nodes started to
-    /// leave together, the map would accept a single copy of each shard while all three nodes were still running.
+    /// The wait is needed because the map lowers the required number of copies as soon as a node starts to leave. If
+    /// two of three nodes started to leave together, the map would accept a single copy of each shard, even though all
+    /// three nodes were still running.
     pub fn may_remove(&self, node: NodeId) -> bool {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
@@ -580,8 +581,8 @@ impl Map {
             }
             _ => false,
         };
-        // Check the rules from the module documentation. C5 has no check of its own: it is the `is_forced` exception
-        // to C2.
+        // Check the rules from the module documentation. C5 is an exception to C2, so it appears as
+        // `is_forced` in the check for C2.
         let c1 = *epoch == shard.epoch;
         let c2 = members.contains(primary)
             && (members.len() >= self.min_in_sync
@@ -624,8 +625,8 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 }
 
 impl Shard {
-    /// Removes a member whose process has exited. Returns true if that member had the last copy. The data is then
-    /// lost, and the node remains the only member of the now empty shard.
+    /// Removes a member whose process has exited. If that member had the last copy, the shard is reset to empty and
+    /// keeps the node as its only member. Returns true if the shard's data was lost in this way.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {

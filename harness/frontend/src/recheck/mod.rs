@@ -43,9 +43,9 @@ const MIN_MEASURED_RUNS: u64 = 5;
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many undecided runs, which could neither confirm nor rule out a violation. Even one
-/// such run prevents the bug from being reported as fixed. The limit is higher than one because a later run may still
-/// reproduce the bug.
+/// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After the first such
+/// run, the bug can no longer be reported as fixed, but the recheck continues because a later run may still reproduce
+/// the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 
 /// Runs a saved failing case, or any number of variations of that case.
@@ -74,7 +74,7 @@ enum Evidence {
     SameBug,
     /// The run found a different violation.
     OtherBug,
-    /// The run passed, even though it met the conditions for exposing the bug.
+    /// The run could have exposed the bug, but it passed.
     Passed,
     /// The run could not have exposed the bug. The string explains why.
     Uncounted(String),
@@ -156,8 +156,8 @@ impl SavedFinding {
             Ok(outcome)
         };
 
-        // Count results in order. Otherwise, fast passing runs could complete the recheck while a slow run is about
-        // to fail.
+        // Count results in variation order, not as they finish. If fast runs were counted first, their passes could end
+        // the recheck while a slow run was about to fail.
         let board = Board::new();
         let mut recheck = Recheck::new(self);
         let mut streak = 0;
@@ -272,8 +272,8 @@ impl SavedFinding {
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
         } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
-            // The run tested nothing, so it is not evidence for or against a fix. Timeouts are excluded from this
-            // branch, because the bug itself may have caused them.
+            // The run tested nothing, so it is not evidence for or against a fix. A run that timed out is classified as
+            // `Suspicious` instead, because the bug itself may have caused the timeout.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())

@@ -127,7 +127,8 @@ impl Node {
 
     /// Performs the actions that the core requested.
     fn execute(&mut self, output: Output) -> io::Result<()> {
-        // `send_after` normally waits until the state is on disk. This node has no disk, so it sends everything now.
+        // Messages in `send_after` normally wait until the state is on disk. This node has no disk, so it sends them
+        // immediately.
         for envelope in output.send_now.iter().chain(&output.send_after) {
             self.send(envelope)?;
         }
@@ -185,7 +186,7 @@ impl Node {
         json!({ "type": kind })
     }
 
-    /// Responds to a client request, if this node received it.
+    /// Responds to a client request. Does nothing if the client sent the request to another node.
     fn respond(&mut self, id: RequestId, body: Value) -> io::Result<()> {
         self.requests.remove(&id).map_or(Ok(()), |request| reply(&request, body))
     }
