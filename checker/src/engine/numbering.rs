@@ -27,7 +27,7 @@ pub(crate) type ClassId = u32;
 /// The states that an op can lead to. There is usually just one.
 pub(crate) type Next = SmallVec<[StateId; 1]>;
 
-/// The search's view of an op, which is independent of the data type.
+/// An op as the search sees it, without any of the model's concrete types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Op {
     pub class: ClassId,
@@ -54,7 +54,7 @@ pub(crate) trait States {
     fn report(&self, states: &[StateId]);
 }
 
-/// The search's view of a data type, which hides the model's concrete types.
+/// A type-erased interface to a data type. It lets the search use any model without knowing its concrete types.
 pub(crate) trait DataType {
     /// Creates the state table for a new search.
     fn begin<'m>(&'m self, meter: &'m Meter) -> Result<Box<dyn States + 'm>, Stop>;

@@ -6,14 +6,15 @@
 //! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to check
 //!    them all, it samples from each group of similar crash points (see `moments`).
 //! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
-//! 3. `shrink` reduces one example from each group, so that it loses as little data as possible. `remedy` then finds
-//!    the syncs that would prevent the failure.
+//! 3. `shrink` takes one failing state from each group, and reduces it until as little data as possible is lost.
+//!    `remedy` then finds the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
-//! 5. After a failure, `variations` runs the program a few more times to measure how often it fails.
+//! 5. After a failure, `variations` runs the program a few more times to measure how often the failure recurs.
 //!    `harness recheck` uses this failure rate.
 //!
 //! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
-//! crate doesn't test a second power failure during recovery, or other interleavings of the program's threads.
+//! crate doesn't test a second power failure during recovery. It also tests only the thread interleaving that was
+//! recorded.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -21,7 +21,7 @@
 //! it votes, and a healthy leader sends several heartbeats during that wait. If no heartbeat arrives by then, the
 //! node may vote with an incomplete log.
 //!
-//! Heartbeats don't detect these cases:
+//! Heartbeats don't reveal the loss in these cases:
 //! - The lost entries are uncommitted. The loss isn't detected until they are committed.
 //! - The log has a different entry at the index of a lost entry. The node may then apply the wrong entry. It only
 //!   halts when an append reveals the conflict.
@@ -134,7 +134,7 @@ impl Raft {
         Suffix::new(after, rest).expect("the end of a suffix is a suffix")
     }
 
-    /// Halts this node because `leader` contradicts the committed entry at `index`.
+    /// Halts this node because the leader's log conflicts with the committed entry at `index`.
     fn fence(&self, leader: NodeId, index: Index, out: &mut Output) {
         Raft::halt(Diverged::CommittedOverwritten { leader, index, commit: self.commit }, out);
     }

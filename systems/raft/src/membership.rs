@@ -17,8 +17,8 @@
 //! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
 //!
 //! Node IDs are assigned in increasing order and never reused. A node that isn't a member can therefore tell from
-//! its ID whether it was *removed* or hasn't been added *yet*. A removed node must rejoin with a new ID and an
-//! empty disk.
+//! its ID whether it was *removed* or hasn't been added *yet*. To rejoin the cluster, a removed node needs a new ID
+//! and an empty disk.
 //!
 //! Don't start a new node until the change that adds it is committed. An uncommitted change can be lost, and the
 //! same ID could then be assigned to another node.
@@ -297,7 +297,7 @@ impl Membership {
         Ok(self.last)
     }
 
-    /// Returns the membership that ends joint consensus, in which only the new voters count. Returns `None` if this
+    /// Ends joint consensus by returning a membership in which only the new voters count. Returns `None` if this
     /// membership isn't joint.
     pub fn end(&self) -> Option<Membership> {
         self.before.as_ref()?;

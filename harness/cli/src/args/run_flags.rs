@@ -258,7 +258,7 @@ impl RunFlags {
 /// Splits a `--bin` value of the form `[ROLE=]PATH` into its role and its path.
 pub(crate) fn role_and_program(bin: &Path) -> (Option<&str>, &Path) {
     match bin.to_str().and_then(|text| text.split_once('=')) {
-        // A file name can contain `=` too, so an existing file is never split.
+        // A file name can contain `=` too, so don't split a value that is the path of an existing file.
         Some((role, program)) if !role.contains('/') && !bin.exists() => (Some(role), Path::new(program)),
         _ => (None, bin),
     }

@@ -8,8 +8,9 @@
 //! decides which trace, if any, explains the exit. Without a trace, the signature is the signal or exit code,
 //! followed by the last error message. Words that vary between runs are removed from that message.
 //!
-//! All of this is a heuristic, because a program can print anything. Each line is examined a bounded number of times,
-//! so the running time is linear in the size of the output.
+//! All of this is a heuristic, because a program can print anything.
+//!
+//! The running time is linear in the size of the output, since each line is examined a bounded number of times.
 
 mod blame;
 mod exit;

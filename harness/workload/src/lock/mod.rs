@@ -137,7 +137,7 @@ const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
 
-/// Identifies one acquisition of a lock, by the lock's key and the number of the `acquire` operation.
+/// Identifies one acquisition of a lock, by the lock's key and the sequence number of the `acquire` operation.
 type Hold = (Key, u64);
 
 /// The state of a client that holds a lock.
@@ -155,7 +155,7 @@ struct Holder {
 struct Clients {
     locks: Locks,
     rng: ChaCha8Rng,
-    /// The number of the most recent `acquire` operation.
+    /// The sequence number of the most recent `acquire` operation.
     last: u64,
     open: BTreeMap<Process, (Key, Op)>,
     /// The clients that currently hold a lock.
@@ -169,7 +169,7 @@ struct Clients {
 }
 
 impl Clients {
-    /// Returns the time of the next operation of each lock holder that matches `is_selected`.
+    /// For each lock holder that matches `is_selected`, returns the time at which its next operation is due.
     fn ends(&self, is_selected: impl Fn(Process) -> bool) -> impl Iterator<Item = (u64, Process)> {
         let holders = self.held.iter().filter(move |(process, _)| is_selected(**process));
         holders.map(|(process, holder)| (if self.concluded { 0 } else { holder.until }, *process))
@@ -235,7 +235,7 @@ impl Generator for Clients {
                     Holder { lock: (key, number), until: time + hold_time, stands_still: pauses, token },
                 );
             }
-            // A process is never used again after an `info` outcome, so another client has to release its lock.
+            // A client's process ID is retired after an `info` outcome, so another client has to release the lock.
             (Op::Write(_), Kind::Info(_)) => {
                 self.abandoned.extend(self.held.remove(&process).map(|holder| holder.lock));
             }
@@ -250,7 +250,7 @@ impl Generator for Clients {
             (Op::Acquire(_), _) => {}
             (Op::Release(number), end) => {
                 self.held.remove(&process);
-                // Retry a release with an unknown outcome, unless the run is ending.
+                // If the outcome of the release is unknown, retry it, unless the run is ending.
                 let is_unknown = matches!(end, Kind::Info(_)) && !self.concluded;
                 self.abandoned.extend(is_unknown.then_some((key, number)));
             }
