@@ -5,8 +5,8 @@
 //! only after it has been seen to fail, so the result is always a real failure. It is not necessarily the smallest
 //! one possible.
 //!
-//! A candidate that still has the bug can pass by chance. Removing something changes later random choices, and runs
-//! of real processes never repeat exactly. The reducer may therefore try a candidate several times, possibly in
+//! A candidate that still has the bug can pass by chance. Removing part of a case changes later random choices, and
+//! runs of real processes never repeat exactly. The reducer may therefore try a candidate several times, possibly in
 //! parallel. The tries are numbered, and the reducer keeps the lowest-numbered one that fails, so the result doesn't
 //! depend on which thread finishes first.
 
@@ -39,8 +39,8 @@ pub trait Reducible: Sync {
     /// True if the reduction was interrupted.
     fn is_stopped(&self) -> bool;
 
-    /// Varies a case between tries, which are numbered from 0. A deterministic engine adds the try number to the
-    /// seed, because every try would otherwise be identical.
+    /// Modifies a case so that each try runs differently. For example, a deterministic engine adds `try_number` to
+    /// the seed. Tries are numbered from 0.
     fn vary(&self, _case: &mut Self::Case, _try_number: u64) {}
 
     /// The number of tries that may run concurrently.

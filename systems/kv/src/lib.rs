@@ -26,9 +26,10 @@
 //! expires. An active [`Alarm`] blocks writes. The history stays in memory until a client or a [`Compactor`] compacts
 //! it.
 //!
-//! In two cases, etcd's behavior differs from its documentation, and this store follows the documentation. It rejects
-//! a transaction that puts a key and also deletes an open-ended range containing that key. It also sorts a range
-//! before applying the limit, even if the request names a sort target but no sort order.
+//! In two cases, etcd's behavior differs from its documentation, and this store follows the documentation:
+//!
+//! - A transaction is rejected if it puts a key and also deletes an open-ended range that contains the key.
+//! - A range is sorted before the limit is applied, even if the request names a sort target but no sort order.
 #![forbid(unsafe_code)]
 
 mod alarm;

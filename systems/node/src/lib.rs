@@ -24,10 +24,13 @@
 //! its oldest messages.
 //!
 //! # Members
-//! Member addresses are stored in the log as part of the membership, and connections are updated to match
-//! (`peers`). Each member publishes its name and client addresses (`publish`), and looks up its ID when it joins a
-//! running cluster ([`roster`]). Members can run different versions (`levels`). A data directory from another
-//! cluster is rejected (`cluster_id`).
+//! The membership, including each member's address, is stored in the log.
+//!
+//! - `peers` updates the connections when the membership changes.
+//! - `publish` adds this node's name and client addresses to the membership.
+//! - [`roster`] looks up this node's member ID when it joins a running cluster.
+//! - `levels` lets members run different versions during an upgrade.
+//! - `cluster_id` rejects a data directory that belongs to another cluster.
 //!
 //! # Commands
 //! The `local` module implements the `cluster` command for all three servers. The `status` module prints the members of

@@ -69,7 +69,7 @@ const SPELLINGS: &[&[&str]] = &[
     &["link-delay", "latency"],
     &["interval", "nemesis-interval"],
     &["isolation", "consistency-models"],
-    // In `maelstrom test`, `--nodes` takes node names instead of a count, as it does in Maelstrom.
+    // `maelstrom test` is an exception. It follows Maelstrom, where `--nodes` takes node names instead of a count.
     &["nodes", "node-count"],
 ];
 

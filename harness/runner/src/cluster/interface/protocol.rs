@@ -103,8 +103,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Returns the reason why the plan can't run on these nodes, if any. The run then ends with a usage error. Called
-    /// after [`prepare`](Protocol::prepare).
+    /// Checks whether these nodes support the run's [`Plan`]. If they don't, returns the reason, and the run ends
+    /// with a usage error. Called after [`prepare`](Protocol::prepare).
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -239,8 +239,8 @@ pub trait PendingOp: Send {
     /// Records `info`: the operation may have happened, or may still happen.
     fn unknown(&mut self, why: String);
 
-    /// Records `info` because a check inside the client was inconclusive. The run can then be unknown or invalid, but
-    /// not valid.
+    /// Records `info` because a check inside the client was inconclusive. The run's verdict can then be
+    /// *unknown* or *invalid*, but not *valid*.
     fn doubted(&mut self, why: String) {
         self.unknown(why);
     }

@@ -115,8 +115,8 @@ pub(crate) trait Place: Send + Sync {
         Ok(BTreeMap::new())
     }
 
-    /// Removes the injected network conditions from these links, and returns statistics on their effect on
-    /// connections.
+    /// Removes the injected network conditions, such as delay, from these links. Returns statistics on the affected
+    /// connections for each link.
     fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>>;
 
     /// Adds a comment to the packet capture, if there is one.
@@ -125,8 +125,8 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
     fn breakdown(&self) -> Option<String>;
 
-    /// Returns a description of any unsupported feature that a node tried to use in this environment. If there is
-    /// one, the node's misbehavior isn't reported as a finding, because the environment may have caused it.
+    /// If a node tried to use a feature that this environment doesn't support, returns a description of the feature.
+    /// The harness then doesn't report the node's failure as a bug, because the environment may have caused it.
     fn obstacle(&self) -> Option<String> {
         None
     }
