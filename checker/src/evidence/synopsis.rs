@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// A summary of a problem that tells the reader at a glance what went wrong, where, and under which fault.
 ///
-/// The code that detects a problem writes its synopsis, because only that code has the data. All fields are plain
-/// text, and may contain strings from the system under test.
+/// A synopsis is built where the problem is detected, because the details are only available there. All fields are
+/// plain text, and may contain strings from the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -30,8 +30,8 @@ impl Synopsis {
         Synopsis { headline: headline.into(), ..Synopsis::default() }
     }
 
-    /// Adds a message as a sentence, and ends it with a period. Capitalizes the first word if it is a common English
-    /// word. A name such as `n1` keeps its case.
+    /// Adds a message as a sentence that ends with a period. The first word is capitalized only if it is listed in
+    /// `OPENING_WORDS`, so that a name such as `n1` keeps its case.
     pub fn add_sentence(&mut self, message: &str) {
         if !message.is_empty() {
             self.sentences.push(as_sentence(message));

@@ -39,7 +39,7 @@ enum Build {
 }
 
 impl Build {
-    /// Chooses the build for a command line. The first word is the program name.
+    /// Chooses which build should run a command. `words` is the command line, including the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
         // The quick build compiles fast but runs too slowly for meaningful benchmarks, so `bench` gets the release
         // build. `bench --help` measures nothing, so the quick build is enough.

@@ -4,7 +4,7 @@
 //! unknown names all get their names from this registry, so a new entry only has to be added once.
 //!
 //! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered in
-//! [`workload::registry`], and environments in `cluster/places`.
+//! [`workload::registry`], and network environments are registered in `cluster/places`.
 
 use std::sync::Arc;
 use std::time::Duration;

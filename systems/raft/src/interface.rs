@@ -99,8 +99,8 @@ pub struct Offer {
 pub struct Output {
     /// Messages that can be sent without waiting for the disk, such as a leader's appends and heartbeats.
     pub send_now: Vec<Envelope>,
-    /// Writes to make durable, in order. The caller reports their completion with [`Input::Persisted`]. If several
-    /// steps share an output, a single sync can cover all of their writes.
+    /// Writes to make durable, in order. The caller reports their completion with [`Input::Persisted`]. The caller can
+    /// collect the writes of several steps in one `Output`, and then sync them together.
     pub persist: Vec<Persist>,
     /// Messages to send once every write in this output and in earlier outputs is durable. These are votes, vote
     /// requests and append acknowledgments.
@@ -218,7 +218,7 @@ pub enum Unchanged {
         /// The size of the quorum.
         needed: u16,
     },
-    /// The request was conditional (`Change::Since`), and the membership is no longer the one that it expected.
+    /// The request required a specific membership (see `Change::Since`), but the membership has changed since then.
     #[error("the membership has changed meanwhile")]
     Outdated,
 }
@@ -273,7 +273,7 @@ pub enum Diverged {
     Forgotten {
         /// The leader.
         leader: NodeId,
-        /// The highest committed index that this node acknowledged.
+        /// The commit index in the leader's heartbeat. This node had acknowledged all entries up to this index.
         acknowledged: Index,
         /// The last index of this node's log.
         last: Index,

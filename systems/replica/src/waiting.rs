@@ -88,8 +88,8 @@ impl<Q> Waiting<Q> {
         self.count == 0
     }
 
-    /// Adds a write, and returns true if it is new. A retry of a pending write shares its outcome, and must not be
-    /// proposed again.
+    /// Adds a write, and returns true if it is new. If the write is a retry of a pending write, both calls get the same
+    /// outcome, and the caller must not propose the write again.
     pub(crate) fn add_write(&mut self, id: RequestId, call: CallId, deadline: Mono) -> bool {
         self.add_deadline(deadline, id);
         let new = Write { calls: Vec::new(), place: Place::Unsent, deadline };
@@ -141,8 +141,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Completes a call that Raft rejected. A forwarded write gets an unknown outcome, because a duplicate may be
-    /// in flight.
+    /// Completes a call that Raft rejected. If the call is a write that was forwarded to the leader, its outcome is
+    /// unknown. The network may have duplicated the message, and the leader could still accept the duplicate.
     pub(crate) fn refused<R: Clone>(&mut self, id: RequestId, refusal: Refusal, replies: &mut Replies<R>) {
         let why = Failed::from(refusal);
         self.transferred(id, Outcome::Failed(why), replies);
@@ -165,7 +165,7 @@ impl<Q> Waiting<Q> {
         Outcome::Unknown(why)
     }
 
-    /// Completes all calls that are waiting for a write.
+    /// Completes all calls that are waiting for the write with this ID.
     pub(crate) fn settle<R: Clone>(&mut self, id: RequestId, outcome: &Outcome<R>, replies: &mut Replies<R>) {
         if let Some(write) = self.writes.remove(&id) {
             self.count -= write.calls.len();
@@ -173,8 +173,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Handles a committed entry, and fails any pending write that the entry has overwritten in this node's log. That
-    /// write was proposed only once, so it can never be committed now.
+    /// Handles a committed entry. If this node had appended a different write at the same index, that write fails.
+    /// A write is proposed only once, so it can't be committed at another index.
     pub(crate) fn committed<R: Clone>(&mut self, entry: &Entry, replies: &mut Replies<R>) {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id

@@ -111,14 +111,14 @@ pub struct Node {
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// This process's batch number when it last stopped being the shard's primary. Replies that are still waiting for
-    /// that batch or an earlier one are dropped.
+    /// The last batch of this process's previous term as the shard's primary. Any reply that is still waiting for an
+    /// acknowledgment of that batch, or of an earlier batch, is dropped.
     ended: u64,
     /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
     /// shard's primary.
     ended_with: u64,
-    /// In async mode, the last batch whose writes may have been lost. Those writes date from an earlier primary term,
-    /// which ended before all members had acknowledged them.
+    /// In async mode, the last batch whose writes may have been lost, because this process stopped being the primary
+    /// before all members had acknowledged the batch.
     unsure: u64,
 }
 
@@ -151,8 +151,8 @@ struct Lead {
     since: Index,
     /// The changes made in the current pass.
     effects: Record,
-    /// The data that a new primary must send before anything else (D5). It consists of the number of the last
-    /// applied record, and the records in the tail.
+    /// The tail that a new primary must send before anything else (D5), paired with the sequence number of the record
+    /// that precedes the tail.
     takeover: Option<(u64, Vec<Record>)>,
     /// The last batch that involved this shard.
     last: u64,
@@ -185,8 +185,8 @@ struct Joining {
     /// True once the last piece has been sent.
     is_whole: bool,
     is_proposed: bool,
-    /// True if replies wait for this node once its copy is complete. It is always true unless a bug has been enabled
-    /// for testing.
+    /// True if the primary needs this node's acknowledgment before replying, once the copy is complete. Only the
+    /// deliberate bug `ReuseCopy` sets this field to false.
     is_required: bool,
 }
 
@@ -202,10 +202,10 @@ struct Peer {
     taken: u64,
     /// True if this process owes the peer an acknowledgment.
     is_owed: bool,
-    /// The fraction of each shard's data that the peer has asked this process to evict, in millionths. A peer asks
-    /// for evictions when it exceeds its memory limit.
+    /// The peer's current eviction request, as a fraction of each shard's data. The unit is parts per million. A peer
+    /// asks for evictions when it exceeds its memory limit.
     share: u32,
-    /// The fraction of each shard's data that this process last asked the peer to evict, in millionths.
+    /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per million.
     told: u32,
     /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
@@ -298,7 +298,7 @@ impl Node {
         &self.map
     }
 
-    /// True if the map lists this process. Until then, the process doesn't take part in replication.
+    /// True if the map lists this process. A process doesn't take part in replication until it is listed.
     pub fn is_registered(&self) -> bool {
         self.map.incarnation(self.id) == Some(self.incarnation)
     }
@@ -313,8 +313,7 @@ impl Node {
         self.shard_of_slot(slot(key))
     }
 
-    /// Returns the index of the log entry that started this process's primary term for a shard, or `None` if it
-    /// isn't the primary.
+    /// If this process is the shard's primary, returns the index of the Raft log entry that made it the primary.
     pub fn term(&self, shard: usize) -> Option<Index> {
         self.shards[shard].lead.as_ref().map(|lead| lead.since)
     }
@@ -377,7 +376,7 @@ impl Node {
         self.awaited.contains(&peer)
     }
 
-    /// True if a shard is being copied, handed over or taken over.
+    /// True if this process is adding a node to a shard, or has paused a shard for a change of primary.
     pub fn is_changing(&self) -> bool {
         let is_paused = |holding: &Holding| holding.lead.as_ref().is_some_and(Lead::is_paused);
         !self.joining.is_empty() || self.shards.iter().any(is_paused)
