@@ -11,7 +11,7 @@
 //! same times produce the same output.
 //!
 //! Only the program and its descendants are traced. They are killed when the [`Process`] is dropped, or when the
-//! thread that started it exits for any reason.
+//! thread that created the `Process` exits for any reason.
 //!
 //! In a [`Cluster`], the processes run on several hosts, and their TCP connections go through a [`Network`].
 //!

@@ -58,7 +58,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     }
 
     /// Schedules a retry after an attachment couldn't be written. The failure isn't fatal, so the replica tries
-    /// again after one snapshot interval.
+    /// again after it has applied enough log entries to trigger a snapshot.
     pub(crate) fn store_later(&mut self) {
         let not_before = Index(self.applied.0.saturating_add(self.config.snapshots.entries));
         self.storing = Storing { not_before, ..Storing::default() };

@@ -126,7 +126,8 @@ pub trait Disk {
     /// there is no other work to do. The disk may still report the result asynchronously as well.
     ///
     /// # Errors
-    /// Returns an error if the change failed. Opening a new [draft](DRAFT) discards the errors of earlier drafts.
+    /// Returns an error if the change failed. An error from a [draft file](DRAFT) is only kept until the next draft
+    /// is opened.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 }
 

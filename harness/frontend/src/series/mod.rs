@@ -241,8 +241,8 @@ impl Series {
         self.save()
     }
 
-    /// Applies `change` to the example run that has this seed. Does nothing if the run isn't the example for any
-    /// finding. Call this after saving or reducing the run.
+    /// Applies `change` to the [`Example`] with this seed. Call this after saving or reducing a run. Only one run is
+    /// kept as an example of each finding, so for any other run this does nothing.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -251,8 +251,8 @@ impl Series {
         }
     }
 
-    /// Applies `change` to the example run of the finding with this signature. The lookup is by signature because
-    /// one run can be the example for several findings.
+    /// Applies `change` to the run that illustrates the finding with this signature. A seed wouldn't identify the
+    /// finding, because one run can illustrate several findings.
     pub fn update_finding(&mut self, signature: &str, change: impl FnOnce(&mut Example)) {
         if let Some(group) = self.record.totals.failures.get_mut(signature) {
             change(&mut group.smallest);
@@ -260,7 +260,8 @@ impl Series {
     }
 
     fn save(&mut self) -> Result<(), Refusal> {
-        // The record holds whole milliseconds. Carry the remainder over to the next save, so that no time is lost.
+        // `record` stores the elapsed time in whole milliseconds. Carry the remainder over to the next save, so that
+        // rounding errors don't add up.
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
         self.saved += Duration::from_millis(millis);
         self.record.millis += millis;

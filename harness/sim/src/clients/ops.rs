@@ -96,8 +96,8 @@ pub(crate) trait ClientHistory {
     /// Returns the number of `ok`, `fail` and `info` outcomes so far.
     fn counts(&self) -> Counts;
 
-    /// Checks the history and returns the result. The string is set if the run exercised too little to reveal a bug,
-    /// and explains why.
+    /// Checks the history and returns the result. If the run tested too little to reveal a bug, also returns a
+    /// message that says what was missing.
     fn check(&self) -> (RunOutcome, Option<String>);
 
     /// Hashes every line of the history into `digest`.
@@ -202,7 +202,7 @@ impl<W: Simulated> Ops<W::Machine> for OpsOf<W> {
     }
 }
 
-/// A history, together with the client slots that generate its operations and the checkers that check it.
+/// A history and its checkers, together with the state of the clients that generate the operations.
 struct HistoryOf<O: Operation> {
     slots: ClientSlots<OpSource<O>>,
     checkers: Vec<Box<dyn Checker<O, O::Ret>>>,
