@@ -12,8 +12,7 @@
 //! - Some seeds have not run.
 //!
 //! The user can list previously saved findings with `--known`. A run that hits only those findings doesn't count as a
-//! failure. It does prove that the series can find bugs, so the series is then never unknown for having too few valid
-//! runs.
+//! failure. Such a run proves that the series can find bugs, so the minimum number of valid runs no longer applies.
 //!
 //! The rule reads only [`Totals`], so the verdict doesn't depend on whether the series ran as a whole or was split
 //! into parts.
@@ -106,7 +105,7 @@ impl Rule {
             folder,
         } = outcome;
 
-        // Every run contributes its counters, whatever its verdict.
+        // Include the run's counters in the totals, regardless of its verdict.
         let tally = |(name, times): (&str, u64)| (name.to_owned(), Tally::of_run(times));
         let engine_situations = situations.iter().map(|(name, times)| (name.as_str(), *times));
         let note = |(signature, sentence)| (signature, Note { runs: 1, seed, sentence });
@@ -133,8 +132,8 @@ impl Rule {
             return totals;
         }
 
-        // Add the run to the group for each of its findings. Skip findings whose verdict differs from the run's
-        // verdict, so that an invalid run isn't also counted as unknown.
+        // Runs are grouped by finding, so add this run to one group per finding. Skip any finding whose verdict differs
+        // from the run's verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
         let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
@@ -176,8 +175,8 @@ impl Rule {
             return doubts;
         }
 
-        // In a short series, one kind of fault can have no effect purely by chance. Report that only if no fault
-        // took effect at all, or if there were enough runs to rule out chance.
+        // In a short series, one kind of fault can have no effect purely by chance. So report an ineffective kind only
+        // if there were enough runs to rule out chance, or if no fault took effect at all.
         let has_any_effect = totals.faults.values().any(|tally| tally.runs > 0);
         if is_whole && self.requires_faults && (!has_any_effect || totals.runs >= self.enough_runs) {
             let without_effect = totals.faults.iter().filter(|(_, tally)| tally.runs == 0);

@@ -14,9 +14,9 @@
 //! can then open one [`Network`] at a time. The namespaces are anonymous, so the kernel cleans up everything when
 //! the last process that uses them exits.
 //!
-//! Start reading at `switch` and `wire`, which decide what happens to each `frame` and do no I/O. `forward` moves
-//! the frames, and `capture` records them. `namespaces` and `netlink` build the network, and `host` starts a
-//! program as if it had its own machine. All `unsafe` code is in `sys`.
+//! To read the code, start with the `switch` and `wire` modules, which decide what happens to each Ethernet frame (see
+//! `frame`) and do no I/O. `forward` moves the frames, and `capture` records them. `namespaces` and `netlink` build the
+//! network, and `host` starts a program as if it had its own machine. All `unsafe` code is in `sys`.
 //!
 //! IPv6 between hosts isn't supported, and there is no route to outside networks.
 

@@ -5,7 +5,7 @@
 //! whenever it reads the time or uses its disk. The node writes its own files to record which faults it encountered.
 //! These files survive `kill -9`, so the harness can read them even after the process has died.
 //!
-//! In production there is no such directory, and the node uses the real clocks and disk unchanged.
+//! In production, the shared directory doesn't exist, and the node uses the real clocks and disk directly.
 
 pub mod clock;
 pub mod disk;

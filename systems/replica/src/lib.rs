@@ -10,10 +10,10 @@
 //! minimal cluster.
 //!
 //! # Persist, then send
-//! A message that depends on durable state, such as a vote or an acknowledgment, waits until all earlier writes are
-//! on disk. Writes that arrive while the disk is busy are merged into one write and one sync (group commit). The
-//! caller passes each event to [`Replica::step`], and then calls [`Replica::flush`]. Flushing submits all new calls
-//! to the core as a batch, and starts the next write.
+//! A message that depends on durable state, such as a vote or an acknowledgment, waits until all earlier writes are on
+//! disk. Writes that arrive while the disk is busy are merged into one write and one sync (group commit). The caller
+//! passes each event to [`Replica::step`], and then calls [`Replica::flush`]. Flushing submits all new client requests
+//! to the Raft core as one batch, and starts the next disk write.
 //!
 //! # Exactly once
 //! Every write has a request ID, so that a retried write is applied only once. The ID comes from the client or from

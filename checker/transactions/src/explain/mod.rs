@@ -145,9 +145,9 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Writes a sentence in which transactions are called T1, T2 and so on, as in [`Witness::name_of`]. Only the
-    /// transactions that the sentence mentions get a number, so the sentence is written twice: once to find those
-    /// transactions, and once with their final names.
+    /// Builds a sentence in which transactions are called T1, T2 and so on, as in [`Witness::name_of`]. Only the
+    /// transactions that the sentence mentions get a number. This takes two passes: the first finds out which
+    /// transactions are mentioned, and the second builds the sentence with their final names.
     fn write(
         keys: &'a [&'a Key],
         transactions: &'a [&'a Transaction],

@@ -4,9 +4,9 @@
 //! harness run ─ starts ─▶ harness-machine ─ traces ─▶ harness-traced ─ starts ─▶ nodes and client programs
 //! ```
 //!
-//! The *machine* is the process that traces the run and controls its clock and network. Both the machine and the
-//! traced process are copies of this binary. Each gets its role as its only argument, and reads a [`Request`] from
-//! standard input. The traced process prints the result of the run as JSON.
+//! The tracer, which the code also calls the *machine*, controls the run's clock and network. Both the tracer and the
+//! traced process are copies of this binary. Each takes one argument, which names its role, and reads a [`Request`]
+//! from standard input. The traced process prints the result of the run as JSON.
 //!
 //! A seed should always produce the same history and node logs. To verify this, a run that finds a bug is normally
 //! executed a second time, and the files of the two runs are compared.
@@ -174,8 +174,8 @@ fn checksum(folder: &Path) -> io::Result<u32> {
 /// `Ok` if the second run was identical to the first. The error describes the first difference.
 type Repetition = Result<(), String>;
 
-/// Runs the request again, and compares the files with those in `folder`. The second run's files are kept only if
-/// they differ.
+/// Runs the request again, and compares the new output files with the first run's files in `folder`. The new files are
+/// kept only if they differ.
 fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
@@ -225,8 +225,8 @@ fn describe(
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
     let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
-    // `--check` reports whether the second run matched the first. A normal run only prints its checksum. A replay
-    // also adds a note if the checksum differs from the checksum that was saved with the case.
+    // With `--check`, print the checksum and whether the second run matched the first. Without `--check`, print only
+    // the checksum. When replaying a saved case, also add a note if the checksum differs from the saved one.
     let mut lines = Lines::default();
     let mut notes = Vec::new();
     if executor.job.is_trial {
@@ -245,7 +245,7 @@ fn describe(
         finished.text.insert_str(0, &lines.to_string());
     }
 
-    // Add a note to each finding that says whether the second run reproduced it.
+    // Append the result of the second run to the description of each finding.
     let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
     let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
     for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {

@@ -55,7 +55,7 @@ impl Output {
         mut cases: Vec<TestCase>,
         result: Result<Exit, Refusal>,
     ) -> Result<Exit, Refusal> {
-        // Record an error as a test case, so that CI doesn't mistake it for a success.
+        // If the command failed, add the error to the report as a test case, so that CI doesn't show a success.
         if let Err(error) = &result {
             cases.push(TestCase::of_error("the harness can run the test", error));
         }

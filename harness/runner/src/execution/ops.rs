@@ -64,7 +64,8 @@ pub(crate) trait Ops: Send {
     /// returns nothing, and [`Ops::begin_read_round`] reads nothing.
     fn can_read_keys(&self) -> bool;
 
-    /// Returns the [keys that must be read again](Writes::unsettled_keys) before a write to them counts as lost.
+    /// Returns the [keys that may have lost a write](Writes::unsettled_keys). These keys must be read again to confirm
+    /// the loss.
     fn unsettled_keys(&mut self) -> Vec<(Key, Duration)>;
 
     /// Suspends the workload and starts a [`ReadRound`], which reads these keys. No operation may be in progress.
@@ -88,7 +89,8 @@ pub(crate) trait Ops: Send {
     /// True if the final reads should be repeated after killing and restarting all nodes.
     fn outlive_all_nodes(&self) -> bool;
 
-    /// Allows a [long history](LongHistory) to be evicted from memory, because it can be read back from this file.
+    /// Sets the path of the history file. Operations of a [long history](LongHistory) can then be evicted from memory,
+    /// because they can be read back from the file.
     fn rely_on_file(&mut self, history: PathBuf);
 
     /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can detect a
@@ -126,7 +128,7 @@ pub(crate) struct Checked {
     pub(crate) found_online: Option<String>,
     /// Set if the run didn't test enough to reveal a bug. The string explains why.
     pub(crate) unproven: Option<String>,
-    /// Set if a checker skipped some of the results. The string explains why.
+    /// Set if a checker left some of the operations' results unchecked. The string explains why.
     pub(crate) caveat: Option<String>,
     /// The results of checking the invariants that the system file defines.
     pub(crate) invariants: Vec<Finding>,
@@ -138,13 +140,13 @@ pub(crate) struct Checked {
     pub(crate) totals: Option<Totals>,
     /// Counts of the writes that were kept and lost, if the workload's checker computes them.
     pub(crate) fates: Option<Fates>,
-    /// The isolation anomaly that each entry of `checks` found, if any.
+    /// For each entry of `checks`, the isolation anomaly that the checker found, if any.
     pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
 }
 
 impl Checked {
-    /// Adds the results for the keys that the final check left out. In a long history, most keys are checked one at a
-    /// time and then dropped to save memory.
+    /// Merges in the results for keys that were checked separately. To save memory, most keys of a long history are
+    /// checked one at a time and then evicted, so the final check doesn't see them.
     fn including(mut self, omitted: Option<Omitted>) -> Checked {
         let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
         self.totals = Some(totals);
@@ -257,7 +259,7 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// A function that may select a checker to replace the default ones, and the workload flags to pass to it.
+    /// A function that can override the default checkers, together with the workload flags that it takes as input.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
@@ -358,8 +360,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
-        // `cause` explains why the client recorded `fail`. If the workload has just turned that `fail` into `info`,
-        // the operation no longer counts as a conflict or a rejection.
+        // `cause` explains why the client reported `fail`. The workload may have changed that outcome to `info` above,
+        // in which case the operation doesn't count as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
         let is_conflict = has_failed && cause == Some(Cause::Conflict);
         let is_refused = match &outcome {
@@ -371,8 +373,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
-        // Record the outcome. If the operation hit a conflict or the client was logged out, also tell the client
-        // slots, because that affects the process's next operation.
+        // Record the outcome. A conflict or a logout affects the process's next operation, so also report those two
+        // events to `self.clients`.
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());

@@ -52,8 +52,8 @@ pub trait System: Send + Sync {
     /// Returns the faults that `--nemesis all` selects.
     fn faults(&self) -> &[Kind];
 
-    /// Returns the additional faults that are supported only when requested by name. By default these are the disk
-    /// faults, which the harness can inject into any system that supports `kill`.
+    /// Returns the supported faults that `--nemesis all` leaves out, so that the user has to request them by name. By
+    /// default these are the disk faults, which the harness can inject into any system that supports `kill`.
     fn faults_by_name(&self) -> Vec<Kind> {
         let own = self.faults();
         DISK_FAULTS.iter().copied().filter(|kind| own.contains(&Kind::Kill) && !own.contains(kind)).collect()
@@ -85,7 +85,7 @@ pub trait System: Send + Sync {
         self.is_bundled()
     }
 
-    /// Creates a probe for this node.
+    /// Creates a [`Probe`], which queries the state of this node.
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
         self.protocol().probe(node, endpoints)
     }
@@ -175,8 +175,8 @@ pub trait System: Send + Sync {
         Links::PerPair
     }
 
-    /// True if the version that a node reports is its own software version. The built-in servers instead report the
-    /// version of the API that they implement.
+    /// True if a node reports the version of its own software. False for the built-in servers, which report the version
+    /// of the API that they implement.
     fn reports_own_version(&self) -> bool {
         !self.is_bundled()
     }
@@ -226,9 +226,9 @@ pub trait System: Send + Sync {
         url(map.nodes[&node].peer)
     }
 
-    /// Returns the command that starts the replacement for a removed member. `launch` is the command that started the
-    /// removed member. This method adapts it so that the new node joins the running cluster instead of creating a new
-    /// one.
+    /// Returns the command that starts the replacement for a removed member. This method takes the removed member's
+    /// command, `launch`, and adapts it so that the new node joins the running cluster instead of creating a new
+    /// cluster.
     fn joining(&self, mut launch: Launch) -> Launch {
         launch.arguments.extend(["--initial-cluster-state", "existing"].map(OsString::from));
         launch
@@ -271,7 +271,7 @@ impl Plan {
         self.settled_for(system, workload)
     }
 
-    /// Completes the plan like [`Plan::settled`], but for any workload in the registry.
+    /// Completes the plan like [`Plan::settled`], but uses the given workload instead of the plan's own.
     pub(crate) fn settled_for(mut self, system: &dyn System, workload: &Entry) -> Plan {
         let mut settings = system.settings();
         settings.append(&mut self.settings);
