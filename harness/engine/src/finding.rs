@@ -125,11 +125,12 @@ pub struct Outcome {
     pub seed: u64,
     /// The most serious finding, which decides the verdict. `None` if the run is valid.
     pub finding: Option<Finding>,
-    /// The remaining findings. Use [`Outcome::set_findings`] to set this field together with `finding`.
+    /// All findings except the most serious one. Use [`Outcome::set_findings`] to set this field together with
+    /// `finding`.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The previously saved findings that the user listed with `--known`, keyed by directory. If this run hits one of
-    /// them, its seed is recorded here, and the finding is left out of `finding` and `other_findings`.
+    /// The saved findings that the user listed with `--known`, keyed by directory. If this run reproduces a known
+    /// finding, the run's seed is recorded here, and the finding is left out of `finding` and `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
     /// The number of client operations.

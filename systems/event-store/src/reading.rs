@@ -259,9 +259,9 @@ impl Reader {
         Ok(self.shelf.read(&mut open).await?.1)
     }
 
-    /// Rejects a subscription that resumes from a checkpoint past the end of its source. This happens when the
-    /// store is restored from a backup that is older than the checkpoint. If the subscription were accepted, the
-    /// subscriber would miss all new events up to that checkpoint.
+    /// Rejects a subscription whose checkpoint is past the end of the stream. A client can hold such a checkpoint after
+    /// the store is restored from an older backup. If the subscription were accepted, the subscriber would miss all new
+    /// events up to that checkpoint.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
         // On a lagging node, a valid checkpoint can appear to be past the end. Check again with an up-to-date view.
         let view = self.view(true).await?;
@@ -504,8 +504,8 @@ impl Follower {
         let timestamp = Some(timestamp(now));
         let last = cursor.done().unwrap_or(0);
         let place = read_resp::Position { commit_position: last, prepare_position: last };
-        // Send a checkpoint after scanning `interval` events, or when the subscription first catches up. Skip it if
-        // the cursor hasn't moved since the previous checkpoint.
+        // Send a checkpoint after scanning `interval` events, or when the subscription first catches up. Skip the
+        // checkpoint if the cursor hasn't moved since the previous checkpoint.
         let scanned = next.saturating_sub(self.known);
         let is_due = self.interval != u64::MAX && scanned > 0 && (catches_up || scanned >= self.interval);
         if is_due {

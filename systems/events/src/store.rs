@@ -64,7 +64,8 @@ impl Store {
     }
 
     /// Creates an empty store with the given limits on the events that it keeps in memory. All nodes must use the
-    /// same limits. A command can also carry limits, which then replace these on every node (see [`Store::limits`]).
+    /// same limits. If a command carries new limits, every node switches to them when it applies the command (see
+    /// [`Store::limits`]).
     pub fn with(limits: Limits) -> Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
@@ -126,8 +127,8 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
-    /// Applies an append atomically. If `renews_deleted` is true, retry detection ignores events from before the
-    /// stream was deleted, so a client can append those events again.
+    /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can append the
+    /// same events again, and the append is not treated as a retry.
     pub(crate) fn append(
         &mut self,
         entry: &Entry,
@@ -192,8 +193,8 @@ impl Store {
             return Err(self.view.unexpected(stream));
         }
 
-        // Reopening a soft-deleted stream adds a metadata event. Reopen all streams first, so that the appended
-        // events get consecutive positions.
+        // Reopening a soft-deleted stream adds a metadata event. Reopen all streams first, so that no metadata event
+        // ends up between the client's events, which need consecutive positions.
         for stream in &streams {
             self.reopen(entry, stream);
         }
@@ -225,8 +226,9 @@ impl Store {
 
     /// Returns the original reply if the event IDs show that this append has already been applied.
     ///
-    /// This doesn't cover appends that expect an exact revision. The first attempt changed the revision, so a retry
-    /// is rejected before it gets here. The server then recognizes the retry with [`View::done_before`].
+    /// This doesn't cover appends that expect an exact revision. A retry of such an append fails the revision check
+    /// before this method is called, because the first attempt changed the revision. The server recognizes these
+    /// retries separately, with [`View::done_before`].
     fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
@@ -272,8 +274,8 @@ impl Store {
         });
         let ids = write.events.iter().map(|event| event.id);
         match places.last() {
-            // If a write contains the same ID twice, the lookup above finds only the later event, and `is_run` is
-            // false even for a real retry. Fall back to comparing the whole sequence of IDs.
+            // If a write contains the same ID twice, both lookups return the later event. The revisions then don't look
+            // consecutive, even for a real retry, so fall back to comparing the whole sequence of IDs.
             Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
             _ => Known::Partly,
         }

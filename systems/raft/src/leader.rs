@@ -1,13 +1,13 @@
 //! The leader's side of log replication: appending proposals, sending them to followers and committing them (§5.3,
 //! §5.4.2).
 //!
-//! An entry is committed once a quorum has it on disk. The leader sends entries before they reach its own disk, so
-//! that it writes in parallel with its followers (dissertation §10.2.1). It therefore only counts itself toward the
-//! quorum once its own write is durable. See `Raft::durable`.
+//! An entry is committed once a quorum has it on disk. To write in parallel with its followers, the leader sends
+//! entries before they reach its own disk (dissertation §10.2.1). It must not count itself toward the quorum until its
+//! own write is durable. See `Raft::durable`.
 //!
-//! A quorum is only enough to commit an entry from the leader's current term (§5.4.2). As Figure 8 shows, an older
-//! entry can be stored on a majority and still be overwritten. Older entries are committed indirectly, along with a
-//! later entry from the current term.
+//! Replication to a quorum commits an entry only if the entry is from the leader's current term (§5.4.2). As Figure 8
+//! shows, an older entry can be stored on a majority and still be overwritten. Older entries are committed indirectly,
+//! along with a later entry from the current term.
 //!
 //! Flow control for each follower is in `progress.rs`, and reads are in `read.rs`.
 
@@ -126,7 +126,7 @@ impl Raft {
                 Err(why) => rejected.entry(why).or_default().push(request.id),
             }
         }
-        // Group the rejections, so that each reason takes only one message.
+        // Report all proposals that were rejected for the same reason in one message.
         for (why, ids) in rejected {
             self.refuse(origin, ids, why, out);
         }
@@ -282,8 +282,8 @@ impl Raft {
         progress.matched(upto, base);
         self.advance_commit(out);
         self.send_append(from, out);
-        // A leadership transfer or the follower's removal from the cluster may have been waiting for the follower to
-        // catch up.
+        // Two steps may have been waiting for this follower to catch up: transferring leadership to it, and telling it
+        // that it has been removed from the cluster.
         self.send_timeout_now_if_ready(from, out);
         self.notify_removed(from, out);
     }
@@ -303,13 +303,14 @@ impl Raft {
         }
     }
 
-    /// Commits up to the last index that a quorum has on disk, if that entry is from the current term (§5.4.2).
+    /// Advances the commit index to the last entry that a quorum has on disk, provided that the entry is from the
+    /// current term (§5.4.2).
     pub(crate) fn advance_commit(&mut self, out: &mut Output) {
         let rules = self.rules();
         let own = self.config.id;
         let own_match = rules.own_match(self.durable(), self.log.last().index);
         let Standing::Leader(leader) = &self.standing else { return };
-        // Find the highest index that a quorum has on disk. The leader only counts its own entries once they are
+        // Find the highest index that a quorum has on disk. The leader's own copy of an entry counts only once it is
         // synced.
         let matched = |voter: NodeId| match leader.followers.get(&voter) {
             Some(progress) => progress.matched,
@@ -333,8 +334,8 @@ impl Raft {
         self.finish_change(out);
     }
 
-    /// Sends the new commit index to the followers immediately, because their clients are waiting for the commit. A
-    /// follower that needs no new entries gets an empty append.
+    /// Sends the new commit index to the followers immediately, because clients that are connected to a follower are
+    /// waiting for it to apply their writes. A follower that needs no new entries gets an empty append.
     fn broadcast_commit(&mut self, out: &mut Output) {
         for follower in self.followers() {
             let before = out.send_now.len();

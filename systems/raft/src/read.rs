@@ -9,8 +9,9 @@
 //! after the read arrived, so a delayed reply to an older round doesn't count. One round confirms all reads that
 //! arrived before it.
 //!
-//! A new leader doesn't know the commit index yet, so reads wait until it has committed an entry in its own term. A
-//! follower can serve reads too: it asks the leader for the read index, and waits until it has applied that index.
+//! A new leader doesn't know the commit index yet, so it defers reads until it has committed an entry in its own term.
+//! A follower can serve reads too: it asks the leader for the read index, and responds after applying its own log up to
+//! that index.
 //!
 //! A leader that holds a [lease](crate::lease) skips step 2, and relies on a bound on clock drift instead.
 
@@ -106,8 +107,9 @@ impl Raft {
             leader.reads.early.push((origin, ids));
             return;
         }
-        // Queue the reads for the next heartbeat round. If no round is in flight, start one now. Otherwise
-        // `confirm_reads` starts the next round later, so that concurrent reads can share it.
+        // Queue the reads for the next heartbeat round. If no round is in flight, start one now. If a round is in
+        // flight, leave it to `confirm_reads` to start the next round, which all reads that arrive in the meantime will
+        // share.
         let idle = leader.reads.waiting.is_empty();
         let needs = rules.confirming_round(leader.reads.round, !idle);
         leader.reads.waiting.push((needs, commit, (origin, ids)));

@@ -99,8 +99,8 @@ impl Registry for Vec<Entry> {
     }
 }
 
-/// Finds a workload by name. `register_all` passes it every definition, and it runs the visitor on the definition
-/// whose name matches.
+/// Finds a workload by name. `Search` receives every definition from `register_all`, and runs the visitor on the
+/// definition whose name matches.
 struct Search<V: Visitor> {
     name: &'static str,
     visitor: Option<V>,

@@ -87,8 +87,7 @@ impl TerminalSummary {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }
 
-    /// Adds preformatted lines. Sentences take priority, so these lines are truncated if the section runs out of
-    /// rows.
+    /// Adds preformatted lines. If the section runs out of rows, these lines are truncated to leave room for its prose.
     pub fn figure(&mut self, lines: &str) {
         let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();
         if !rows.is_empty() {
