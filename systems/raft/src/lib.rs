@@ -25,7 +25,7 @@
 //!
 //! [`invariants`] checks the safety properties of Figure 3, and [`bug`] can switch on deliberate bugs that violate
 //! them. References such as `§5.2` are to the extended version of the Raft paper. "Dissertation" refers to Diego
-//! Ongaro's PhD dissertation.
+//! Ongaro's dissertation.
 #![forbid(unsafe_code)]
 
 pub mod bug;
