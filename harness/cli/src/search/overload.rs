@@ -76,7 +76,7 @@ mod tests {
     fn ended(kinds: &[Kind]) -> Ended {
         let mut outcome = Outcome::default();
         outcome.set_findings(kinds.iter().map(|kind| {
-            let mut finding = Finding::new(*kind, &format!("{kind:?}"), "");
+            let mut finding = Finding::new(*kind, format!("{kind:?}"), "");
             finding.is_timeout = *kind == Kind::Liveness;
             finding
         }));
