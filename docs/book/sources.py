@@ -32,7 +32,9 @@ class Linker:
 
     def page_of(self, file: Path) -> Path:
         """The path of a file's page in the book."""
-        if file.is_relative_to(self.manual) and file.suffix in {".md", *IMAGES}:
+        # mdBook turns SUMMARY.md into the sidebar, not into a page.
+        is_in_book = file.is_relative_to(self.manual) and file.name != "SUMMARY.md"
+        if is_in_book and file.suffix in {".md", *IMAGES}:
             page = file.relative_to(self.manual)
             return page.with_name("index.md") if page.name == "README.md" else page
         if file not in self.linked:
