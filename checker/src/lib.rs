@@ -13,8 +13,8 @@
 //! - `span` represents ops as time intervals, and defines how checkers treat each outcome (`ok`, `fail`, `info`).
 //! - `linearizable` checks histories of any data type that has a model.
 //! - `engine` contains the algorithms that look for a valid order. Prechecks catch simple contradictions, and `rules`
-//!   checks some data types without a search. `frontier` is the general search, and tests compare its results with
-//!   those of the simpler `wgl` search.
+//!   checks some data types without a search. `frontier` is the general search, and tests check it against the
+//!   simpler `wgl` search.
 //! - `evidence` verifies the order that was found, reduces a contradiction to a few ops, and describes and renders
 //!   the result.
 //! - `testing` provides history generators, a brute-force checker, and deliberate checker bugs.

@@ -5,7 +5,7 @@
 //! one file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
 //! `harness maelstrom`.
 //!
-//! A panic means that the harness itself failed, so its exit code is different from those of the verdicts.
+//! A panic means that the harness itself failed, so it has its own exit code, which no verdict uses.
 //!
 //! All `unsafe` code is in `abort`, `allocator` and `name_service`.
 #![deny(unsafe_code)]

@@ -252,7 +252,9 @@ impl Generator for Clients {
                 self.held.remove(&process);
                 // If the outcome of the release is unknown, retry it, unless the run is ending.
                 let is_unknown = matches!(end, Kind::Info(_)) && !self.concluded;
-                self.abandoned.extend(is_unknown.then_some((key, number)));
+                if is_unknown {
+                    self.abandoned.push((key, number));
+                }
             }
         }
         let rest = self.rng.random_range(IDLE_TIME);
