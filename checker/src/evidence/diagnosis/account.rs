@@ -132,8 +132,16 @@ impl<O: Operation> Evidence<'_, O> {
         if self.witness.by.allows_stale_reads() {
             synopsis.add_sentence(&self.names.with_clients(&self.witness.sentence, self.witness));
         }
-        if matches!(miss.fate, Fate::Overwritten | Fate::Unknown) {
-            synopsis.add_sentence("The history can't tell whether the write was lost or the read was stale.");
+        match miss.fate {
+            Fate::Overwritten | Fate::Unknown => {
+                synopsis.add_sentence("The history can't tell whether the write was lost or the read was stale.");
+            }
+            Fate::Disputed { .. } => synopsis.add_sentence(&format!(
+                "The two writes overlapped, so the history can't tell whether the write of {} was lost or the read \
+                 that returned it was stale.",
+                show(&miss.value)
+            )),
+            Fate::Lost | Fate::Survived => {}
         }
         Account { synopsis, ops, clock }
     }

@@ -170,12 +170,14 @@ impl<'a, O: Operation> Evidence<'a, O> {
     /// On a busy register, most missed writes are overwritten before anyone reads them again. If the same node has
     /// provably served a stale read, we count those misses as more of the same.
     fn undecided<'m>(&self, misses: &'m [Miss]) -> Option<&'m Miss> {
-        let node = |miss: &Miss| self.history.attempts[miss.read].node;
+        let node = |op: usize| self.history.attempts[op].node;
         let stale_nodes: FxHashSet<_> =
-            misses.iter().filter(|miss| miss.fate == Fate::Survived).map(node).collect();
+            misses.iter().filter(|miss| miss.fate == Fate::Survived).map(|miss| node(miss.read)).collect();
         self.best(misses.iter().filter(|miss| match miss.fate {
-            Fate::Unknown => true,
-            Fate::Overwritten => !stale_nodes.contains(&node(miss)),
+            Fate::Unknown | Fate::Disputed { spans_fault: true } => true,
+            Fate::Overwritten => !stale_nodes.contains(&node(miss.read)),
+            // Here, the read that may be stale is the one that showed the write.
+            Fate::Disputed { spans_fault: false } => !stale_nodes.contains(&node(miss.proof)),
             Fate::Lost | Fate::Survived => false,
         }))
     }
@@ -201,6 +203,9 @@ impl<'a, O: Operation> Evidence<'a, O> {
             Fate::Survived => "another read shows that the write survived",
             Fate::Overwritten | Fate::Unknown => {
                 "the history can't tell whether the write was lost or the read was stale"
+            }
+            Fate::Disputed { .. } => {
+                "the history can't tell whether the write was lost or the earlier read was stale"
             }
         };
         Anomaly {
@@ -231,7 +236,7 @@ impl Fate {
         match self {
             Fate::Lost => LOST_WRITE,
             Fate::Survived => STALE_READ,
-            Fate::Overwritten | Fate::Unknown => MISSED_WRITE,
+            Fate::Overwritten | Fate::Disputed { .. } | Fate::Unknown => MISSED_WRITE,
         }
     }
 }

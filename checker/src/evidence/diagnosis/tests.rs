@@ -21,8 +21,13 @@ fn diagnosis<O: Operation>(
 /// nemesis.
 fn script(steps: &'static str) -> Script {
     let mut script = Script::default();
+    add_steps(&mut script, steps, 0);
+    script
+}
+
+fn add_steps(script: &mut Script, steps: &'static str, start: u64) {
     let nodes = json!({ "nodes": ["n1"] });
-    for (step, time) in steps.split(", ").zip((0..).step_by(10)) {
+    for (step, time) in steps.split(", ").zip((start..).step_by(10)) {
         let value = |text| serde_json::from_str::<Value>(text).unwrap();
         match step.split(' ').collect::<Vec<_>>()[..] {
             ["at", node] => script.node(node),
@@ -39,7 +44,6 @@ fn script(steps: &'static str) -> Script {
             _ => panic!("unknown step `{step}`"),
         };
     }
-    script
 }
 
 /// Asserts the anomalies of each script, and that the count of lost writes doesn't contradict them.
@@ -146,19 +150,55 @@ fn losing_side_of_a_split_brain_does_not_prove_that_a_write_survived() {
     assert_names(&register::register(), &cases);
 }
 
+/// Two concurrent writes of 1 and 2, followed by these steps.
+fn after_concurrent_writes(steps: &'static str) -> Script {
+    let mut script = Script::default();
+    script.key("a").op([0, 2], "ok", "write", &json!(1)).op([1, 3], "ok", "write", &json!(2));
+    add_steps(&mut script, steps, 10);
+    script
+}
+
 #[test]
-fn final_reads_show_which_of_two_concurrent_writes_was_missed() {
-    let stale_node = |last_value: u64| {
-        let mut script = Script::default();
-        script.op([0, 2], "ok", "write", &json!(1)).op([1, 3], "ok", "write", &json!(2));
-        script.node("n1").op([4, 5], "ok", "read", &json!(1));
-        script.node("n2").op([6, 7], "ok", "read", &json!(2));
-        script.recover(8).node("n3").op([9, 10], "ok", "read", &json!(last_value));
-        let found = diagnosis(&register::register(), &script.history(), &Leadership::default());
-        assert_eq!(found.anomalies, ["stale read"]);
-        found.node
+fn read_of_a_concurrent_write_is_stale_only_if_other_reads_have_ordered_the_writes() {
+    for (steps, expected) in [
+        ("read 1, read 2, recover, read 1", "stale read"),
+        ("read 2, read 1, recover, read 2", "stale read"),
+        ("read 2, pause, heal, recover, read 1", "missed write"),
+        ("read 1, read 2, recover, read 2", "missed write"),
+        // A stale read on another key accounts for the same node's reads, but not for what a fault may have erased.
+        ("read 2, read 1, on b, write 3, read null, recover, read 3, on a, read 1", "stale read"),
+        (
+            "read 2, on b, write 3, read null, pause, heal, recover, read 3, on a, read 1",
+            "missed write, stale read",
+        ),
+    ] {
+        let history = after_concurrent_writes(steps).history();
+        let found = diagnosis(&register::register(), &history, &Leadership::default());
+        let mut names = found.anomalies;
+        names.sort();
+        assert_eq!(names.join(", "), expected, "{steps}");
+    }
+}
+
+#[test]
+fn sentence_about_concurrent_writes_contrasts_two_reads() {
+    let sentences = |steps| {
+        let text = synopsis_of(&register::register(), &after_concurrent_writes(steps), Names::default());
+        text.lines().take(3).map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!([stale_node(1), stale_node(2)], [Some(NodeId(2)), Some(NodeId(1))]);
+    assert_eq!(
+        sentences("at n3, read 2, recover, at n1, read 1"),
+        [
+            "missed write to a",
+            "n1 returned 1 at 51.00 s, but n3 had already returned 2 at 21.00 s.",
+            "The two writes overlapped, so the history can't tell whether the write of 2 was lost or the read that \
+             returned it was stale."
+        ]
+    );
+    assert_eq!(
+        sentences("at n3, read 1, at n2, read 2, recover, read 1")[..2],
+        ["stale read of a", "n2 returned 2 at 41.00 s, but n3 had already returned 1 at 21.00 s."]
+    );
 }
 
 #[test]

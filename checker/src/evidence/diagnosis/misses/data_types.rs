@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
-use super::{KeyHistory, Miss, Read, Reads, Sight, Write};
+use super::{Fate, KeyHistory, Miss, Read, Reads, Sight, Write};
 use crate::evidence::draw::impact::element;
 
 /// The reads of one key with their results, in the order of their invocations.
@@ -63,11 +63,12 @@ impl Written {
 }
 
 /// The write whose value a register holds at the end.
-#[derive(Clone, Copy)]
 struct LastWrite<'a> {
     write: &'a Write,
     proof: Proof,
     value: Written,
+    /// The reads that return this value, in the order of their invocations.
+    reads: Vec<Read>,
 }
 
 impl KeyHistory<'_> {
@@ -121,17 +122,39 @@ impl KeyHistory<'_> {
                     _ => Sight::Unclear,
                 };
                 misses.push(self.miss(&reads, position, write, proof.op, &sight));
-            } else if let Some(LastWrite { write, proof, value }) = last_write
-                && proof.line < read.invoked
-                && ![value, Written::Unknown].contains(&written[position])
+            } else if let Some(last) = &last_write
+                && last.proof.line < read.invoked
+                && written[position] != last.value
             {
-                // The read returned the value of a concurrent write, which the final reads show to be the older one.
-                let sight =
-                    |other: usize| if written[other] == value { Sight::Shows } else { Sight::Unclear };
-                misses.push(self.miss(&reads, position, write, proof.op, &sight));
+                misses.extend(self.miss_of_concurrent_writes(*read, written[position], last));
             }
         }
         misses
+    }
+
+    /// Explains a `read` that began after the `last` write had taken effect, but returned a concurrent write.
+    fn miss_of_concurrent_writes(&self, read: Read, shown: Written, last: &LastWrite<'_>) -> Option<Miss> {
+        let Written::Between(invoked, proven) = shown else { return None };
+        let first_after = |line: u64| {
+            let position = last.reads.partition_point(|other| other.invoked <= line);
+            last.reads.get(position).copied()
+        };
+
+        // The read is stale if the last value was read both before and after it, when both writes had taken effect.
+        if let Some(earlier) = first_after(proven).filter(|earlier| earlier.ended < read.invoked) {
+            return Some(Miss {
+                place: self.place.clone(),
+                read: read.op,
+                write: last.write.op,
+                value: last.write.value.clone(),
+                proof: earlier.op,
+                fate: Fate::Survived,
+            });
+        }
+
+        // Otherwise the read is legal by itself, and only a later read contradicts it.
+        let rival = self.writes.binary_search_by_key(&invoked, |write| write.invoked).ok()?;
+        Some(self.disputed(&self.writes[rival], read, first_after(read.ended)?))
     }
 
     /// The write that all final reads show, unless a later write is lost.
@@ -149,7 +172,8 @@ impl KeyHistory<'_> {
             return None;
         }
         let (write, proof) = proven.find(|(write, proof)| write.invoked == invoked && proof.line == line)?;
-        Some(LastWrite { write, proof, value })
+        let showing = reads.all.iter().zip(written).filter(|(_, shown)| **shown == value);
+        Some(LastWrite { write, proof, value, reads: showing.map(|(read, _)| *read).collect() })
     }
 
     /// For each write, when its value was written by this write and the earlier ones.

@@ -9,6 +9,9 @@
 //!   read counts only if it went to that same node.
 //! - Otherwise its fate is unknown.
 //!
+//! Two concurrent writes to a register may take effect in either order. If one read returns the first and a later read
+//! returns the second, then either the earlier read was stale or the first write was lost. The history can't tell.
+//!
 //! This module groups the ops by key and decides the fate. `data_types` knows what a read of a register, collection or
 //! counter shows. Ops are recognized by their JSON fields, so imported histories work too.
 
@@ -46,6 +49,11 @@ pub(super) enum Fate {
     Survived,
     /// A later write replaced it, and no fault began between the write and the read that missed it.
     Overwritten,
+    /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the read that
+    /// showed it may also have been stale.
+    Disputed {
+        spans_fault: bool,
+    },
     Unknown,
 }
 
@@ -249,8 +257,26 @@ impl KeyHistory<'_> {
             return Fate::Survived;
         }
 
-        let spans_fault = self.faults.iter().any(|fault| (write.invoked..read.invoked).contains(&fault.from));
-        if sight(last) == Sight::Unclear && !spans_fault { Fate::Overwritten } else { Fate::Unknown }
+        let is_overwritten = sight(last) == Sight::Unclear && !self.spans_fault(write, read);
+        if is_overwritten { Fate::Overwritten } else { Fate::Unknown }
+    }
+
+    /// Describes a `write` that the read `showing` returned, although the `later` read returned a concurrent write.
+    fn disputed(&self, write: &Write, showing: Read, later: Read) -> Miss {
+        let spans_fault = self.spans_fault(write, later) || self.may_be_split_brain(showing, write);
+        Miss {
+            place: self.place.clone(),
+            read: later.op,
+            write: write.op,
+            value: write.value.clone(),
+            proof: showing.op,
+            fate: Fate::Disputed { spans_fault },
+        }
+    }
+
+    /// True if a fault began between a write and the read that missed it.
+    fn spans_fault(&self, write: &Write, read: Read) -> bool {
+        self.faults.iter().any(|fault| (write.invoked..read.invoked).contains(&fault.from))
     }
 
     /// True if the node that missed a write may have been the other half of a split brain.
