@@ -55,6 +55,7 @@ fn synopsis(broken: &maelstrom_core::Finding, faults: &[String]) -> Synopsis {
 fn headline(broken: &maelstrom_core::Finding) -> String {
     let meaning = match broken.rule {
         "crash" => return broken.signature(),
+        "dead-thread" => "an uncaught error in a thread",
         "setup" => "a node failed to initialize",
         "no-success" => "an operation never succeeded",
         "no-progress" => "the cluster stopped making progress",
@@ -91,7 +92,7 @@ fn headline(broken: &maelstrom_core::Finding) -> String {
 
 fn kind(rule: &str) -> Kind {
     match rule {
-        "crash" => Kind::Crash,
+        "crash" | "dead-thread" => Kind::Crash,
         "setup" | "no-success" | "no-progress" | "unanswered" | "availability" | "target" | "no-leader"
         | "no-commit" | "no-copy" => Kind::Liveness,
         "two-leaders" | "not-elected" | "no-term" | "read-in-log" | "read-elsewhere" | "read-unconfirmed" => {

@@ -13,6 +13,7 @@ mod set_rule;
 pub(crate) mod stack_traces;
 mod typed;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use checker::{Budget, Fates, IsolationAnomaly, Witness};
@@ -270,17 +271,30 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         }
         _ => {}
     }
+
+    // Without a wrong result to report, lead with the symptom that affected the most ops.
+    complaints.sort_by_key(|complaint| Reverse(complaint.ops.len()));
+    let stall = results.stall.as_ref().filter(|stall| settings.needs_progress && stall.is_stuck);
+    let stall = stall.map(|stall| (stall.ops, Finding::new("no-progress", stall.sentence.clone())));
+    let stalled_ops = stall.as_ref().map_or(0, |(ops, _)| *ops);
+    let stall_position =
+        results.stricter.len() + complaints.partition_point(|complaint| complaint.ops.len() >= stalled_ops);
     results.stricter.extend(complaints.into_iter().map(finding_of));
+
+    let mut findings = Vec::new();
     if settings.strict {
-        for finding in results.stricter.clone() {
-            results.add(Verdict::Invalid(finding));
-        }
-        results.add(strict);
+        // Without `--strict`, the remark on the stack trace says the same.
+        results.stricter.extend(stack_traces::dead_thread(record));
+        findings.clone_from(&results.stricter);
     }
-    if settings.needs_progress
-        && let Some(stall) = results.stall.as_ref().filter(|stall| stall.is_stuck)
-    {
-        results.add(Verdict::Invalid(Finding::new("no-progress", stall.sentence.clone())));
+    if let Some((_, stall)) = stall {
+        findings.insert(stall_position.min(findings.len()), stall);
+    }
+    for finding in findings {
+        results.add(Verdict::Invalid(finding));
+    }
+    if settings.strict {
+        results.add(strict);
     }
     if let Some(outage) = &record.outage {
         let seconds = progress::RECOVERY_TIME / crate::SECOND;
@@ -326,7 +340,7 @@ fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict
     let Some((f, counts)) = kind_without_success(results) else {
         return Verdict::Valid;
     };
-    let example = usual_failure(record, |other| other == f);
+    let example = usual_failure(record, record.history.attempts.iter().filter(|op| op.op.0.f == *f));
     Verdict::Invalid(Finding::new(
         "no-success",
         format!("no `{f}` succeeded, of {} that were invoked; {example}", counts.count),
@@ -339,7 +353,7 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
         return Verdict::Valid;
     };
     let Counts { ok, count, .. } = results.ops;
-    let example = usual_failure(record, |_| true);
+    let example = usual_failure(record, &record.history.attempts);
     let sentence = format!(
         "only {ok} of {count} ops succeeded, and --availability asks for {}%; {example}",
         required * 100.0
@@ -347,10 +361,11 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     Verdict::Invalid(Finding::new("availability", sentence))
 }
 
-/// How most ops of some kinds ended that did not succeed. The first ones often fail only because the nodes are starting.
-fn usual_failure(record: &Record, is_wanted: impl Fn(&str) -> bool) -> String {
+/// Describes the most common failure among these ops. The first or last one may fail for an incidental reason, for
+/// example because the nodes are starting.
+fn usual_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAttempt>) -> String {
     let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
-    for attempt in record.history.attempts.iter().filter(|attempt| is_wanted(&attempt.op.0.f)) {
+    for attempt in ops {
         if attempt.ret().is_none() {
             // The message of an error may differ in each reply. An op with neither a code nor a complaint timed out.
             let index = attempt.invoked.index;

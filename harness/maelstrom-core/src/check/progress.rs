@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use history::{Asked, Outcome};
 
-use super::typed::{self, PlainAttempt};
+use super::typed::PlainAttempt;
+use super::usual_failure;
 use crate::SECOND;
 use crate::random::real;
 use crate::record::Record;
@@ -39,6 +40,8 @@ pub struct Stall {
     pub is_notable: bool,
     /// Whether it has lasted too long for a cluster that is only slow.
     pub(super) is_stuck: bool,
+    /// The number of ops that were not served.
+    pub(super) ops: usize,
 }
 
 /// Whether an op asks for a change of the data.
@@ -130,21 +133,20 @@ impl Unserved<'_> {
             _ if calm == length => "without any fault".to_owned(),
             _ => format!("{:.1} s of them without a fault", seconds(calm)),
         };
-        let last = self.ops.last().expect("a stall has an op");
-        let why = if let Outcome::Fail(why) | Outcome::Info(why) = &last.outcome { why.as_str() } else { "" };
         let sentence = format!(
-            "no {} was served after {:.1} s: clients asked again {} in {:.1} s, {when}; {} ended with: {why}",
+            "no {} was served after {:.1} s: clients asked again {} in {:.1} s, {when}; {}",
             self.kind,
             seconds(self.since),
             if self.ops.len() == 1 { "once".to_owned() } else { format!("{} times", self.ops.len()) },
             seconds(length),
-            typed::named(last)
+            usual_failure(record, self.ops.iter().copied())
         );
         Stall {
             since: self.since,
             sentence,
             is_notable: calm >= NOTABLE || length >= NOTABLE.max(settings.time_limit / 2),
             is_stuck: calm_ops.len() >= STUCK.0 && calm >= STUCK.1,
+            ops: self.ops.len(),
         }
     }
 
@@ -170,7 +172,7 @@ mod tests {
 
     use super::*;
     use crate::journal::{Entry, Journal, LogLine};
-    use crate::record::Ending;
+    use crate::record::{Complaint, Ending};
     use crate::script::{Fault, PlannedFault, Script};
     use crate::workloads::{Ends, Generator, Workload, rpc};
     use crate::{Verdict, check};
@@ -335,6 +337,54 @@ mod tests {
         let expected =
             ["KeyError in tick (a.py:3): `KeyError: 1`", "ValueError in tick (a.py:3): `ValueError: 2`"];
         assert_eq!(remarks, expected.map(|end| format!("{start} {end}")));
+    }
+
+    #[test]
+    fn uncaught_error_fails_a_strict_run() {
+        let trace = "Traceback (most recent call last):\n  File \"a.py\", line 3, in tick\nKeyError: 1";
+        let findings = |log: &str, strict| {
+            let (mut settings, mut record) = recorded(Workload::Echo, |_, _| Reply::Ok);
+            settings.strict = strict;
+            for text in log.lines() {
+                let line = LogLine { time: 0, node: settings.nodes[0], text: text.to_owned() };
+                record.journal.entries.push(Entry::Log(line));
+            }
+            let results = check(&settings, &record, &Budget::default());
+            results
+                .findings()
+                .map(|finding| format!("{}; {}", finding.signature(), finding.sentence))
+                .collect::<Vec<_>>()
+        };
+        let uncaught = format!("Exception in thread Thread-1 (tick):\n{trace}\nserving");
+
+        let expected =
+            "dead-thread: KeyError in tick (a.py:3); a thread of n0 had an uncaught error: `KeyError: 1`";
+        assert_eq!(findings(&uncaught, true), [expected]);
+        assert_eq!(findings("thread 'timer' panicked at a.rs", true).len(), 1);
+        assert!(findings(&uncaught, false).is_empty());
+        assert!(findings(trace, true).is_empty(), "the program may have handled this error");
+    }
+
+    #[test]
+    fn symptom_that_affected_the_most_ops_comes_first() {
+        let reply = |time, _: &Asked| match time / SECOND {
+            ..10 => Reply::Ok,
+            10..79 => Reply::Error(11),
+            _ => Reply::None,
+        };
+        let (mut settings, mut record) = recorded(Workload::LinKv, reply);
+        settings.strict = true;
+        record.history.attempts.retain(|op| op.op.0.f == "write");
+        let complaint =
+            |rule, ops| Complaint { rule, sentence: String::new(), count: ops, ops: (0..ops).collect() };
+        record.complaints = vec![complaint("rare", 1), complaint("common", 5)];
+
+        let results = check(&settings, &record, &Budget::default());
+
+        let rules: Vec<&str> = results.findings().map(|finding| finding.rule).collect();
+        assert_eq!(rules, ["no-progress", "common", "rare"]);
+        let sentence = results.verdict.reason().unwrap();
+        assert!(sentence.contains("more ended with") && !sentence.contains("no reply"), "{sentence}");
     }
 
     #[test]

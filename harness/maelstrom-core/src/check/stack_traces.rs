@@ -21,6 +21,20 @@ const MARKERS: [&str; 7] = [
     "UnhandledPromiseRejection",
 ];
 
+/// The markers that only the runtime logs, after an error that nothing has caught. A program may also log the trace of
+/// an error that it has handled.
+const UNCAUGHT_MARKERS: [&str; 7] = [
+    "Exception in thread",
+    "Exception ignored in thread",
+    "Task exception was never retrieved",
+    "panicked at",
+    "terminated with exception",
+    "Unhandled exception",
+    "UnhandledPromiseRejection",
+];
+/// The number of log lines that a finding keeps of a trace.
+const MAX_TRACE_LINES: usize = 20;
+
 impl Finding {
     /// True if the output shows a stack trace, or the indented frames at the end of one.
     pub fn has_stack_trace(&self) -> bool {
@@ -60,6 +74,32 @@ pub(super) fn remarks(record: &Record) -> BTreeMap<String, String> {
         remarks.remove(&crash.signature());
     }
     remarks
+}
+
+/// Returns a finding about the first thread or task that died of an uncaught error.
+pub(super) fn dead_thread(record: &Record) -> Option<Finding> {
+    let is_uncaught = |line: &LogLine| UNCAUGHT_MARKERS.iter().any(|marker| line.text.contains(marker));
+    let mut lines = log_lines(&record.journal.entries).skip_while(|line| !is_uncaught(line)).peekable();
+    let LogLine { node, time, .. } = **lines.peek()?;
+    let log: Vec<&str> = lines.filter(|line| line.node == node).map(|line| line.text.as_str()).collect();
+
+    // A later trace in the log may belong to another error.
+    let length =
+        log.iter().skip(1).position(|line| UNCAUGHT_MARKERS.iter().any(|marker| line.contains(marker)));
+    let log = &log[..length.map_or(log.len(), |length| length + 1)];
+    let crash = Crash::find_all(&log.join("\n")).into_iter().next();
+    let trace: Vec<&str> =
+        crash.as_ref().map_or_else(|| log[..1].to_vec(), |crash| crash.trace().lines().collect());
+
+    let error = error_line(trace.iter().copied());
+    let mut finding =
+        Finding::new("dead-thread", format!("a thread of {node} had an uncaught error: {error}"));
+    finding.output =
+        trace[trace.len().saturating_sub(MAX_TRACE_LINES)..].iter().map(ToString::to_string).collect();
+    finding.node = Some(node);
+    finding.time = Some(time);
+    finding.crash = crash.map(Box::new);
+    Some(finding)
 }
 
 pub(crate) fn log_lines(entries: &[Entry]) -> impl Iterator<Item = &LogLine> {

@@ -3,6 +3,9 @@
 //! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or one follower
 //! has an entry and the other does not. These moments last milliseconds, so a fault by the clock rarely hits one, and
 //! never three in a row. A chase counts changes of role, and then a few deliveries, instead.
+//!
+//! Some bugs also need the wrong node to win: an earlier leader with uncommitted entries, or a follower that is behind.
+//! So a strike can favor the target of the previous one, by making it the only node that can reach a majority.
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
@@ -11,6 +14,8 @@ use crate::SECOND;
 
 /// How long a chase waits for the first change of role. Some programs take seconds to miss their leader.
 const ELECTION_TIMEOUT: u64 = 4 * SECOND;
+/// With fewer nodes, any two connected followers are a majority, so a cut can't favor one of them.
+const MIN_NODES_TO_STEER: usize = 4;
 
 /// What a strike does.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,6 +25,10 @@ pub(super) enum Cut {
     OneWay,
     /// A follower falls behind, and asks for votes that it must not get.
     Follower,
+    /// The leader is cut off, and the followers can only reach the `favorite`.
+    Steered {
+        favorite: usize,
+    },
 }
 
 pub(super) struct Chase {
@@ -29,12 +38,21 @@ pub(super) struct Chase {
     /// When it strikes at the latest.
     pub(super) due: u64,
     pub(super) cut: Cut,
+    /// The node that it cuts off.
+    pub(super) target: usize,
     /// Whether the clients of the leader all write at once, so that its log runs far ahead of another one.
     pub(super) has_burst: bool,
     /// The changes of role that it still waits for.
     changes: u32,
     /// The deliveries that it waits for after them. None if only time counts.
     deliveries: Option<u32>,
+}
+
+/// The state of the cluster when a chase strikes.
+#[derive(Clone, Copy)]
+pub(super) struct Cluster {
+    pub(super) size: usize,
+    pub(super) leader: usize,
 }
 
 impl Chase {
@@ -44,6 +62,7 @@ impl Chase {
         interval: u64,
         previous: Option<&Chase>,
         now: u64,
+        Cluster { size, leader }: Cluster,
         rng: &mut ChaCha8Rng,
     ) -> Chase {
         // Only a leader that has had time to settle has followers to fill. It is then cut off wholly, or they would stay.
@@ -56,7 +75,8 @@ impl Chase {
         };
         let has_burst = cut == Cut::OneWay || rng.random();
         let due = now + ELECTION_TIMEOUT;
-        let mut chase = Chase { position, interval, due, cut, has_burst, changes: 0, deliveries: None };
+        let mut chase =
+            Chase { position, interval, due, cut, target: leader, has_burst, changes: 0, deliveries: None };
 
         if cut == Cut::OneWay {
             chase.due = now + rng.random_range(interval / 8..=interval / 2).max(1);
@@ -66,6 +86,16 @@ impl Chase {
         } else {
             chase.changes = rng.random_range(1..=7);
             chase.deliveries = Some(rng.random_range(1..=4));
+        }
+
+        if cut == Cut::Follower {
+            chase.target = (leader + rng.random_range(1..size.max(2))) % size;
+        } else if let Some(previous) = previous.filter(|previous| previous.target != leader)
+            && cut == Cut::Leader
+            && size >= MIN_NODES_TO_STEER
+            && rng.random()
+        {
+            chase.cut = Cut::Steered { favorite: previous.target };
         }
         chase
     }
@@ -85,5 +115,35 @@ impl Chase {
             // A replay injects a fault before all else that happens at its time, so it must not share this moment.
             self.due = self.due.min(now + 1);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng as _;
+
+    use super::*;
+
+    /// Counts the steered strikes of a long chase, in which a different node leads after each strike.
+    fn steered_strikes(size: usize) -> usize {
+        let rng = &mut ChaCha8Rng::seed_from_u64(1);
+        let mut previous = Chase::draw(0, SECOND, None, 0, Cluster { size, leader: 0 }, rng);
+        let mut count = 0;
+        for leader in (0..size).cycle().skip(1).take(100) {
+            let chase = Chase::draw(0, SECOND, Some(&previous), 0, Cluster { size, leader }, rng);
+            if let Cut::Steered { favorite } = chase.cut {
+                assert_eq!((favorite, chase.target), (previous.target, leader));
+                assert_ne!(favorite, leader);
+                count += 1;
+            }
+            previous = chase;
+        }
+        count
+    }
+
+    #[test]
+    fn strike_favors_the_previous_target_if_there_are_enough_nodes() {
+        assert!(steered_strikes(5) > 20);
+        assert_eq!(steered_strikes(3), 0);
     }
 }

@@ -2,12 +2,11 @@
 
 use std::collections::VecDeque;
 
-use history::{Line, NemesisOp};
-use rand::RngExt as _;
+use history::{Line, NemesisOp, NodeId};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use super::chase::{Chase, Cut};
+use super::chase::{Chase, Cluster, Cut};
 use super::{Phase, Run, Stop};
 use crate::MILLISECOND;
 use crate::place::Notice;
@@ -112,7 +111,8 @@ impl Run<'_> {
     /// Cuts off a node, mostly the one that the others follow, and lets the previous target of this chase return.
     fn strike(&mut self, position: usize, interval: u64, from: u64) {
         // A node that is cut off keeps sending, but leads no other.
-        let nodes = &self.settings.nodes;
+        let settings = self.settings;
+        let nodes = &settings.nodes;
         let is_heard = |node: &usize| {
             let is_cut = |other| self.router.faults.values().any(|fault| fault.cuts(nodes[*node], other));
             nodes.iter().any(|other| *other != nodes[*node] && !is_cut(*other))
@@ -120,19 +120,16 @@ impl Run<'_> {
         let leader = self.activity.leader((0..nodes.len()).filter(is_heard)).unwrap_or_default();
         let previous =
             self.faults.chases.iter().map(|(chase, _)| chase).find(|chase| chase.position == position);
-        let chase = Chase::draw(position, interval, previous, self.now, &mut self.faults.rng);
+        let cluster = Cluster { size: nodes.len(), leader };
+        let chase = Chase::draw(position, interval, previous, self.now, cluster, &mut self.faults.rng);
         if self.router.faults.contains_key(&position) {
             self.heal(position);
         }
 
         let fault = match chase.cut {
-            Cut::Leader => self.isolation(leader),
+            Cut::Leader | Cut::Follower => self.isolation(chase.target),
             Cut::OneWay => self.deafness(leader),
-            Cut::Follower => {
-                let count = self.settings.nodes.len();
-                let distance = self.faults.rng.random_range(1..count.max(2));
-                self.isolation((leader + distance) % count)
-            }
+            Cut::Steered { favorite } => steering(nodes, nodes[leader], nodes[favorite]),
         };
         if chase.has_burst {
             self.begin_burst(leader);
@@ -242,5 +239,25 @@ impl Run<'_> {
                 error: None,
             }));
         }
+    }
+}
+
+/// Cuts all links except those between the `favorite` and the other followers.
+fn steering(nodes: &[NodeId], leader: NodeId, favorite: NodeId) -> Fault {
+    let pairs = nodes.iter().flat_map(|&from| nodes.iter().map(move |&to| (from, to)));
+    let is_open = |ends: [NodeId; 2]| ends.contains(&favorite) && !ends.contains(&leader);
+    Fault::Cut { links: pairs.filter(|&(from, to)| from != to && !is_open([from, to])).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_favorite_reaches_a_majority() {
+        let nodes: Vec<NodeId> = (0..5).map(NodeId).collect();
+        let fault = steering(&nodes, nodes[0], nodes[3]);
+        let reached = |from: &NodeId| nodes.iter().filter(|to| !fault.cuts(*from, **to)).count();
+        assert_eq!(nodes.iter().map(reached).collect::<Vec<_>>(), [1, 2, 2, 4, 2]);
     }
 }

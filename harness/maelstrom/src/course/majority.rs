@@ -4,6 +4,7 @@
 //! for each refusal. So a majority that did nothing is only a suspect. The run is repeated with that partition
 //! extended, and the rule is broken only if the majority still does nothing in [`MAJORITY_TIME`].
 
+use history::NodeId;
 use maelstrom_core::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
 
 use super::rules::of_type;
@@ -77,6 +78,41 @@ fn majority(planned: &PlannedFault) -> Option<Vec<String>> {
     let node_count: usize = blocks.iter().map(Vec::len).sum();
     let block = blocks.iter().find(|block| 2 * block.len() > node_count)?;
     Some(block.iter().map(ToString::to_string).collect())
+}
+
+/// True if the run has shown that writes don't depend on any node that this partition cuts off from the majority. That
+/// rules out a fixed primary among those nodes.
+pub(crate) fn has_served_without_minority(record: &Record, partition: &PlannedFault) -> bool {
+    let has_served_without = |node: &NodeId| {
+        let mut faults = record.script.faults.iter().filter(|other| absent_nodes(other).contains(node));
+        faults.any(|fault| has_write_during(record, fault))
+    };
+    absent_nodes(partition).iter().all(has_served_without)
+}
+
+/// The nodes that a fault stops or cuts off from a majority.
+fn absent_nodes(planned: &PlannedFault) -> Vec<NodeId> {
+    match &planned.fault {
+        Fault::Partition { blocks } if majority(planned).is_some() => {
+            let node_count: usize = blocks.iter().map(Vec::len).sum();
+            blocks.iter().filter(|block| 2 * block.len() < node_count).flatten().copied().collect()
+        }
+        Fault::Pause { node } | Fault::Kill { node } => vec![*node],
+        _ => Vec::new(),
+    }
+}
+
+/// True if a write began and succeeded during a fault, at a node that wasn't absent. An earlier write wouldn't count,
+/// because a delayed message from an absent node may have completed it.
+fn has_write_during(record: &Record, planned: &PlannedFault) -> bool {
+    let absent = absent_nodes(planned);
+    let times = record.began + planned.from..record.began + planned.until;
+    let mut writes = record.history.attempts.iter().filter(|op| op.op.0.f == "write" && op.ret().is_some());
+    writes.any(|write| {
+        let is_within = times.contains(&write.invoked.time)
+            && write.completed.is_some_and(|completed| times.contains(&completed.time));
+        is_within && write.node.is_some_and(|node| !absent.contains(&node))
+    })
 }
 
 /// These faults up to the end of the partition, and then that partition alone for some more time.

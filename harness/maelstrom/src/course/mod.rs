@@ -15,7 +15,7 @@ use frontend::recheck::{SavedFinding, Variations};
 use frontend::{bugs, flags, render};
 use serde_json::json;
 
-pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended};
+pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended, has_served_without_minority};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
 use crate::seeds::variations;

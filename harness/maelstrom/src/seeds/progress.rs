@@ -3,7 +3,7 @@
 //! One short run cannot tell these apart. So its case is run again: for longer, or without faults.
 
 use frontend::exit::Refusal;
-use maelstrom_core::{Ending, PlannedFault, SECOND, Stall, Verdict, Workload};
+use maelstrom_core::{Ending, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
 use maelstrom_search::{Case, Run};
 
 use super::trials::Trials;
@@ -62,7 +62,7 @@ impl Trials<'_> {
             return Ok(None);
         }
         for partition in duty.suspects(&run.record) {
-            if let Some(longer) = self.await_majority(case, &run.record.script.faults, &partition, duty)? {
+            if let Some(longer) = self.await_majority(case, &run.record, &partition, duty)? {
                 return Ok(Some(longer));
             }
         }
@@ -72,10 +72,11 @@ impl Trials<'_> {
     fn await_majority(
         &self,
         case: &Case,
-        faults: &[PlannedFault],
+        record: &Record,
         partition: &PlannedFault,
         duty: Duty,
     ) -> Result<Option<(Case, Run)>, Refusal> {
+        let faults = &record.script.faults;
         let run_with = |faults: Vec<PlannedFault>| {
             let mut other = case.clone();
             other.settings.time_limit = faults.last().map_or(0, |last| last.until);
@@ -97,8 +98,10 @@ impl Trials<'_> {
             return Ok(None);
         }
 
-        // A store with a fixed primary does not promise this. One that serves if this partition is its only fault does.
-        if self.test.majority.is_none() {
+        // A store with a fixed primary doesn't promise this. That exemption ends if the store has already served without
+        // these nodes, for example after a leader change, or if it serves when this partition is its only fault.
+        let has_changed_leader = course::has_served_without_minority(record, partition);
+        if self.test.majority.is_none() && !has_changed_leader {
             let alone =
                 PlannedFault::new(partition.from, partition.from + SHORT_EXTENSION, partition.fault.clone());
             if !duty.is_done_at_end(&run_with(vec![alone])?.1.record) {
@@ -109,7 +112,11 @@ impl Trials<'_> {
         if long.results.verdict == Verdict::Valid
             && let Some(mut finding) = duty.check(&long.record)
         {
-            finding.sentence += "; without the earlier faults, they do";
+            finding.sentence += if has_changed_leader {
+                "; at other times, writes succeeded without the nodes that were cut off"
+            } else {
+                "; without the earlier faults, they do"
+            };
             long.results.verdict = Verdict::Invalid(finding);
         }
         Ok((long.results.verdict != Verdict::Valid).then_some((long_case, long)))

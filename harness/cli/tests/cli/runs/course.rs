@@ -261,6 +261,31 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
 }
 
 #[test]
+#[ignore = "night: takes long"]
+fn majority_must_serve_once_it_has_done_without_the_other_node() {
+    if is_skipped() {
+        return;
+    }
+    let course = with_planted_bugs();
+    let cut_off_n0 = |from: u64, until: u64| {
+        let partition = json!({ "kind": "partition", "blocks": [["n0"], ["n1", "n2"]] });
+        json!({ "from": from * SECOND, "until": until * SECOND, "fault": partition })
+    };
+    let run = |faults: Value| {
+        write_case(&course, "lin-kv", 12, &faults);
+        let words = "maelstrom test --json -w lin-kv --node-count 3 --concurrency 2n --rate 20 --time-limit 12 --strict \
+                     --seed 0 --replay case.json --bin solutions/planted.py NeedsAllLater";
+        let mut harness = Command::new(HARNESS);
+        harness.args(words.split_whitespace()).env("PATH", &*PYTHON_PATH);
+        Run::of(harness.current_dir(course.path().join("course")))
+    };
+
+    // For all that this run shows, n0 may be a fixed primary.
+    run(json!([cut_off_n0(6, 10)])).assert_verdict("valid");
+    assert_breaks(&run(json!([cut_off_n0(1, 4), cut_off_n0(6, 10)])), &["no-commit"]);
+}
+
+#[test]
 fn election_cannot_be_left_out() {
     let own_term =
         "self.enter_term(self.term // 3 * 3 + 3 + self.nodes.index(self.id)), self.become_leader()";

@@ -136,6 +136,18 @@ class NoThirdElection(Reads):
             super().start_election()
 
 
+class NeedsAllLater(Reads):
+    """From 5 s after its start on, a leader commits only what all nodes have."""
+
+    deadline = time.monotonic() + 5
+
+    def advance_commit(self) -> None:
+        if time.monotonic() < self.deadline:
+            super().advance_commit()
+        else:
+            self.commit(min(self.matched.values()))
+
+
 class StepBack(Reads):
     """No bug: as in the paper, the leader steps back one entry for each refusal."""
 
