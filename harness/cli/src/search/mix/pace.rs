@@ -1,10 +1,10 @@
-//! Decides how many faults a run gets and how long they last, given the [measured speed](super::calibration) of the
+//! Decides how many faults a run gets and how long they last, given the [measured speed](crate::search::calibration) of the
 //! system.
 
 use std::time::Duration;
 
-use super::calibration::Calibration;
 use crate::args::RunFlags;
+use crate::search::calibration::Calibration;
 
 /// The default timing of a chain already fits these times, so a case doesn't need to store shorter ones.
 const FAST_FAILOVER: Duration = Duration::from_secs(1);
@@ -19,6 +19,8 @@ const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
 /// The durations of successive long faults, in seconds. They grow, because the system's timeouts are unknown.
 const LONG_FAULTS: [u64; 6] = [6, 20, 40, 6, 20, 60];
+/// The durations if the leader isn't visible. The longest comes early, so that no verdict is reached without it.
+const BLIND_LONG_FAULTS: [u64; 6] = [6, 60, 20, 6, 40, 20];
 /// One in this many runs has a long fault. If the leader isn't visible, these are the only runs that can cause a slow
 /// failover, so there are more of them.
 const RUNS_PER_LONG_FAULT: u64 = 8;
@@ -28,10 +30,10 @@ const FIRST_LONG_FAULT: u64 = 3;
 
 /// The timing of the runs of a search.
 #[derive(Clone, Copy)]
-pub(super) struct Pace {
-    pub(super) calibration: Calibration,
+pub(in crate::search) struct Pace {
+    pub(in crate::search) calibration: Calibration,
     /// The value of `--for`.
-    pub(super) budget: Duration,
+    pub(in crate::search) budget: Duration,
 }
 
 impl Pace {
@@ -64,15 +66,16 @@ impl Pace {
             return None;
         }
         let turn = usize::try_from(position / period).unwrap_or_default();
-        let seconds = LONG_FAULTS[turn % LONG_FAULTS.len()];
+        let durations = if is_leader_hidden { BLIND_LONG_FAULTS } else { LONG_FAULTS };
+        let seconds = durations[turn % durations.len()];
         Some(Duration::from_secs(seconds.min(self.budget.as_secs() / 2).max(LONG_FAULTS[0])))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::calibration::Failover;
     use super::*;
+    use crate::search::calibration::Failover;
 
     fn pace(startup: u64, failover: u64, budget: u64) -> Pace {
         let failover = Failover::After(Duration::from_secs(failover));
@@ -96,7 +99,7 @@ mod tests {
                 (0..16).filter_map(|position| pace(0, 1, budget).long_fault(position, is_leader_hidden));
             faults.map(|fault| fault.as_secs()).collect::<Vec<_>>()
         };
-        assert_eq!(seconds(600, true), [6, 20, 40, 6, 20, 60, 6, 20]);
+        assert_eq!(seconds(600, true), [6, 60, 20, 6, 40, 20, 6, 60]);
         assert_eq!(seconds(40, true), [6, 20, 20, 6, 20, 20, 6, 20]);
         assert_eq!(seconds(600, false), [6, 20]);
     }

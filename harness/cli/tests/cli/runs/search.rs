@@ -113,3 +113,47 @@ fn search_finds_and_reduces_a_stale_read() {
     search.assert_verdict("invalid");
     assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
 }
+
+/// Searches a primary whose standby takes over after `takeover` seconds. `keys` are added to its system file.
+fn search_standby(takeover: &str, keys: &str) -> Run {
+    let system = format!(
+        r#"
+        protocol = "command"
+        nodes = 2
+        one-port = true
+        start = ["python3", "standby.py", "{takeover}"]
+        client = ["python3", "standby.py", "--client", "{{host}}", "{{port}}"]
+        defaults = {{ workload = "set", concurrency = 2, rate = 20 }}
+        {keys}
+        "#
+    );
+    let folder = folder(&[("system.toml", &system), ("standby.py", include_str!("standby.py"))]);
+    let flags = "--nemesis partition --chain 2 --seeds 0..5 --for 3m --threads 3 --fail-fast --no-shrink";
+    harness(&folder, &format!("search --system system.toml {flags} --out ."))
+}
+
+const VISIBLE_LEADER: &str = r#"leader = ["test", "-e", "{data}/primary"]"#;
+
+#[test]
+#[ignore = "night: real run"]
+fn faults_last_until_a_slow_failover() {
+    let search = search_standby("8", VISIBLE_LEADER);
+    search.assert_verdict("invalid");
+    assert!(search.report["calibration"]["failover_s"].as_f64().is_some_and(|time| time > 7.0), "{search}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn long_fault_causes_a_failover_that_the_harness_cannot_see() {
+    let search = search_standby("25", "");
+    search.assert_verdict("invalid");
+    assert!(search.report["calibration"]["failover_s"].is_null(), "{search}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn search_is_unknown_if_a_promised_failover_never_happens() {
+    let search = search_standby("inf", &format!("{VISIBLE_LEADER}\ntimeouts.failover = '2s'"));
+    search.assert_verdict("unknown");
+    assert!(search.report["series"]["doubts"].to_string().contains("leader"), "{search}");
+}
