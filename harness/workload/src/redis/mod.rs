@@ -227,6 +227,18 @@ impl Reply {
     }
 
     pub(crate) fn is_not(&self, expected: impl Display) -> InvalidResponse {
-        InvalidResponse(format!("{self:?}, which is not {expected}"))
+        InvalidResponse(format!("something other than {expected}: {}", self.describe()))
+    }
+
+    /// For example, `["a", 1, nil]`.
+    fn describe(&self) -> String {
+        match self {
+            Reply::Text(bytes) => format!("\"{}\"", bytes.escape_ascii()),
+            Reply::Integer(number) => number.to_string(),
+            Reply::Nil => "nil".to_owned(),
+            Reply::List(items) => {
+                format!("[{}]", items.iter().map(Reply::describe).collect::<Vec<_>>().join(", "))
+            }
+        }
     }
 }
