@@ -4,6 +4,9 @@
 //! findings. How much a run needs depends on the system and the case, so the next run only starts when the cores have
 //! time to spare. That alone isn't enough, because a run can be quiet for a long time, for example while it waits for an
 //! election. So the average usage of the runs so far must also leave room for one more.
+//!
+//! Other programs may keep the cores busy all the time. The scheduler still gives the search a share of them, so runs
+//! that mostly wait can start anyway, as long as they fit into that share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,6 +22,8 @@ const POLL: Duration = Duration::from_millis(20);
 const MIN_IDLE_PERCENT: u64 = 25;
 /// On average, all runs together should not keep the cores busier than this.
 const MAX_BUSY_PERCENT: u64 = 95;
+/// The runs may use this share of the cores even if none of them is idle.
+const FAIR_SHARE_PERCENT: u64 = 40;
 /// The number of runs per core that may start before the first one has ended and shown how much CPU time it needs.
 const FIRST_RUNS_PER_CORE: u64 = 2;
 
@@ -32,6 +37,8 @@ pub(super) struct Admission {
 pub(super) struct Ticket<'a> {
     admission: &'a Admission,
     is_exclusive: bool,
+    /// The value of [`Usage::all_ticks`] when the run started.
+    started: u64,
 }
 
 /// How busy the cores have been, and with how many runs.
@@ -44,6 +51,11 @@ struct Usage {
     busy_ticks: u64,
     /// Each tick counts once for each run that was running.
     run_ticks: u64,
+    /// The CPU time that was available so far.
+    all_ticks: u64,
+    /// The CPU time that was available during each finished run, and the time that these runs used.
+    finished_run_ticks: u64,
+    finished_busy_ticks: u64,
     updated: Sample,
 }
 
@@ -65,7 +77,7 @@ impl Admission {
                 if usage.exclusive == 0 {
                     usage.running += 1;
                     self.next_seed.fetch_add(1, Ordering::SeqCst);
-                    return Some(Ticket { admission: self, is_exclusive: false });
+                    return Some(Ticket { admission: self, is_exclusive: false, started: usage.all_ticks });
                 }
             }
             thread::sleep(POLL);
@@ -79,8 +91,10 @@ impl Admission {
         let before = Sample::now();
         thread::sleep(OBSERVATION);
         let now = Sample::now();
-        now.idle_percent_since(&before) >= MIN_IDLE_PERCENT
-            && self.usage().fits_another_run(now.usable_cores())
+        let usage = self.usage();
+        let has_idle_time = now.idle_percent_since(&before) >= MIN_IDLE_PERCENT;
+        (has_idle_time && usage.fits_another_run(now.usable_cores()))
+            || (!now.has_long_queue() && usage.fits_fair_share())
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
@@ -88,6 +102,7 @@ impl Admission {
         let now = Sample::now();
         let passed = now.ticks_since(&usage.updated);
         usage.add(passed);
+        usage.finished_busy_ticks += now.child_ticks_since(&usage.updated);
         usage.updated = now;
         usage
     }
@@ -109,7 +124,7 @@ impl<'a> Ticket<'a> {
             }
             if usage.running == 0 {
                 usage.running = 1;
-                return Some(Ticket { admission, is_exclusive: true });
+                return Some(Ticket { admission, is_exclusive: true, started: usage.all_ticks });
             }
             drop(usage);
             thread::sleep(POLL);
@@ -123,6 +138,7 @@ impl Drop for Ticket<'_> {
         usage.running -= 1;
         usage.exclusive -= u64::from(self.is_exclusive);
         usage.has_finished_run = true;
+        usage.finished_run_ticks += usage.all_ticks - self.started;
     }
 }
 
@@ -130,6 +146,13 @@ impl Usage {
     fn add(&mut self, passed: Ticks) {
         self.busy_ticks += passed.all.saturating_sub(passed.idle);
         self.run_ticks += self.running * passed.all;
+        self.all_ticks += passed.all;
+    }
+
+    /// True if one more run fits into the fair share, judging by the runs that have finished.
+    fn fits_fair_share(&self) -> bool {
+        let needed = 100 * (self.running + 1) * self.finished_busy_ticks;
+        self.finished_busy_ticks > 0 && needed <= FAIR_SHARE_PERCENT * self.finished_run_ticks
     }
 
     fn fits_another_run(&self, cores: u64) -> bool {
@@ -160,6 +183,17 @@ mod tests {
         assert!(!usage.fits_another_run(2), "the runs have become busy");
         usage.running = 2;
         assert!(usage.fits_another_run(2));
+    }
+
+    #[test]
+    fn light_runs_share_a_busy_machine() {
+        let fits = |running, finished_busy_ticks| {
+            Usage { running, finished_run_ticks: 1000, finished_busy_ticks, ..Usage::default() }
+                .fits_fair_share()
+        };
+        assert_eq!([fits(3, 100), fits(4, 100)], [true, false]);
+        assert!(!fits(1, 300), "the runs are heavy");
+        assert!(!fits(1, 0), "the cost of a run is unknown");
     }
 
     /// Returns a condition that becomes true when it is checked for the third time.

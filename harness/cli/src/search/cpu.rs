@@ -20,6 +20,8 @@ pub(super) struct Sample {
     cores: u64,
     ticks: Ticks,
     load_average: f64,
+    /// The CPU time of this process's descendants that have exited.
+    child_ticks: u64,
     quota: Option<Quota>,
 }
 
@@ -62,6 +64,7 @@ impl Sample {
         }
         let load = read(&root.join("proc/loadavg"));
         sample.load_average = load.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or_default();
+        sample.child_ticks = child_ticks(&read(&root.join("proc/self/stat")));
         sample.quota = strictest_quota(root).filter(|quota| quota.millicores < 1000 * sample.cores);
         sample
     }
@@ -88,6 +91,17 @@ impl Sample {
         (100 * ticks.idle).checked_div(ticks.all).unwrap_or_default()
     }
 
+    /// The CPU time of the descendants that have exited since an earlier sample.
+    pub(super) fn child_ticks_since(&self, earlier: &Sample) -> u64 {
+        self.child_ticks.saturating_sub(earlier.child_ticks)
+    }
+
+    /// True if many threads have been waiting for each core.
+    pub(super) fn has_long_queue(&self) -> bool {
+        let cores = f64::from(u32::try_from(self.cores.max(1)).unwrap_or(u32::MAX));
+        self.load_average > MAX_LOAD_PER_CORE * cores
+    }
+
     /// True if CPU time has been so scarce since an earlier sample that a slow system proves nothing.
     pub(super) fn was_overloaded_since(&self, earlier: &Sample) -> bool {
         let was_throttled = self.quota.zip(earlier.quota).is_some_and(|(quota, before)| {
@@ -95,15 +109,20 @@ impl Sample {
             2 * throttled > quota.periods.saturating_sub(before.periods)
         });
         // The load average alone isn't enough. Threads that wake up together raise it, even if the cores are often idle.
-        let cores = f64::from(u32::try_from(self.cores.max(1)).unwrap_or(u32::MAX));
-        let has_long_queue = self.load_average > MAX_LOAD_PER_CORE * cores;
-        was_throttled || (has_long_queue && self.idle_percent_since(earlier) < SATURATED_IDLE_PERCENT)
+        was_throttled || (self.has_long_queue() && self.idle_percent_since(earlier) < SATURATED_IDLE_PERCENT)
     }
 }
 
 /// A missing file means that the kernel doesn't have this feature.
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
+}
+
+/// Adds up `cutime` and `cstime`, which are the 16th and 17th fields of a process's `stat` file.
+fn child_ticks(stat: &str) -> u64 {
+    // The second field is the program's name in parentheses, which may contain spaces.
+    let from_third_field = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    from_third_field.skip(13).take(2).filter_map(|field| field.parse::<u64>().ok()).sum()
 }
 
 /// Parses a line such as `Cpus_allowed_list: 0-3,8`.
@@ -194,6 +213,11 @@ mod tests {
         let before = sample(10, &files(10));
         let after = sample(20, &files(20));
         (after.usable_cores(), after.idle_percent_since(&before), after.was_overloaded_since(&before))
+    }
+
+    #[test]
+    fn time_of_children_excludes_the_process_itself() {
+        assert_eq!(child_ticks("7 (a (b) c) S 1 7 7 0 -1 0 90 91 92 93 1000 2000 30 4 20 0 1"), 34);
     }
 
     #[test]
