@@ -110,7 +110,7 @@ class Node:
             if after == before or self.ask(swap)["type"] == "cas_ok":
                 return fields
 
-    def misbehave(self, reply: Json) -> None:
+    def misbehave(self, request: Json, reply: Json) -> None:
         if BUG == "prints":
             self.out.write("got a request\n")
         elif BUG == "crashes":
@@ -124,6 +124,13 @@ class Node:
             self.send("lin-kv", {"type": "hello"})
             sys.stderr.write("Traceback (most recent call last):\n  File\nKeyError: 7\n")
             reply.update(type="error", code=11)
+        elif BUG == "tires":
+            # One malformed reply, and only errors a little later.
+            if reply["in_reply_to"] == 2:
+                reply["extra"] = 1
+            elif reply["in_reply_to"] > 5:
+                reply.clear()
+                reply.update(type="error", code=11, in_reply_to=request["msg_id"])
         elif BUG == "extra":
             reply["extra"] = 1
         elif BUG == "anonymous":
@@ -140,7 +147,7 @@ class Node:
                 sys.stderr.write(f"I am </script>{self.name}\n")
             elif body["type"] != "topology":
                 reply.update(self.execute(body))
-                self.misbehave(reply)
+                self.misbehave(body, reply)
             self.send(request["dest" if BUG == f"keeps-{body['type']}" else "src"], reply)
 
 

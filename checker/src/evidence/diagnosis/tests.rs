@@ -181,6 +181,15 @@ fn read_of_a_concurrent_write_is_stale_only_if_other_reads_have_ordered_the_writ
 }
 
 #[test]
+fn slow_read_does_not_hide_the_read_that_orders_two_writes() {
+    let mut script = after_concurrent_writes("read 1, read 2");
+    script.op([4, 25], "ok", "read", &json!(1));
+    add_steps(&mut script, "recover, read 1", 30);
+    let found = diagnosis(&register::register(), &script.history(), &Leadership::default());
+    assert_eq!(found.anomalies, ["stale read"]);
+}
+
+#[test]
 fn sentence_about_concurrent_writes_contrasts_two_reads() {
     let sentences = |steps| {
         let text = synopsis_of(&register::register(), &after_concurrent_writes(steps), Names::default());

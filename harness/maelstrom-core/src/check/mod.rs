@@ -272,30 +272,24 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         _ => {}
     }
 
-    // Without a wrong result to report, lead with the symptom that affected the most ops.
-    complaints.sort_by_key(|complaint| Reverse(complaint.ops.len()));
-    let stall = results.stall.as_ref().filter(|stall| settings.needs_progress && stall.is_stuck);
-    let stall = stall.map(|stall| (stall.ops, Finding::new("no-progress", stall.sentence.clone())));
-    let stalled_ops = stall.as_ref().map_or(0, |(ops, _)| *ops);
-    let stall_position =
-        results.stricter.len() + complaints.partition_point(|complaint| complaint.ops.len() >= stalled_ops);
-    results.stricter.extend(complaints.into_iter().map(finding_of));
-
-    let mut findings = Vec::new();
+    // A wrong result matters most. After that, lead with the symptom that affected the most ops.
+    let mut symptoms: Vec<(usize, Finding)> = Vec::new();
     if settings.strict {
-        // Without `--strict`, the remark on the stack trace says the same.
-        results.stricter.extend(stack_traces::dead_thread(record));
-        findings.clone_from(&results.stricter);
+        symptoms.extend(results.stricter.iter().map(|finding| (usize::MAX, finding.clone())));
+        symptoms.extend(complaints.iter().map(|complaint| (complaint.ops.len(), finding_of(complaint))));
+        symptoms.extend(stack_traces::dead_thread(record).map(|finding| (0, finding)));
     }
-    if let Some((_, stall)) = stall {
-        findings.insert(stall_position.min(findings.len()), stall);
+    if let Some(stall) = results.stall.as_ref().filter(|stall| settings.needs_progress && stall.is_stuck) {
+        symptoms.push((stall.ops, Finding::new("no-progress", stall.sentence.clone())));
     }
-    for finding in findings {
+    symptoms.sort_by_key(|(ops, _)| Reverse(*ops));
+    for (_, finding) in symptoms {
         results.add(Verdict::Invalid(finding));
     }
     if settings.strict {
         results.add(strict);
     }
+    results.stricter.extend(complaints.into_iter().map(finding_of));
     if let Some(outage) = &record.outage {
         let seconds = progress::RECOVERY_TIME / crate::SECOND;
         results.is_suspicious = true;

@@ -362,7 +362,11 @@ mod tests {
         assert_eq!(findings(&uncaught, true), [expected]);
         assert_eq!(findings("thread 'timer' panicked at a.rs", true).len(), 1);
         assert!(findings(&uncaught, false).is_empty());
-        assert!(findings(trace, true).is_empty(), "the program may have handled this error");
+        for handled in [trace, "Unhandled exception in a handler", "n1 said: Exception in thread main"] {
+            assert!(findings(handled, true).is_empty(), "{handled}");
+        }
+        let with_later_trace = findings(&format!("Exception in thread timers: oops\na\nb\n{trace}"), true);
+        assert!(with_later_trace[0].ends_with("timers: oops`"), "{with_later_trace:?}");
     }
 
     #[test]

@@ -21,17 +21,23 @@ const MARKERS: [&str; 7] = [
     "UnhandledPromiseRejection",
 ];
 
-/// The markers that only the runtime logs, after an error that nothing has caught. A program may also log the trace of
-/// an error that it has handled.
-const UNCAUGHT_MARKERS: [&str; 7] = [
-    "Exception in thread",
-    "Exception ignored in thread",
-    "Task exception was never retrieved",
-    "panicked at",
-    "terminated with exception",
-    "Unhandled exception",
-    "UnhandledPromiseRejection",
+/// The start of the line that a runtime logs after an error that nothing has caught, and a later part of that line. A
+/// program may also log the trace of an error that it has handled, so these must be exact.
+const UNCAUGHT_ERRORS: [(&str, &str); 7] = [
+    // Python and Java
+    ("Exception in thread ", ""),
+    ("Exception ignored in thread started by", ""),
+    ("Task exception was never retrieved", ""),
+    ("ERROR:asyncio:Task exception was never retrieved", ""),
+    // Rust
+    ("thread '", "panicked at"),
+    // Ruby
+    ("#<Thread:", "terminated with exception"),
+    // Node.js
+    ("(node:", "UnhandledPromiseRejectionWarning"),
 ];
+/// The trace of an uncaught error starts within this many lines of the runtime's heading.
+const MAX_HEADING_LINES: usize = 3;
 /// The number of log lines that a finding keeps of a trace.
 const MAX_TRACE_LINES: usize = 20;
 
@@ -78,16 +84,19 @@ pub(super) fn remarks(record: &Record) -> BTreeMap<String, String> {
 
 /// Returns a finding about the first thread or task that died of an uncaught error.
 pub(super) fn dead_thread(record: &Record) -> Option<Finding> {
-    let is_uncaught = |line: &LogLine| UNCAUGHT_MARKERS.iter().any(|marker| line.text.contains(marker));
+    let is_uncaught = |line: &LogLine| {
+        UNCAUGHT_ERRORS.iter().any(|(start, part)| line.text.starts_with(start) && line.text.contains(part))
+    };
     let mut lines = log_lines(&record.journal.entries).skip_while(|line| !is_uncaught(line)).peekable();
     let LogLine { node, time, .. } = **lines.peek()?;
     let log: Vec<&str> = lines.filter(|line| line.node == node).map(|line| line.text.as_str()).collect();
 
-    // A later trace in the log may belong to another error.
-    let length =
-        log.iter().skip(1).position(|line| UNCAUGHT_MARKERS.iter().any(|marker| line.contains(marker)));
-    let log = &log[..length.map_or(log.len(), |length| length + 1)];
-    let crash = Crash::find_all(&log.join("\n")).into_iter().next();
+    // A later trace in the log belongs to another error.
+    let is_at_start = |crash: &Crash| {
+        let mut heading = log.iter().take(MAX_HEADING_LINES).map(|line| line.trim());
+        heading.any(|line| crash.trace().lines().next().is_some_and(|first| first.trim() == line))
+    };
+    let crash = Crash::find_all(&log.join("\n")).into_iter().next().filter(is_at_start);
     let trace: Vec<&str> =
         crash.as_ref().map_or_else(|| log[..1].to_vec(), |crash| crash.trace().lines().collect());
 

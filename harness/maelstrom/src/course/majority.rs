@@ -80,14 +80,15 @@ fn majority(planned: &PlannedFault) -> Option<Vec<String>> {
     Some(block.iter().map(ToString::to_string).collect())
 }
 
-/// True if the run has shown that writes don't depend on any node that this partition cuts off from the majority. That
-/// rules out a fixed primary among those nodes.
+/// True if an earlier fault has shown that writes don't depend on the nodes that this partition cuts off from the
+/// majority. That rules out a fixed primary among those nodes.
 pub(crate) fn has_served_without_minority(record: &Record, partition: &PlannedFault) -> bool {
-    let has_served_without = |node: &NodeId| {
-        let mut faults = record.script.faults.iter().filter(|other| absent_nodes(other).contains(node));
-        faults.any(|fault| has_write_during(record, fault))
-    };
-    absent_nodes(partition).iter().all(has_served_without)
+    let minority = absent_nodes(partition);
+    let mut earlier = record.script.faults.iter().filter(|fault| fault.until <= partition.from);
+    earlier.any(|fault| {
+        let absent = absent_nodes(fault);
+        minority.iter().all(|node| absent.contains(node)) && has_write_during(record, fault)
+    })
 }
 
 /// The nodes that a fault stops or cuts off from a majority.

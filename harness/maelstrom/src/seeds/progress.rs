@@ -3,7 +3,7 @@
 //! One short run cannot tell these apart. So its case is run again: for longer, or without faults.
 
 use frontend::exit::Refusal;
-use maelstrom_core::{Ending, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
+use maelstrom_core::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
 use maelstrom_search::{Case, Run};
 
 use super::trials::Trials;
@@ -29,11 +29,17 @@ impl Trials<'_> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
-    /// Whether a run that would pass has ended in a stall, although progress is required. Ops from a list cannot go on.
+    /// True if a run has ended in a stall although progress is required, and has no worse problem. Ops from a list
+    /// can't continue, so they never qualify.
     pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
-        let would_pass = run.finding().is_none() && run.record.ending == Ending::Complete;
-        is_required && would_pass && case.script.ops.is_none() && run.results.stall.is_some()
+        // A stall may affect far more ops than a malformed message or a dead thread does.
+        let is_minor = |finding: &Finding| {
+            let mut complaints = run.record.complaints.iter();
+            finding.rule == "dead-thread" || complaints.any(|complaint| complaint.rule == finding.rule)
+        };
+        let is_worst = run.results.findings().all(is_minor) && run.record.ending == Ending::Complete;
+        is_required && is_worst && case.script.ops.is_none() && run.results.stall.is_some()
     }
 
     /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck,
@@ -100,8 +106,8 @@ impl Trials<'_> {
 
         // A store with a fixed primary doesn't promise this. That exemption ends if the store has already served without
         // these nodes, for example after a leader change, or if it serves when this partition is its only fault.
-        let has_changed_leader = course::has_served_without_minority(record, partition);
-        if self.test.majority.is_none() && !has_changed_leader {
+        let has_served_before = course::has_served_without_minority(record, partition);
+        if self.test.majority.is_none() && !has_served_before {
             let alone =
                 PlannedFault::new(partition.from, partition.from + SHORT_EXTENSION, partition.fault.clone());
             if !duty.is_done_at_end(&run_with(vec![alone])?.1.record) {
@@ -112,8 +118,8 @@ impl Trials<'_> {
         if long.results.verdict == Verdict::Valid
             && let Some(mut finding) = duty.check(&long.record)
         {
-            finding.sentence += if has_changed_leader {
-                "; at other times, writes succeeded without the nodes that were cut off"
+            finding.sentence += if has_served_before {
+                "; earlier in the run, writes succeeded without the nodes that were cut off"
             } else {
                 "; without the earlier faults, they do"
             };

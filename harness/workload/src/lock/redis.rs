@@ -43,7 +43,7 @@ impl Commands for Locks {
 
     fn replied(&self, op: &Op, reply: Reply) -> Result<Ret, InvalidResponse> {
         if self.fencing && matches!(op, Op::Acquire(_)) {
-            let token = u64::try_from(reply.integer()?).map_err(|_| reply.is_not("a number from 0"))?;
+            let token = u64::try_from(reply.integer()?).map_err(|_| reply.is_not("a non-negative number"))?;
             return Ok(if token == 0 { Ret::Refused } else { Ret::Token(token) });
         }
         reply.done().map(Ret::of)

@@ -188,7 +188,7 @@ impl Reply {
     fn truth(&self) -> Result<bool, InvalidResponse> {
         match self {
             Reply::Integer(number @ 0..=1) => Ok(*number == 1),
-            other => Err(other.is_not("0 or 1")),
+            other => Err(other.is_not("zero or one")),
         }
     }
 
@@ -227,7 +227,7 @@ impl Reply {
     }
 
     pub(crate) fn is_not(&self, expected: impl Display) -> InvalidResponse {
-        InvalidResponse(format!("something other than {expected}: {}", self.describe()))
+        InvalidResponse(format!("something other than {expected}: `{}`", self.describe()))
     }
 
     /// For example, `["a", 1, nil]`.

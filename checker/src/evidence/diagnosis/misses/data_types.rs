@@ -69,6 +69,15 @@ struct LastWrite<'a> {
     value: Written,
     /// The reads that return this value, in the order of their invocations.
     reads: Vec<Read>,
+    /// For each of those reads, the one that ends first among it and the later ones.
+    first_to_end: Vec<Read>,
+}
+
+impl LastWrite<'_> {
+    /// Returns the read of this value that ends first, among those that begin after a line.
+    fn first_read_after(&self, line: u64) -> Option<Read> {
+        self.first_to_end.get(self.reads.partition_point(|read| read.invoked <= line)).copied()
+    }
 }
 
 impl KeyHistory<'_> {
@@ -106,7 +115,8 @@ impl KeyHistory<'_> {
         let last_write = self.last_write(&reads, &written, &proofs);
 
         // It is enough to compare each read with the newest write that was proven before the read began.
-        let mut proven = in_order_of_proof(&proofs).into_iter().peekable();
+        let proven_writes = in_order_of_proof(&proofs);
+        let mut proven = proven_writes.iter().copied().peekable();
         let mut newest: Option<(usize, Proof)> = None;
         let mut misses = Vec::new();
         for (position, read) in reads.all.iter().enumerate() {
@@ -126,22 +136,24 @@ impl KeyHistory<'_> {
                 && last.proof.line < read.invoked
                 && written[position] != last.value
             {
-                misses.extend(self.miss_of_concurrent_writes(*read, written[position], last));
+                misses.extend(self.miss_of_concurrent_writes(*read, written[position], last, &proven_writes));
             }
         }
         misses
     }
 
     /// Explains a `read` that began after the `last` write had taken effect, but returned a concurrent write.
-    fn miss_of_concurrent_writes(&self, read: Read, shown: Written, last: &LastWrite<'_>) -> Option<Miss> {
-        let Written::Between(invoked, proven) = shown else { return None };
-        let first_after = |line: u64| {
-            let position = last.reads.partition_point(|other| other.invoked <= line);
-            last.reads.get(position).copied()
-        };
+    fn miss_of_concurrent_writes(
+        &self,
+        read: Read,
+        shown: Written,
+        last: &LastWrite<'_>,
+        proven_writes: &[(usize, Proof)],
+    ) -> Option<Miss> {
+        let Written::Between(_, proven) = shown else { return None };
 
         // The read is stale if the last value was read both before and after it, when both writes had taken effect.
-        if let Some(earlier) = first_after(proven).filter(|earlier| earlier.ended < read.invoked) {
+        if let Some(earlier) = last.first_read_after(proven).filter(|earlier| earlier.ended < read.invoked) {
             return Some(Miss {
                 place: self.place.clone(),
                 read: read.op,
@@ -153,8 +165,9 @@ impl KeyHistory<'_> {
         }
 
         // Otherwise the read is legal by itself, and only a later read contradicts it.
-        let rival = self.writes.binary_search_by_key(&invoked, |write| write.invoked).ok()?;
-        Some(self.disputed(&self.writes[rival], read, first_after(read.ended)?))
+        // Several writes may have the value. The one that was proven last is certain to overlap the last write.
+        let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
+        Some(self.disputed(&self.writes[proven_writes[rival].0], read, last.first_read_after(read.ended)?))
     }
 
     /// The write that all final reads show, unless a later write is lost.
@@ -173,7 +186,14 @@ impl KeyHistory<'_> {
         }
         let (write, proof) = proven.find(|(write, proof)| write.invoked == invoked && proof.line == line)?;
         let showing = reads.all.iter().zip(written).filter(|(_, shown)| **shown == value);
-        Some(LastWrite { write, proof, value, reads: showing.map(|(read, _)| *read).collect() })
+        let reads: Vec<Read> = showing.map(|(read, _)| *read).collect();
+        let mut first_to_end = reads.clone();
+        for position in (1..reads.len()).rev() {
+            if first_to_end[position].ended < first_to_end[position - 1].ended {
+                first_to_end[position - 1] = first_to_end[position];
+            }
+        }
+        Some(LastWrite { write, proof, value, reads, first_to_end })
     }
 
     /// For each write, when its value was written by this write and the earlier ones.

@@ -16,7 +16,7 @@ use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
 use itertools::Itertools as _;
-use nemesis::{Kind, Roles};
+use nemesis::Kind;
 use runner::system::System;
 use runner::{Plan, Variation};
 use workload::registry;
@@ -162,11 +162,15 @@ impl Mix {
         self.faults.iter().any(|entry| self.is_on_default_role(entry, kind))
     }
 
-    /// True if an entry of `--nemesis`, such as `kill` or `kill:db`, injects this fault into the default role.
+    /// True if an entry of `--nemesis`, such as `kill` or `kill:db.leader`, can take nodes of the default role away
+    /// with this fault.
     fn is_on_default_role(&self, entry: &str, kind: Kind) -> bool {
-        let default_role = self.settings.layout.roles().default_role().name();
-        let (name, target) = entry.split_once(':').unwrap_or((entry, default_role));
-        name.trim() == kind.name() && [default_role, Roles::ALL].contains(&target.trim())
+        let (name, target) = entry.split_once(':').unwrap_or((entry, ""));
+        let is_on_links = target.contains("->") || target.contains('→');
+        let roles = self.settings.layout.roles();
+        let named_role = target.split('.').next().unwrap_or_default().trim();
+        let mut other_roles = roles.as_slice().iter().filter(|role| *role != roles.default_role());
+        name.trim() == kind.name() && !is_on_links && other_roles.all(|role| role.name() != named_role)
     }
 
     /// True if the system should replace a leader that has failed, and a run would see that.

@@ -19,12 +19,12 @@ const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
 /// The durations of successive long faults, in seconds. They grow, because the system's timeouts are unknown.
 const LONG_FAULTS: [u64; 6] = [6, 20, 40, 6, 20, 60];
-/// The durations if the leader isn't visible. The longest comes early, so that no verdict is reached without it.
-const BLIND_LONG_FAULTS: [u64; 6] = [6, 60, 20, 6, 40, 20];
+/// The durations if the leader isn't visible. The longest is among the five runs that a verdict needs.
+const LONG_FAULTS_WITH_HIDDEN_LEADER: [u64; 6] = [6, 60, 20, 6, 40, 20];
 /// One in this many runs has a long fault. If the leader isn't visible, these are the only runs that can cause a slow
 /// failover, so there are more of them.
 const RUNS_PER_LONG_FAULT: u64 = 8;
-const RUNS_PER_BLIND_LONG_FAULT: u64 = 2;
+const RUNS_PER_LONG_FAULT_WITH_HIDDEN_LEADER: u64 = 2;
 /// The position of a run with a long fault. It must be among the first five runs, which are enough for a verdict.
 const FIRST_LONG_FAULT: u64 = 3;
 
@@ -61,12 +61,13 @@ impl Pace {
 
     /// Returns the duration of the long fault in the run at this position of the search, if it has one.
     pub(super) fn long_fault(&self, position: u64, is_leader_hidden: bool) -> Option<Duration> {
-        let period = if is_leader_hidden { RUNS_PER_BLIND_LONG_FAULT } else { RUNS_PER_LONG_FAULT };
+        let period =
+            if is_leader_hidden { RUNS_PER_LONG_FAULT_WITH_HIDDEN_LEADER } else { RUNS_PER_LONG_FAULT };
         if position % period != FIRST_LONG_FAULT % period {
             return None;
         }
         let turn = usize::try_from(position / period).unwrap_or_default();
-        let durations = if is_leader_hidden { BLIND_LONG_FAULTS } else { LONG_FAULTS };
+        let durations = if is_leader_hidden { LONG_FAULTS_WITH_HIDDEN_LEADER } else { LONG_FAULTS };
         let seconds = durations[turn % durations.len()];
         Some(Duration::from_secs(seconds.min(self.budget.as_secs() / 2).max(LONG_FAULTS[0])))
     }

@@ -114,13 +114,20 @@ impl Mix {
         let mut chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
         let can_last_long =
             |entry: &&String| LONG_FAULTS.iter().any(|kind| self.is_on_default_role(entry, *kind));
-        if self.long_fault(position).is_some() && !chosen.iter().any(can_last_long) {
-            chosen.extend(self.faults.iter().find(can_last_long));
+        let has_long_fault = self.long_fault(position).is_some();
+        if has_long_fault {
+            // The chain lengthens its first fault of these kinds, which must not be one that hits another role.
+            let is_long_kind = |entry: &str| LONG_FAULTS.iter().any(|kind| entry.starts_with(kind.name()));
+            chosen.retain(|entry| can_last_long(entry) || !is_long_kind(entry));
+            if !chosen.iter().any(can_last_long) {
+                chosen.extend(self.faults.iter().find(can_last_long));
+            }
         }
-        let has_roles = self.settings.layout.roles().as_slice().len() > 1;
+        let may_hit_all_roles = !has_long_fault && self.settings.layout.roles().as_slice().len() > 1;
         let mut entries = Vec::new();
         for entry in chosen {
-            let is_for_all_roles = has_roles && entry.parse::<Kind>().is_ok() && rng.random_ratio(1, 3);
+            let is_for_all_roles =
+                may_hit_all_roles && entry.parse::<Kind>().is_ok() && rng.random_ratio(1, 3);
             entries.push(if is_for_all_roles { format!("{entry}:{}", Roles::ALL) } else { entry.clone() });
         }
 
@@ -301,6 +308,21 @@ mod tests {
         assert!(with_partitions.len() > 10);
         assert!(with_partitions.iter().all(|case| resolve(case).unwrap().0.nodes == 5));
         assert_eq!([steered("--nemesis partition --nodes 3").len(), steered("--nemesis kill").len()], [0, 0]);
+    }
+
+    #[test]
+    fn targeted_fault_counts_if_it_can_hit_the_default_role() {
+        let has_partitions = |faults: &str| {
+            let mut case = Case::default();
+            case.chosen.common.nemesis = Some(faults.to_owned());
+            Mix::new(case).unwrap().has_fault(Kind::Partition)
+        };
+        for faults in ["partition", "kill, partition:node", "partition:node.leader"] {
+            assert!(has_partitions(faults), "{faults}");
+        }
+        for faults in ["kill", "partition:n1->n2"] {
+            assert!(!has_partitions(faults), "{faults}");
+        }
     }
 
     #[test]

@@ -114,6 +114,13 @@ fn stricter_rules_decide_only_on_request() {
 }
 
 #[test]
+fn stall_is_reported_before_a_rare_mistake() {
+    let run = test("unique-ids tires", "--strict --node-count 1 --rate 20");
+    assert_reason(&run, "no-progress", "more ended with");
+    assert_eq!(run.report["stricter"][0]["rule"], "malformed-reply", "{run}");
+}
+
+#[test]
 fn summary_warns_of_a_wrong_program_that_maelstrom_passes() {
     // n0 shows no value, but the last read asks n1.
     for flags in [SHORT.to_owned(), SHORT.replace("--seed 1", "--seeds 1..3")] {

@@ -113,11 +113,10 @@ class ReplyOfReplacement(Reads):
 
 
 class TimersDie(Reads):
-    """The thread of the timers dies when its node starts an election without having heard from the last leader."""
+    """The timers stop silently when its node starts an election without having heard from the last leader."""
 
     def start_election(self) -> None:
         if self.role == "follower" and self.leader is None and self.voted_for is not None:
-            self.note("Exception in thread timers: KeyError: None")
             self.timers.clear()
             return
         super().start_election()

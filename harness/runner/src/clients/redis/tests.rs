@@ -104,5 +104,5 @@ async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
         ask(&mut *Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local), Op::Read)
             .await
             .unwrap_err();
-    assert!(error.to_string().ends_with("other than a number that a client wrote: \"abc\""), "{error}");
+    assert!(error.to_string().ends_with("other than a number that a client wrote: `\"abc\"`"), "{error}");
 }
