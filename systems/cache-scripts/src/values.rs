@@ -19,6 +19,10 @@ pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
         (b'+' | b'-', _) => {
             tagged(if kind == b'+' { "ok" } else { "err" }, Value::String(lua.create_string(line)?))
         }
+        (b',', _) => {
+            let number = str::from_utf8(line).ok().and_then(|text| text.parse().ok());
+            tagged("double", Value::Number(number.unwrap_or(f64::NAN)))
+        }
         (b'_', _) => Ok(Value::Nil),
         (_, Err(_)) => Ok(Value::Boolean(false)),
         (b'$', Ok(length)) => {

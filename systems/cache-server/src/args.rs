@@ -348,9 +348,14 @@ fn bytes(text: &str) -> Result<usize, &'static str> {
 
 #[cfg(feature = "bugs")]
 fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
-    let parse =
-        |name: &String| name.parse().map_err(|why: cache::bug::UnknownBug| BadFlags::Bug(why.to_string()));
-    Ok(Bugs::of(names.iter().map(parse).collect::<Result<Vec<cache::Bug>, _>>()?))
+    let (mut released, mut added) = (Vec::new(), Vec::new());
+    for name in names {
+        match name.parse::<cache::Bug>() {
+            Ok(bug) => released.push(bug),
+            Err(unknown) => added.push(name.parse().map_err(|_| BadFlags::Bug(unknown.to_string()))?),
+        }
+    }
+    Ok(Bugs::of(released).with_added(added))
 }
 
 #[cfg(not(feature = "bugs"))]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal, Shard};
 use cache::placement::Strategy;
 use cache::policy::Policy;
-use cache::replication::{Fault, Hello, Message, Node, Refused};
+use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
 use cache::reply::Counts;
 use cache::timers::Timers;
 use cache::{Bugs, Millis, Store};
@@ -21,10 +21,12 @@ use raft::{Mono, NodeId};
 
 use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};
+use crate::features::Activation;
 use crate::incoming::{self, Incoming, Said};
 use crate::map_log::MapLog;
 use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
+use crate::pubsub::Publication;
 use crate::status::{self, Observer};
 use crate::strategy::{self, PlacementError};
 use crate::topology::first_slot;
@@ -73,6 +75,7 @@ pub(crate) struct Cluster {
     strategy: Option<Strategy>,
     pub(crate) members: Members,
     map_log: MapLog,
+    activation: Activation,
     /// The nodes that have handed over everything, each with the last shard that it served, and when that was.
     drained: BTreeMap<NodeId, (usize, Duration)>,
 }
@@ -148,6 +151,7 @@ impl Cluster {
             strategy: plan.strategy,
             members,
             map_log: MapLog::default(),
+            activation: Activation::default(),
             drained: BTreeMap::new(),
         })
     }
@@ -195,6 +199,31 @@ impl Cluster {
     /// Proposes what an operator has asked for. Returns whether the request was accepted.
     pub(crate) fn ask_for(&self, asker: Asker, proposal: Proposal) -> bool {
         self.control.requests.try_send(Request::Decide(asker, proposal)).is_ok()
+    }
+
+    /// Checks that lists, sets, sorted sets and pub/sub are enabled. If they aren't, this starts to enable them.
+    pub(crate) fn require_collections(&mut self) -> Result<(), Refusal> {
+        if self.node.map().has_collections() {
+            return Ok(());
+        }
+        if self.is_starting() {
+            return Err(Refusal::Later);
+        }
+        let now = self.now();
+        Err(self
+            .activation
+            .refusal(now, || self.control.requests.try_send(Request::EnableCollections).is_ok()))
+    }
+
+    /// Sends a published message to the other nodes.
+    pub(crate) fn forward(&mut self, publication: &Publication) {
+        let now = self.now();
+        for (peer, stream) in &self.outgoing {
+            // Messages for a node that is down or far behind are dropped, so that its queue stays bounded.
+            if self.policy.hears(*peer, now) && stream.size() <= 2 * UNACKNOWLEDGED {
+                self.node.publish(*peer, publication.channel.clone(), publication.message.clone());
+            }
+        }
     }
 
     /// Whether this process hears another node.
@@ -289,6 +318,11 @@ impl Cluster {
                 Event::Map(map) => newest = Some(map),
                 Event::Connected(other) => self.accept(registry, other),
                 Event::Status(asker, answer) => news.answers.push((asker, answer)),
+                Event::Enabled(Ok(())) => self.activation = Activation::Idle,
+                Event::Enabled(Err(error)) => {
+                    self.activation = Activation::Failed { error, at: self.now() };
+                    news.may_go_on = true;
+                }
                 Event::Found(node, address) => {
                     self.addresses.insert(node, address.clone());
                     if let Some(outgoing) = self.outgoing.get_mut(&node) {
@@ -437,7 +471,7 @@ impl Cluster {
                             tracing::info!(from = %hello.from.0, cluster = hello.cluster, "rejected a stream for a different process");
                             return Ok(Heard::End);
                         }
-                        let message = Message::Ack { number: hello.taken, map: hello.map };
+                        let message = Frame::Ack { number: hello.taken, map: hello.map };
                         (incoming.hello, incoming.is_new) = (Some(hello), true);
                         message
                     }
@@ -463,7 +497,7 @@ impl Cluster {
                     }
                 },
             };
-            if self.node.holds(&message) {
+            if self.node.must_hold(&message) {
                 incoming.held = Some(message);
                 return Ok(Heard::All);
             }
@@ -471,7 +505,7 @@ impl Cluster {
             if self.node.map().incarnation(from) != Some(incarnation) {
                 return Ok(Heard::End);
             }
-            match self.node.receive(from, incarnation, message) {
+            match self.node.receive_frame(from, incarnation, message) {
                 Ok(()) => {}
                 Err(Refused::Missing(why)) => {
                     tracing::warn!(%why, "a stream is restarting");
@@ -491,7 +525,7 @@ impl Cluster {
         counts: Counts,
     ) -> Result<(), Stop> {
         let now = self.now();
-        let sent = self.timers.end_pass(&mut self.node, &mut self.policy, now, time);
+        let sent = self.timers.finish_pass(&mut self.node, &mut self.policy, now, time);
         for proposal in sent.proposals {
             // If the queue is full, the proposal is dropped: the policy repeats it.
             let _ = self.control.requests.try_send(Request::Propose(proposal));

@@ -15,6 +15,7 @@ use mio::net::TcpStream;
 use node::tls::Stream;
 
 use crate::backlog::Backlog;
+use crate::blocking::Ticket;
 use crate::commands::Transaction;
 use crate::replicas::Waiting;
 
@@ -61,8 +62,12 @@ pub(crate) struct Connection {
     pub(crate) transaction: Transaction,
     /// Whether there are invalidations among the replies that were not sent yet.
     pub(crate) is_told: bool,
-    /// Whether it receives the invalidations as messages of a channel.
+    /// True if it has subscribed to a channel or a pattern.
     pub(crate) is_subscribed: bool,
+    /// True if it has received a pub/sub message since it last wrote to its socket.
+    pub(crate) is_woken: bool,
+    /// True if it has missed a pub/sub message because its buffer was full. It must be closed.
+    pub(crate) has_overflowed: bool,
     /// The replies that may not be sent yet, in order.
     held: VecDeque<Held>,
     /// How many held replies were released so far, and how many of them the client was told again after.
@@ -95,6 +100,8 @@ pub(crate) enum Blocked {
     Replicas(Waiting),
     /// The Raft thread has not answered the last `CACHE STATUS` yet.
     Status,
+    /// A blocking command waits for an element.
+    Keys(Ticket),
 }
 
 #[derive(Debug)]
@@ -144,6 +151,8 @@ impl Connection {
             transaction: Transaction::default(),
             is_told: false,
             is_subscribed: false,
+            is_woken: false,
+            has_overflowed: false,
             held: VecDeque::new(),
             released: 0,
             repeated: 0,
@@ -231,6 +240,23 @@ impl Connection {
         if self.speaks_resp3 { write(&mut Resp3(&mut self.replies)) } else { write(&mut self.replies) }
     }
 
+    /// Writes the null reply of a command that otherwise returns an array.
+    pub(crate) fn write_null_array(&mut self) {
+        self.replies.extend_from_slice(if self.speaks_resp3 { b"_\r\n" } else { b"*-1\r\n" });
+    }
+
+    /// Returns the ticket of its blocking command, if it is waiting in one.
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
+        if let Some(Blocked::Keys(ticket)) = self.blocked { Some(ticket) } else { None }
+    }
+
+    /// Returns a wait that is over once all held replies may be sent.
+    pub(crate) fn held_wait(&self) -> Option<Wait> {
+        let mut all = None;
+        self.held.iter().for_each(|held| Wait::add(&mut all, Some(held.wait.for_another())));
+        all
+    }
+
     /// Holds back the replies from position `from` on until `wait` is over.
     pub(crate) fn hold(&mut self, from: usize, wait: Wait, since: Duration) {
         self.held.push_back(Held { from, wait, since });
@@ -307,7 +333,9 @@ impl Connection {
     pub(crate) fn next(&self) -> Next {
         let can_execute = !self.is_behind() && (self.left || self.has_more());
         let can_read_ahead = self.needs_backlog() && self.backlog.has_room();
-        if self.blocked.is_some() {
+        if self.has_overflowed {
+            Next::Close
+        } else if self.blocked.is_some() {
             Next::Wait
         } else if self.closing && !self.left && self.replies.is_empty() && self.stream.is_flushed() {
             Next::Close

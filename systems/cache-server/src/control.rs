@@ -27,7 +27,7 @@ use crate::figures::Figures;
 use crate::members::Members;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};
-use crate::{housekeeping, strategy, topology};
+use crate::{features, housekeeping, strategy, topology};
 
 /// The capacity of the request queue. Proposals that do not fit are repeated anyway.
 const QUEUE: usize = 1024;
@@ -57,6 +57,8 @@ pub(crate) enum Event {
     Connected(node::Other),
     /// The answer to [`Request::Status`]: an error if there is no leader.
     Status(Asker, Result<String, String>),
+    /// The outcome of [`Request::EnableCollections`].
+    Enabled(Result<(), String>),
     /// The address for streams to another node.
     Found(NodeId, Address),
     /// This process was asked to stop.
@@ -78,6 +80,8 @@ pub(crate) enum Request {
     Decide(Asker, Proposal),
     /// Remove the node with this id or name, and report the outcome. The nodes are down, as far as this process can tell.
     Forget(Asker, Bytes, Arc<Map>, BTreeSet<NodeId>),
+    /// Enable lists, sets, sorted sets and pub/sub, and report the outcome.
+    EnableCollections,
     /// Look up the address of this node.
     Find(NodeId),
     /// Shut the Raft node down.
@@ -182,6 +186,9 @@ async fn run(
                 tokio::spawn(async move {
                     notify.send(Event::Status(asker, forget(&handle, own, &id, &map, &gone).await));
                 });
+            }
+            Some(Request::EnableCollections) => {
+                tokio::spawn(async move { notify.send(Event::Enabled(features::enable(&handle).await)) });
             }
             Some(Request::Find(node)) => {
                 // The list of the first start has no nodes that came later.

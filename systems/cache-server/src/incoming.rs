@@ -4,7 +4,7 @@ use std::io::{self, Read as _};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use cache::replication::{Hello, Message};
+use cache::replication::{Frame, Hello};
 use cache::request::LONGEST_IN_CLUSTER;
 use mio::net::TcpStream;
 use node::Password;
@@ -31,7 +31,7 @@ pub(crate) struct Incoming {
     /// Whether the handshake arrived since the last check.
     pub(crate) is_new: bool,
     /// The next message, which has to wait until this process has read a newer map.
-    pub(crate) held: Option<Message>,
+    pub(crate) held: Option<Frame>,
     /// Whether there may be something to read.
     pub(crate) is_readable: bool,
 }
@@ -101,7 +101,7 @@ impl Incoming {
         let said = if self.hello.is_none() {
             Hello::decode(&frame).map(Said::Hello)
         } else {
-            Message::decode(&frame).map(Said::Message)
+            Frame::decode(&frame).map(Said::Message)
         };
         said.map(Some).map_err(|why| invalid(&why.to_string()))
     }
@@ -111,5 +111,5 @@ impl Incoming {
 #[derive(Debug)]
 pub(crate) enum Said {
     Hello(Hello),
-    Message(Message),
+    Message(Frame),
 }

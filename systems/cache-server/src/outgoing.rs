@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cache::map::Incarnation;
-use cache::replication::Message;
+use cache::replication::Frame;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use node::Security;
@@ -108,11 +108,11 @@ impl Outgoing {
         self.size
     }
 
-    pub(crate) fn push(&mut self, message: &Message) {
-        let bytes = message.frame();
+    pub(crate) fn push(&mut self, message: &Frame) {
+        let bytes = message.encode();
         match message {
-            Message::Ack { .. } => self.ack = Some(bytes),
-            Message::Batch(batch) => {
+            Frame::Ack { .. } => self.ack = Some(bytes),
+            Frame::Batch(batch) => {
                 self.size += bytes.len();
                 self.batches.push_back((batch.number, bytes));
             }

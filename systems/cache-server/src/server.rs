@@ -34,6 +34,7 @@ use node::Clock;
 use node::tls::{Stream, Tls};
 
 use crate::backlog::{Backlog, Budget, STALL_TIMEOUT};
+use crate::blocking::Waiters;
 use crate::cluster::{Cluster, News, STREAMS, Stop};
 use crate::commands::{Busy, Password, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
@@ -41,6 +42,7 @@ use crate::control::DONE;
 use crate::engine::Engine;
 use crate::figures::Figures;
 use crate::invalidation;
+use crate::pubsub::{Outbox, Publication, Subscriptions};
 use crate::tls::{self, Admitted};
 use crate::turn;
 
@@ -58,19 +60,20 @@ const SPARE: usize = 64;
 const FULL: usize = 64 << 20;
 /// The connection of a client is closed when its oldest reply has waited for this long: the acknowledgement may never
 /// come.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
 
 /// The server: its connections, and the data.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Server {
     poll: Poll,
     waker: Arc<Waker>,
     /// The port for clients without TLS, and the clients that the port with TLS has admitted.
     listener: Option<TcpListener>,
     admitted: Option<Admitted>,
-    connections: Vec<Option<Connection>>,
+    pub(crate) connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The maximum number of open connections.
     most: usize,
@@ -81,7 +84,9 @@ pub struct Server {
     /// Connections whose requests wait until the other processes have caught up.
     deferred: Vec<usize>,
     /// Connections with replies that may not be sent yet.
-    holding: BTreeSet<usize>,
+    pub(crate) holding: BTreeSet<usize>,
+    /// Connections that have received a message or a reply outside of their own turn.
+    pub(crate) woken: Vec<usize>,
     /// Connections with a command that waits for other nodes.
     blocked: BTreeSet<usize>,
     /// The memory for backlogs, and the connections that wait for some of it.
@@ -99,6 +104,15 @@ pub struct Server {
     is_expiring: bool,
     pub(crate) engine: Engine,
     pub(crate) watches: Watches,
+    pub(crate) waiters: Waiters,
+    pub(crate) subscriptions: Subscriptions,
+    /// The messages that the current request has published.
+    pub(crate) published: Vec<Publication>,
+    pub(crate) outbox: Outbox,
+    /// True if the current request may have caused keyspace events or published messages.
+    pub(crate) needs_dispatch: bool,
+    /// True if the current request has executed `SWAPDB`, which causes no events.
+    pub(crate) has_swapped_databases: bool,
     /// The interpreter, from the first script on.
     pub(crate) scripts: Option<Box<Scripts>>,
     /// Set while other clients have their turns during a script.
@@ -108,7 +122,7 @@ pub struct Server {
     pub(crate) slowlog: Slowlog,
     pub(crate) counts: Counts,
     pub(crate) started: Instant,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// Empty buffers for replies. An idle connection has none.
     spare: Vec<Vec<u8>>,
     /// The buffer for reading, shared by all connections. `words` has the positions of the words of the current
@@ -148,6 +162,7 @@ impl Server {
             busy: Vec::new(),
             deferred: Vec::new(),
             holding: BTreeSet::new(),
+            woken: Vec::new(),
             blocked: BTreeSet::new(),
             backlogs: Budget::new(None),
             starved: BTreeSet::new(),
@@ -158,6 +173,12 @@ impl Server {
             is_expiring: false,
             engine: Engine::Alone(Box::new(Store::with_random_seed(PARTS))),
             watches: Watches::default(),
+            waiters: Waiters::default(),
+            subscriptions: Subscriptions::default(),
+            published: Vec::new(),
+            outbox: Outbox::default(),
+            needs_dispatch: false,
+            has_swapped_databases: false,
             scripts: None,
             busy_script: None,
             password: None,
@@ -253,12 +274,14 @@ impl Server {
     pub(crate) fn serve(&mut self) -> Result<Infallible, End> {
         let mut events = Events::with_capacity(1024);
         let mut is_left = false;
+        self.select_events();
         loop {
             let rest = match &self.engine {
                 _ if !self.busy.is_empty() || is_left || self.is_expiring => Duration::ZERO,
                 Engine::Alone(_) => REST,
                 Engine::Cluster(cluster) => cluster.rest(),
             };
+            let rest = self.until_next_timeout().map_or(rest, |timeout| timeout.min(rest));
             match self.poll.poll(&mut events, Some(rest)) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(End::System(error)),
                 _ => {}
@@ -282,12 +305,13 @@ impl Server {
                 }
             }
             is_left = self.hear(&mut turns)?;
+            self.time_out_waiters();
             turns.sort_unstable();
             turns.dedup();
             // Commands use the clock to decide which keys have expired.
             self.clock.used(turns.len() as u64, 0);
             if let Engine::Cluster(cluster) = &self.engine
-                && cluster.is_behind()
+                && (cluster.is_behind() || self.outbox.is_full())
             {
                 // The other processes have to catch up first.
                 self.deferred.append(&mut turns);
@@ -309,6 +333,8 @@ impl Server {
                     |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.is_told);
                 turns.sort_by_key(|place| !is_told(place));
             }
+            // Subscribers get a message no later than its publisher gets the reply.
+            self.write_woken();
             // All replies are sent together. A client that got its reply earlier would send the next request at once,
             // and cause a pass of its own.
             for place in turns {
@@ -318,13 +344,31 @@ impl Server {
             if self.waiting {
                 self.accept();
             }
+            // Released messages are forwarded with the batch of this pass.
+            self.release_messages(None);
             self.finish(self.now())?;
+            if self.needs_dispatch {
+                // Keys may have expired or been evicted.
+                self.dispatch_events();
+                self.release_messages(None);
+            }
+            self.write_woken();
             self.relieve_starved();
             self.update_figures();
             // Keys may have expired.
             for place in self.invalidate() {
                 self.write(place);
             }
+        }
+    }
+
+    /// Writes to the connections that have received something outside of their own turn.
+    fn write_woken(&mut self) {
+        for place in mem::take(&mut self.woken) {
+            if let Some(connection) = &mut self.connections[place] {
+                connection.is_woken = false;
+            }
+            self.write(place);
         }
     }
 
@@ -381,7 +425,7 @@ impl Server {
 
     /// Whether this pass has changed so much that it has to be sent before more is executed.
     fn is_full(&self) -> bool {
-        matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > FULL)
+        matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > FULL || self.outbox.is_full())
     }
 
     /// Processes the messages of the other processes of the cluster. Returns whether more are left.
@@ -401,6 +445,14 @@ impl Server {
             for place in self.invalidate() {
                 self.write(place);
             }
+        }
+        self.deliver_forwarded();
+        if !news.moved.is_empty() {
+            self.close_shard_channels(&news.moved);
+        }
+        if news.may_go_on && self.waiters.len() > 0 {
+            self.redirect_waiters();
+            self.dispatch_events();
         }
         if may_go_on {
             turns.extend(mem::take(&mut self.blocked));
@@ -586,6 +638,10 @@ impl Server {
             connection.transaction.end(connection.number, &mut self.watches);
             self.places.remove(&connection.number);
             self.tracking.remove(connection.number);
+            self.subscriptions.remove_client(connection.number);
+            if let Some(ticket) = connection.ticket() {
+                self.waiters.remove(ticket);
+            }
         }
         self.holding.remove(&place);
         self.blocked.remove(&place);

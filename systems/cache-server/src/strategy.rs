@@ -66,7 +66,7 @@ pub(crate) async fn select_ring(handle: Handle<Machine>) {
 
 /// Returns true if every member has published its client address, and with it its feature level. Until then, a member
 /// that is still starting would be reported as outdated.
-fn have_all_started(handle: &Handle<Machine>) -> bool {
+pub(crate) fn have_all_started(handle: &Handle<Machine>) -> bool {
     let members = handle.known_members();
     members.nodes().into_iter().all(|node| {
         let about = members.context(node).and_then(|context| About::decode(&context[..]).ok());

@@ -1,17 +1,12 @@
-//! The commands with which clients choose what they are told about changed keys: `CLIENT TRACKING` and its relatives, and
-//! `SUBSCRIBE` to the only channel that exists, for clients that do not speak RESP3.
+//! The commands with which clients choose what they are told about changed keys: `CLIENT TRACKING` and its relatives.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use cache::command::table::{self, Spec};
-use cache::command::{Client, Mode, Refused, TrackingOptions, shown};
+use cache::command::{Client, Mode, TrackingOptions};
 use cache::reply::{self, Sink};
 use cache::tracking::{ClientId, Tracking};
-use cache::{Command, Millis};
 
 use crate::connection::Connection;
-use crate::invalidation::CHANNEL;
 
 /// Answers a subcommand of `CLIENT` about tracking. All others are ignored.
 pub(crate) fn answer(
@@ -88,50 +83,4 @@ fn info(tracking: &Tracking, number: ClientId, out: &mut dyn Sink) {
     for prefix in prefixes {
         reply::text(out.bytes(), prefix);
     }
-}
-
-/// Answers `SUBSCRIBE` and `UNSUBSCRIBE`.
-pub(crate) fn subscribe(connection: &mut Connection, is_on: bool, channels: &[Bytes]) {
-    if let Some(other) = channels.iter().find(|channel| *channel != CHANNEL) {
-        let why = format!("ERR there is no channel '{}': only {CHANNEL}", String::from_utf8_lossy(other));
-        return reply::error(&mut connection.replies, &why);
-    }
-    let was_on = std::mem::replace(&mut connection.is_subscribed, is_on);
-    let name = if is_on { "subscribe" } else { "unsubscribe" };
-    for _ in 0..channels.len().max(1) {
-        let is_push = connection.speaks_resp3;
-        let out = &mut connection.replies;
-        if is_push {
-            out.extend_from_slice(b">3\r\n");
-        } else {
-            reply::list(out, 3);
-        }
-        reply::text(out, name.as_bytes());
-        if channels.is_empty() && !was_on {
-            connection.sink(|out| out.nil());
-        } else {
-            reply::text(&mut connection.replies, CHANNEL.as_bytes());
-        }
-        reply::integer(&mut connection.replies, is_on.into());
-    }
-}
-
-/// Why a client that has subscribed may not send this command, if it may not: in RESP2, the messages of the channel could not
-/// be told from its reply. As in Redis, a command that does not exist gets another error.
-pub(crate) fn forbidden(connection: &Connection, spec: &Spec, words: &[&[u8]]) -> Option<String> {
-    if !connection.only_listens()
-        || ["subscribe", "unsubscribe", "ping", "quit", "reset"].contains(&spec.name)
-    {
-        return None;
-    }
-    let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
-    if let Err(refused @ (Refused::Count(_) | Refused::Subcommand(..))) = Command::parse(&owned, Millis(0)) {
-        return Some(refused.to_string());
-    }
-    let name = match (table::help(words[0]), words.get(1)) {
-        (Some(_), Some(subcommand)) => format!("{}|{}", spec.name, shown(subcommand).to_ascii_lowercase()),
-        _ => spec.name.to_owned(),
-    };
-    let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
-    Some(format!("ERR Can't execute '{name}': {allowed}"))
 }

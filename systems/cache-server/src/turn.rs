@@ -69,6 +69,15 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
         }
         left = progress.has_more;
     }
+    // A client that has closed its side may never read an element, so it must not wait for one.
+    if let Some(ticket) = turn.connection.ticket()
+        && (turn.connection.hung_up || turn.connection.closing)
+    {
+        turn.server.waiters.remove(ticket);
+        turn.connection.blocked = None;
+        turn.connection.quit();
+        left = false;
+    }
     turn.connection.left = left;
     true
 }
@@ -115,10 +124,10 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
 
 /// Ends what has blocked the connection, if it can. Returns since when its next request waits for a handover.
 fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
-    match turn.connection.blocked.take_if(|blocked| !matches!(blocked, Blocked::Status))? {
+    match turn.connection.blocked.take_if(|blocked| !matches!(blocked, Blocked::Status | Blocked::Keys(_)))? {
         Blocked::Handover(since) => return Some(since),
         Blocked::Replicas(waiting) => waiting.answer(turn.connection, turn.server.engine.cluster()?),
-        Blocked::Status => {}
+        Blocked::Status | Blocked::Keys(_) => {}
     }
     None
 }

@@ -2,6 +2,7 @@
 
 pub use known_bugs::UnknownBug;
 pub use known_bugs::cache::Bug;
+pub use known_bugs::cache_added::Bug as AddedBug;
 
 /// The bugs that are switched on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -20,6 +21,23 @@ impl Bugs {
     #[cfg(feature = "bugs")]
     pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
         Bugs(bugs.into_iter().fold(0, |set, bug| set | 1 << (bug as u32)))
+    }
+
+    /// Also switches on these bugs, whose bits follow the bits of [`Bug`].
+    #[cfg(feature = "bugs")]
+    #[must_use]
+    pub fn with_added(self, bugs: impl IntoIterator<Item = AddedBug>) -> Bugs {
+        Bugs(bugs.into_iter().fold(self.0, |set, bug| set | 1 << (Bug::ALL.len() + bug as usize)))
+    }
+
+    #[cfg(feature = "bugs")]
+    pub(crate) fn has_added(self, bug: AddedBug) -> bool {
+        self.with_added([bug]) == self
+    }
+
+    #[cfg(not(feature = "bugs"))]
+    pub(crate) fn has_added(self, _bug: AddedBug) -> bool {
+        false
     }
 
     /// Whether this one is on.

@@ -1,4 +1,4 @@
-//! The effects of commands, as they are sent to replicas.
+//! The effects of commands on strings, hashes and whole keys. Replicas receive them as [mutations](crate::mutation).
 //!
 //! An effect is the result of a command, not the command: the value after an addition, and an expiry time that does not
 //! depend on when the effect arrives. So it is the same on every replica.

@@ -7,6 +7,7 @@
 //! * [`request`] parses client requests in RESP, the Redis protocol.
 //! * [`command`] defines the commands, and rejects invalid requests with the same error messages as Redis.
 //! * [`store`] executes commands, and [`reply`] encodes their results.
+//! * [`mutation`] describes the changes that replicas apply, and [`events`] describes them for subscribers.
 //! * [`slots`] maps keys to shards, and [`map`] maps shards to nodes.
 //! * [`replication`] keeps a shard's copies in sync, and decides when replies can be sent.
 //! * [`policy`] decides when to copy shards and when to replace primaries, and [`timers`] decides when the policy
@@ -19,10 +20,14 @@
 pub mod bug;
 pub mod command;
 pub mod effect;
+pub mod events;
+mod float;
 pub mod map;
+pub mod mutation;
 pub mod pattern;
 pub mod placement;
 pub mod policy;
+mod released;
 pub mod replication;
 pub mod reply;
 pub mod request;

@@ -93,6 +93,9 @@ pub struct Map {
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
     #[serde(skip)]
     last_rebalance: Option<Rebalance>,
+    /// True once feature level 2 is in use. Like the strategy, it is stored as the snapshot's format version.
+    #[serde(skip)]
+    has_collections: bool,
 }
 
 /// The properties of a node that affect shard placement.
@@ -286,12 +289,19 @@ impl Map {
             async_mode: AsyncMode::default(),
             strategy: Strategy::default(),
             last_rebalance: None,
+            has_collections: false,
         }
     }
 
     /// Returns the placement algorithm. It can't change once the cluster [is founded](Map::is_founded).
     pub fn strategy(&self) -> Strategy {
         self.strategy
+    }
+
+    /// True if nodes may send each other lists, sets, sorted sets and pub/sub messages. See
+    /// [`Machine::enable_collections`].
+    pub fn has_collections(&self) -> bool {
+        self.has_collections
     }
 
     /// Returns the amount of shard movement caused by the latest change of nodes, weights or zones.

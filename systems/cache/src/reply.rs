@@ -188,7 +188,7 @@ fn number(out: &mut Vec<u8>, kind: u8, mut number: usize) {
     line(out, kind, &digits[first..]);
 }
 
-fn line(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
+pub(crate) fn line(out: &mut Vec<u8>, kind: u8, text: &[u8]) {
     out.push(kind);
     out.extend_from_slice(text);
     out.extend_from_slice(b"\r\n");

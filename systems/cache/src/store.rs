@@ -4,6 +4,7 @@
 //! to time. Clients see no difference.
 
 mod changes;
+mod collections;
 pub(crate) mod commands;
 mod entries;
 mod eviction;
@@ -13,7 +14,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher as _, Hash, Hasher};
 use std::iter::once;
 
 use bytes::Bytes;
@@ -22,7 +23,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::effect::{Effect, Journal};
-use crate::reply::Sink;
+use crate::events::{Classes, Event, Recorder};
+use crate::mutation::Mutation;
 pub use commands::Context;
 use eviction::Eviction;
 pub use eviction::{Limit, Policy, UnknownPolicy};
@@ -49,6 +51,7 @@ pub struct Store {
     /// The next databases, as far as they were used.
     others: Vec<Table>,
     eviction: Eviction,
+    recorder: Recorder,
 }
 
 impl Default for Store {
@@ -57,6 +60,7 @@ impl Default for Store {
             keys: Table::new(1, SeedableRandomState::fixed()),
             others: Vec::new(),
             eviction: Eviction::default(),
+            recorder: Recorder::default(),
         }
     }
 }
@@ -68,11 +72,28 @@ impl Store {
     /// An empty store with a random hash seed, so that clients cannot choose keys that collide (hash flooding). Its
     /// table has `parts` parts that grow separately, so each pause is shorter.
     pub fn with_random_seed(parts: usize) -> Store {
-        Store {
-            keys: Table::new(parts, SeedableRandomState::random()),
-            others: Vec::new(),
-            eviction: Eviction::default(),
-        }
+        let hasher = SeedableRandomState::random();
+        let eviction = Eviction::with_seed(hasher.hash_one(0));
+        Store { keys: Table::new(parts, hasher), eviction, ..Store::default() }
+    }
+
+    /// Selects the classes of events that are recorded from now on. The caller must take them regularly.
+    pub fn record_events(&mut self, classes: Classes) {
+        self.recorder.wanted = classes;
+    }
+
+    /// Returns the events that were recorded since the previous call.
+    pub fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.recorder.events)
+    }
+
+    pub(crate) fn has_events(&self) -> bool {
+        !self.recorder.events.is_empty()
+    }
+
+    /// Skips a random number, so that this store makes other random choices than a clone of it.
+    pub(crate) fn skip_random_number(&mut self) {
+        self.eviction.number();
     }
 
     /// Sets the memory limit. It takes effect with the next command.
@@ -119,12 +140,13 @@ impl Store {
     /// Removes up to `most` expired keys, and notes each of them in the journal.
     pub fn expire_noting(&mut self, now: Millis, most: usize, journal: &mut impl Journal) {
         let mut left = most;
-        for keys in once(&mut self.keys).chain(&mut self.others) {
+        for (database, keys) in once(&mut self.keys).chain(&mut self.others).enumerate() {
             while left > 0
                 && keys.next_due().is_some_and(|at| at <= now)
                 && let Some(place) = keys.first_due()
             {
                 journal.note(|| Effect::Expired(Bytes::copy_from_slice(keys.get(place).key())));
+                self.recorder.record(Classes::EXPIRED, "expired", database, keys.get(place).key());
                 keys.remove(place);
                 left -= 1;
             }
@@ -141,7 +163,11 @@ impl Store {
         // A sum does not depend on the order of the keys, which differs from store to store.
         self.keys.iter().fold(0, |sum: u64, entry| {
             let expires = entry.expires().map_or(u64::MAX, |Millis(at)| at);
-            let hash = mix(mix(mix(0, &expires.to_le_bytes()), entry.key()), entry.value());
+            let hash = mix(mix(0, &expires.to_le_bytes()), entry.key());
+            if let Some(collection) = self.keys.collection(entry) {
+                return sum.wrapping_add(collection.digest(hash));
+            }
+            let hash = mix(hash, entry.value());
             let fields = self.keys.fields(entry).into_iter().flat_map(Fields::iter);
             fields
                 .map(|(field, value)| mix(mix(hash, field), value))
@@ -149,40 +175,17 @@ impl Store {
         })
     }
 
-    /// All keys and values of database 0, as the effects that make an empty store equal to this one.
-    pub fn effects(&self) -> impl Iterator<Item = Effect> {
-        let mut effects = Vec::with_capacity(self.keys.len());
-        self.keys.iter().for_each(|entry| self.keys.copy(entry, &mut effects));
-        effects.into_iter()
-    }
-
-    /// Applies a change that a command has made in another store.
-    #[expect(clippy::needless_pass_by_value, reason = "programs of earlier releases pass it so")]
-    pub fn apply(&mut self, effect: Effect) {
-        self.keys.apply(&effect);
+    /// Returns the mutations that make an empty store equal to database 0 of this store.
+    pub fn mutations(&self) -> Vec<Mutation> {
+        let mut mutations = Vec::with_capacity(self.keys.len());
+        self.keys.iter().for_each(|entry| self.keys.copy(entry, &mut mutations));
+        mutations
     }
 
     /// Executes a parsed command, and writes its reply. Commands about the server or the connection do not belong here.
-    pub fn execute(&mut self, command: Command, now: Millis, out: &mut Vec<u8>) {
-        self.execute_noting(command, now, out, &mut ());
-    }
-
-    /// The same, and notes its effects in the journal.
     #[expect(clippy::needless_pass_by_value, reason = "programs of earlier releases pass it so")]
-    pub fn execute_noting<J: Journal>(
-        &mut self,
-        command: Command,
-        now: Millis,
-        out: &mut impl Sink,
-        journal: &mut J,
-    ) {
-        let mut effects = Vec::new();
-        command.as_call(now, out, |spec, words, context| {
-            self.call_within(J::LONGEST, spec, words, context, Some(&mut effects));
-        });
-        for effect in effects {
-            journal.note(|| effect);
-        }
+    pub fn execute(&mut self, command: Command, now: Millis, out: &mut Vec<u8>) {
+        command.as_call(now, out, |spec, words, context| self.run(spec, words, context, None));
     }
 
     /// Removes keys until the memory limit is kept, or as many as one command may remove, and notes them in the journal.
@@ -201,8 +204,9 @@ impl Store {
             else {
                 return false;
             };
-            let keys = self.table_mut(database);
+            let keys = database.checked_sub(1).map_or(&mut self.keys, |other| &mut self.others[other]);
             journal.note(|| Effect::Evicted(Bytes::copy_from_slice(keys.get(place).key())));
+            self.recorder.record(Classes::EVICTED, "evicted", database, keys.get(place).key());
             keys.remove(place);
             self.eviction.count += 1;
         }

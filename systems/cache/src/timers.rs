@@ -12,7 +12,9 @@ use raft::NodeId;
 use crate::bug::Bug;
 use crate::map::Proposal;
 use crate::policy::Policy;
-use crate::replication::{Message, Node};
+#[doc(hidden)]
+pub use crate::released::Sent;
+use crate::replication::{Frame, Node};
 use crate::store::Millis;
 
 /// The interval at which the policy runs, unless a copy or a handover is under way.
@@ -47,11 +49,12 @@ pub struct Timers {
 
 /// What follows a pass.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Sent {
+#[non_exhaustive]
+pub struct PassOutput {
     /// What has to be proposed to the cluster.
     pub proposals: Vec<Proposal>,
     /// The messages for other processes.
-    pub messages: Vec<(NodeId, Message)>,
+    pub messages: Vec<(NodeId, Frame)>,
     /// Whether heartbeats were due.
     pub beats: bool,
     /// Whether this process was asked to stop, and may exit now.
@@ -88,8 +91,14 @@ impl Timers {
     }
 
     /// Ends a pass. `now` is the time since the start of the process, and `time` that of the wall clock.
-    pub fn end_pass(&mut self, node: &mut Node, policy: &mut Policy, now: Duration, time: Millis) -> Sent {
-        let mut sent = Sent::default();
+    pub fn finish_pass(
+        &mut self,
+        node: &mut Node,
+        policy: &mut Policy,
+        now: Duration,
+        time: Millis,
+    ) -> PassOutput {
+        let mut sent = PassOutput::default();
         if now.saturating_sub(self.ticked) >= interval(node) {
             (self.ticked, self.has_ticked) = (now, true);
             node.expire(time, EXPIRED);
@@ -104,7 +113,7 @@ impl Timers {
         if sent.beats {
             self.beaten = now;
         }
-        node.flush_at(now, sent.beats, &mut sent.messages);
+        node.flush_frames(now, sent.beats, &mut sent.messages);
         sent
     }
 }

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cache;
+pub mod cache_added;
 pub mod event_store;
 pub mod event_store_added;
 pub mod kv;

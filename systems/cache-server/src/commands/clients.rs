@@ -1,14 +1,15 @@
-//! `CLIENT LIST`, `CLIENT INFO` and `CLIENT KILL`, with those fields of Redis that have a meaning here.
+//! `CLIENT LIST`, `INFO`, `KILL` and `UNBLOCK`, with those fields of Redis that have a meaning here.
 
 use std::io;
 use std::net::SocketAddr;
 
-use cache::command::{Refused, integer, shown};
+use cache::command::{Refused, integer, number, shown};
 use cache::replication::Refusal;
 use cache::{Millis, reply};
 
 use super::{Done, Turn, error, is};
 use crate::connection::Connection;
+use crate::pubsub::Kind;
 
 const SYNTAX: &str = "ERR syntax error";
 
@@ -74,11 +75,16 @@ impl Turn<'_> {
     fn describe(&self, connection: &Connection) -> String {
         let socket = connection.stream.socket();
         let is_tracking = self.server.tracking.client(connection.number).is_some();
-        let flags =
-            [(connection.is_subscribed, 'P'), (connection.transaction.is_open(), 'x'), (is_tracking, 't')];
+        let flags = [
+            (connection.is_subscribed, 'P'),
+            (connection.transaction.is_open(), 'x'),
+            (connection.ticket().is_some(), 'b'),
+            (is_tracking, 't'),
+        ];
+        let subscriptions = |kind| self.server.subscriptions.count_of(connection.number, kind);
         let flags: String = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
         format!(
-            "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} qbuf={} omem={} cmd={} user=default resp={}\n",
+            "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} qbuf={} omem={} cmd={} user=default resp={}\n",
             connection.number,
             address(socket.peer_addr()),
             address(socket.local_addr()),
@@ -87,7 +93,9 @@ impl Turn<'_> {
             seconds(connection.last_command.1, self.now),
             if flags.is_empty() { "N" } else { &flags },
             connection.database,
-            u8::from(connection.is_subscribed),
+            subscriptions(Kind::Channel),
+            subscriptions(Kind::Pattern),
+            subscriptions(Kind::Shard),
             connection.input.len() + connection.backlog.len(),
             connection.unsent(),
             connection.last_command.0,
@@ -143,6 +151,24 @@ impl Turn<'_> {
         }
         let killed = self.kill(&filters, spares_itself);
         reply::integer(&mut self.connection.replies, killed.try_into().unwrap_or(i64::MAX));
+        Ok(())
+    }
+
+    pub(super) fn client_unblock(&mut self, arguments: &[&[u8]]) -> Done {
+        let refusal = match arguments {
+            [_] => None,
+            [_, reason] if is(reason, "timeout") => None,
+            [_, reason] if is(reason, "error") => {
+                Some(error("UNBLOCKED client unblocked via CLIENT UNBLOCK"))
+            }
+            [_, _] => return Err(error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+            _ => return Err(error(Refused::Count("client|unblock".to_owned()))),
+        };
+        let client = number(arguments[0]).map_err(error)?.cast_unsigned();
+        let ticket =
+            self.server.places.get(&client).and_then(|place| self.server.connection(*place)?.ticket());
+        let is_unblocked = ticket.is_some_and(|ticket| self.server.unblock(ticket, refusal));
+        reply::integer(&mut self.connection.replies, is_unblocked.into());
         Ok(())
     }
 

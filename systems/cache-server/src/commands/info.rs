@@ -6,6 +6,7 @@ use cache::store::Limit;
 
 use super::role::Role;
 use crate::engine::Engine;
+use crate::pubsub::Kind;
 use crate::server::Server;
 
 /// The version of Redis that clients are told. Some use client-side caching only from this one on.
@@ -62,6 +63,8 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
         .map(|(number, (keys, expiring))| format!("db{number}:keys={keys},expires={expiring},avg_ttl=0\r\n"))
         .collect();
     let scripts = server.scripts.as_ref().map_or(0, |scripts| scripts.count());
+    let [channels, patterns, shard_channels] =
+        [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| server.subscriptions.names(kind).len());
     let bits = usize::BITS;
     let sections = [
         (
@@ -75,7 +78,14 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
                 server.started.elapsed().as_secs(),
             ),
         ),
-        ("Clients", format!("connected_clients:{}\r\ntracking_clients:{tracking}\r\n", server.places.len())),
+        (
+            "Clients",
+            format!(
+                "connected_clients:{}\r\nblocked_clients:{}\r\ntracking_clients:{tracking}\r\n",
+                server.places.len(),
+                server.waiters.len()
+            ),
+        ),
         (
             "Memory",
             format!(
@@ -88,7 +98,9 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
             format!(
                 "total_commands_processed:{commands}\r\nevicted_keys:{evicted}\r\nkeyspace_hits:{hits}\r\n\
                  keyspace_misses:{misses}\r\ntracking_total_keys:{tracked}\r\n\
-                 tracking_total_items:{pairs}\r\ntracking_total_prefixes:{prefixes}\r\n"
+                 tracking_total_items:{pairs}\r\ntracking_total_prefixes:{prefixes}\r\n\
+                 pubsub_channels:{channels}\r\npubsub_patterns:{patterns}\r\n\
+                 pubsubshard_channels:{shard_channels}\r\n"
             ),
         ),
         ("Replication", Role::from_engine(&server.engine).info()),

@@ -11,6 +11,7 @@ mod clients;
 mod info;
 mod operator;
 mod password;
+mod pubsub;
 mod role;
 mod script;
 mod session;
@@ -29,8 +30,8 @@ use cache::store::Context;
 
 use crate::connection::Connection;
 use crate::engine::Engine;
+use crate::features;
 use crate::server::Server;
-use crate::tracking;
 
 pub(crate) use password::Password;
 pub(crate) use script::Busy;
@@ -93,6 +94,7 @@ impl<'a> Turn<'a> {
                 self.enqueue(spec, words)
             }
             Ok(spec) => self.execute_and_time(spec, words),
+            Err(Refusal::Later) => Err(Refusal::Later),
             Err(refusal) => Err(self.spoil_transaction(name, refusal)),
         };
         match done {
@@ -108,6 +110,9 @@ impl<'a> Turn<'a> {
             }
             Err(refusal) => self.refuse(&refusal),
         }
+        if self.server.needs_dispatch {
+            self.dispatch();
+        }
         true
     }
 
@@ -121,7 +126,24 @@ impl<'a> Turn<'a> {
         if self.server.busy_script.is_some() && !script::is_allowed_meanwhile(spec, words) {
             return Err(error("BUSY Redis is busy running a script. You can only call SCRIPT KILL."));
         }
-        tracking::forbidden(self.connection, spec, words).map_or(Ok(spec), |why| Err(Refusal::Error(why)))
+        if self.connection.only_listens()
+            && let Some(why) = pubsub::forbidden_for_subscriber(spec, words)
+        {
+            return Err(Refusal::Error(why));
+        }
+        if let Engine::Cluster(cluster) = &mut self.server.engine
+            && !cluster.node.map().has_collections()
+        {
+            if features::are_needed(spec, words) {
+                cluster.require_collections()?;
+            } else if features::are_named_in_script(spec, words)
+                && cluster.require_collections() == Err(Refusal::Later)
+            {
+                // If the features can't be enabled, the script still runs, because it may never call that command.
+                return Err(Refusal::Later);
+            }
+        }
+        Ok(spec)
     }
 
     fn execute_and_time(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
@@ -156,9 +178,13 @@ impl<'a> Turn<'a> {
             Runner::Store(_) if self.connection.only_listens() && self.unit.is_none() => {
                 self.session_command(spec, words)
             }
+            Runner::Store(_) if spec.has(table::BLOCKS) && self.unit.is_none() => {
+                self.blocking_command(spec, words)
+            }
             Runner::Store(_) => self.store_command(spec, words),
             Runner::Transaction => self.transaction_command(spec, words),
             Runner::Script => self.script_command(spec, words),
+            Runner::Server if spec.has(table::PUBSUB) => self.pubsub_command(spec, words),
             Runner::Server => self.session_command(spec, words),
         }
     }
@@ -166,7 +192,15 @@ impl<'a> Turn<'a> {
     /// Executes a command of a transaction or a script, and writes its reply in any case.
     fn execute_within(&mut self, spec: &'static Spec, words: &[&[u8]]) {
         let mut execute = || {
-            if let (Some(unit), Engine::Cluster(_)) = (&mut self.unit, &self.server.engine) {
+            if let (Some(unit), Engine::Cluster(cluster)) = (&mut self.unit, &mut self.server.engine) {
+                if features::are_needed(spec, words) {
+                    cluster.require_collections().map_err(|refusal| match refusal {
+                        Refusal::Later => {
+                            error("ERR lists, sets, sorted sets and pub/sub are not enabled yet; try again")
+                        }
+                        rejected @ Refusal::Error(_) => rejected,
+                    })?;
+                }
                 unit.slot = common_slot(unit.slot, spec.keys(words))?;
                 if spec.writes() && spec.keys(words).next().is_none() {
                     return Err(error(
@@ -186,7 +220,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn store_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+    pub(crate) fn store_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         let Turn { server, connection, .. } = self;
         let (client, is_tracking) = (connection.number, server.tracking.is_on());
         let context = &mut Context {
@@ -203,9 +237,16 @@ impl<'a> Turn<'a> {
         };
         let changes = match &mut server.engine {
             Engine::Alone(store) => {
-                let mut effects = is_tracking.then(Vec::new);
-                store.call(spec, words, context, effects.as_mut());
-                effects.map(|effects| Changes::of(&effects))
+                let mut mutations = is_tracking.then(Vec::new);
+                store.run(spec, words, context, mutations.as_mut());
+                if server.needs_dispatch && spec.name == "swapdb" {
+                    server.has_swapped_databases = true;
+                }
+                mutations.map(|mutations| {
+                    let mut changes = Changes::default();
+                    changes.add_all(&mutations);
+                    changes
+                })
             }
             Engine::Cluster(cluster) if cluster.is_starting() => return Err(Refusal::Later),
             Engine::Cluster(cluster) => {
@@ -225,6 +266,15 @@ impl<'a> Turn<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Executes an internal read such as [`table::PEEK`], and returns its reply instead of sending it.
+    pub(crate) fn peek(&mut self, spec: &Spec, database: usize, key: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let start = self.connection.replies.len();
+        let selected = std::mem::replace(&mut self.connection.database, database);
+        let done = self.store_command(spec, &[spec.name.as_bytes(), key]);
+        self.connection.database = selected;
+        done.map(|()| self.connection.replies.drain(start..).collect())
     }
 
     /// A unit for these keys, if this process can execute all of it now.
@@ -247,7 +297,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn refuse(&mut self, refusal: &Refusal) {
+    pub(crate) fn refuse(&mut self, refusal: &Refusal) {
         let (from, out) = (self.connection.replies.len(), &mut self.connection.replies);
         match refusal {
             Refusal::Error(text) => reply::error(out, text),

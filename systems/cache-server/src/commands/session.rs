@@ -39,6 +39,7 @@ impl Turn<'_> {
             "client" if has(1, "list") => return self.client_list(&words[2..]),
             "client" if has(1, "info") => return self.client_info(&words[2..]),
             "client" if has(1, "kill") => return self.client_kill(&words[2..]),
+            "client" if has(1, "unblock") => return self.client_unblock(&words[2..]),
             // It is refused, and the client would take each reply for that of another command.
             "client" if has(1, "reply") && !has(2, "on") => self.connection.quit(),
             _ => {}
@@ -84,6 +85,7 @@ impl Turn<'_> {
                 (connection.database, connection.refused_select) = (0, None);
                 connection.needs_password = server.password.is_some();
                 server.tracking.remove(connection.number);
+                server.subscriptions.remove_client(connection.number);
                 self.end_transaction();
                 return self.status("RESET");
             }
@@ -100,7 +102,6 @@ impl Turn<'_> {
             Command::Client(asked) => {
                 tracking::answer(connection, asked, &mut server.tracking, &server.places);
             }
-            Command::Subscribe { is_on, channels } => tracking::subscribe(connection, is_on, &channels),
             Command::Ping(text) => reply::texts(out, &["pong".into(), text.unwrap_or_default()]),
             Command::Quit => {
                 reply::status(out, "OK");

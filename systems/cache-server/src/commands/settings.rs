@@ -3,12 +3,26 @@
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
 use cache::command::{Refused, integer, shown};
+use cache::events::Classes;
 use cache::store::{Limit, Packing};
 use cache::{pattern, reply};
 
 use super::{Done, Turn, error};
 
-/// The settings that are numbers. Times are in milliseconds, and 0 is no limit.
+const NOTIFICATIONS: &str = "notify-keyspace-events";
+const PUBSUB_BUFFER_LIMIT: &str = "pubsub-buffer-limit";
+
+/// The settings that tune Redis's encodings of collections, with their aliases and defaults. Clients can read and change
+/// them, but they have no effect.
+const ENCODING_HINTS: [(&[&str], i64); 5] = [
+    (&["list-compress-depth"], 0),
+    (&["list-max-listpack-size", "list-max-ziplist-size"], -2),
+    (&["set-max-intset-entries"], 512),
+    (&["zset-max-listpack-entries", "zset-max-ziplist-entries"], 128),
+    (&["zset-max-listpack-value", "zset-max-ziplist-value"], 64),
+];
+
+/// The settings that don't need a restart. Times are in milliseconds, and 0 is no limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(super) busy_reply_threshold: i64,
@@ -18,6 +32,9 @@ pub(crate) struct Settings {
     pub(super) slowlog_length: i64,
     packed_fields: i64,
     packed_length: i64,
+    pubsub_buffer_bytes: i64,
+    pub(crate) notifications: Classes,
+    encoding_hints: [i64; ENCODING_HINTS.len()],
 }
 
 impl Default for Settings {
@@ -29,13 +46,16 @@ impl Default for Settings {
             slowlog_length: 128,
             packed_fields: 128,
             packed_length: 64,
+            pubsub_buffer_bytes: 32 << 20,
+            notifications: Classes::default(),
+            encoding_hints: ENCODING_HINTS.map(|(_, default)| default),
         }
     }
 }
 
 impl Settings {
-    /// Each with its names and its least value.
-    fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 6] {
+    /// Returns each numeric setting with its names and its minimum.
+    fn all(&mut self) -> [(&'static [&'static str], i64, &mut i64); 7] {
         [
             (&["busy-reply-threshold", "lua-time-limit"], 0, &mut self.busy_reply_threshold),
             (&["script-time-limit"], 0, &mut self.script_time_limit),
@@ -43,21 +63,35 @@ impl Settings {
             (&["slowlog-max-len"], 0, &mut self.slowlog_length),
             (&["hash-max-listpack-entries", "hash-max-ziplist-entries"], 0, &mut self.packed_fields),
             (&["hash-max-listpack-value", "hash-max-ziplist-value"], 0, &mut self.packed_length),
+            (&[PUBSUB_BUFFER_LIMIT], 1, &mut self.pubsub_buffer_bytes),
         ]
     }
 
     /// Whether there is a setting of this name.
     pub(crate) fn has(name: &str) -> bool {
-        Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
+        name == NOTIFICATIONS || Settings::default().all().iter().any(|(names, ..)| names.contains(&name))
     }
 
     /// Changes the setting of this name.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        if name == NOTIFICATIONS {
+            self.notifications =
+                Classes::parse(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
+        }
         for (_, least, setting) in self.all().into_iter().filter(|(names, ..)| names.contains(&name)) {
-            let number = integer(value.as_bytes()).filter(|number| *number >= least);
+            let number = match name {
+                PUBSUB_BUFFER_LIMIT => node::size(value).ok().and_then(|bytes| bytes.try_into().ok()),
+                _ => integer(value.as_bytes()),
+            };
+            let number = number.filter(|number| *number >= least);
             *setting = number.ok_or_else(|| format!("expected an integer of at least {least}"))?;
         }
         Ok(())
+    }
+
+    /// Returns how many unsent bytes a subscriber may have before it is disconnected.
+    pub(crate) fn pubsub_buffer_limit(&self) -> usize {
+        self.pubsub_buffer_bytes.try_into().unwrap_or(usize::MAX)
     }
 
     pub(super) fn packing(&self) -> Packing {
@@ -87,7 +121,11 @@ impl Turn<'_> {
         let Limit { bytes, policy } = self.server.engine.limit();
         let mut all = self.fixed().to_vec();
         all.extend([("maxmemory", bytes.to_string()), ("maxmemory-policy", policy.to_string())]);
+        all.push((NOTIFICATIONS, self.server.settings.notifications.to_string()));
         for (names, _, value) in self.server.settings.all() {
+            all.extend(names.iter().map(|name| (*name, value.to_string())));
+        }
+        for ((names, _), value) in ENCODING_HINTS.iter().zip(self.server.settings.encoding_hints) {
             all.extend(names.iter().map(|name| (*name, value.to_string())));
         }
         all.retain(|(name, _)| {
@@ -106,7 +144,11 @@ impl Turn<'_> {
         };
         let (mut settings, mut limit) = (self.server.settings, self.server.engine.limit());
         for pair in pairs {
-            let [name, value] = pair.map(|word| shown(word).to_ascii_lowercase());
+            let [name, mut value] = pair.map(shown);
+            let name = name.to_ascii_lowercase();
+            if name != NOTIFICATIONS {
+                value.make_ascii_lowercase();
+            }
             let failed = |why: &dyn ToString| {
                 error(format_args!(
                     "ERR CONFIG SET failed (possibly related to argument '{name}') - {}",
@@ -120,6 +162,9 @@ impl Turn<'_> {
                 limit.policy = value.parse().map_err(|why| failed(&why))?;
             } else if Settings::has(&name) {
                 settings.set(&name, &value).map_err(|why| failed(&why))?;
+            } else if let Some(hint) = ENCODING_HINTS.iter().position(|(names, _)| names.contains(&&*name)) {
+                settings.encoding_hints[hint] =
+                    integer(value.as_bytes()).ok_or_else(|| failed(&"expected an integer"))?;
             } else {
                 match self.fixed().into_iter().find(|(known, _)| *known == name) {
                     Some((_, fixed)) if fixed == value => {}
@@ -134,6 +179,12 @@ impl Turn<'_> {
         }
         self.server.settings = settings;
         self.server.limit(limit);
+        // Earlier commands of a transaction may have left events behind, so `dispatch` has to select the new classes.
+        self.server.needs_dispatch = true;
+        if self.unit.is_none() && self.server.engine.cluster().is_none() {
+            // This evicts keys, so that a lower memory limit takes effect before the next write.
+            self.unit_for([].into_iter(), false)?;
+        }
         self.status("OK")
     }
 }

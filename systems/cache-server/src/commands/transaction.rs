@@ -149,17 +149,14 @@ impl Turn<'_> {
         Ok(())
     }
 
-    fn term(&self, key: &[u8]) -> Option<Index> {
+    /// Returns the primary term of a key's shard, if this node is its primary in a cluster.
+    pub(crate) fn term(&self, key: &[u8]) -> Option<Index> {
         let Engine::Cluster(cluster) = &self.server.engine else { return None };
         cluster.node.term(cluster.node.shard_of(key))
     }
 
     fn exists(&mut self, database: usize, key: &[u8]) -> Result<bool, Refusal> {
-        let (from, selected) =
-            (self.connection.replies.len(), mem::replace(&mut self.connection.database, database));
-        let done = self.store_command(table::PEEK, &[b"exists", key]);
-        self.connection.database = selected;
-        done.map(|()| reply::header(self.connection.replies.drain(from..).as_slice()).0 == 1)
+        Ok(reply::header(&self.peek(table::PEEK, database, key)?).0 == 1)
     }
 
     fn exec(&mut self) -> Done {
@@ -196,9 +193,7 @@ impl Turn<'_> {
                 self.execute_within(spec, words);
             }
         } else {
-            self.connection
-                .replies
-                .extend(if self.connection.speaks_resp3 { "_\r\n" } else { "*-1\r\n" }.bytes());
+            self.connection.write_null_array();
         }
         self.unit = None;
         Ok(())

@@ -13,7 +13,7 @@ use crate::commands::Settings;
 const FLAGS: &str = "aclfile activedefrag appenddirname appendfilename appendfsync appendonly \
     client-output-buffer-limit cluster-config-file cluster-enabled cluster-node-timeout daemonize databases \
     dbfilename dir hz include io-threads loadmodule logfile loglevel masterauth maxmemory-samples \
-    min-replicas-to-write notify-keyspace-events pidfile protected-mode rename-command replicaof save slaveof \
+    min-replicas-to-write pidfile protected-mode rename-command replicaof save slaveof \
     supervised tcp-backlog tcp-keepalive timeout tls-ciphers tls-ciphersuites unixsocket unixsocketperm user";
 
 pub(super) struct CommandLine {

@@ -41,7 +41,7 @@ impl Client {
                 line = text[..length].escape_ascii().to_string();
                 0
             }
-            ("*" | "~", Ok(count)) => count,
+            ("*" | "~" | ">", Ok(count)) => count,
             ("%", Ok(count)) => 2 * count,
             _ => 0,
         };

@@ -4,12 +4,16 @@
 mod against_redis;
 mod alone;
 mod async_mode;
+mod blocking;
 mod client;
 mod cluster;
+mod cluster_collections;
 mod local_cluster;
 mod operators;
 mod peer_password;
+mod pubsub;
 mod random_commands;
+mod replicated_collections;
 mod ring;
 mod running;
 mod transactions;

@@ -5,8 +5,11 @@ use crate::against_redis::{Random, Server, start};
 use crate::client::{Client, Reply};
 
 /// Commands for keys, which a script can call, too. A word in lower case stands for one of its [`CHOICES`].
-const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value PXAT time, APPEND key value, \
-    BITFIELD key OVERFLOW overflow INCRBY type offset number SET type offset number GET type offset, \
+///
+/// The last operation of `BITFIELD` always succeeds. If all of them fail, Redis extends the string but tells no watcher.
+pub(crate) const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value PXAT time, APPEND key value, \
+    BITFIELD key OVERFLOW overflow INCRBY type offset number SET type offset number GET type offset \
+    OVERFLOW WRAP INCRBY u1 0 0, \
     GETBIT key number, SETBIT key number bit, GETDEL key, GETEX key PERSIST, GETRANGE key number number, \
     SETRANGE key number value, GETSET key value, LCS key key lcs, MGET key key, MSET key value key value, \
     MSETNX key value key value, SETNX key value, STRLEN key, INCR key, DECRBY key number, INCRBYFLOAT key float, \
@@ -18,11 +21,70 @@ const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value 
     PEXPIREAT key time when, PEXPIRE key -1, PEXPIRETIME key, PERSIST key, DBSIZE, SELECT database, KEYS pattern, \
     SCAN 0 COUNT 10000 MATCH pattern, SCAN 0 COUNT 10000 TYPE HASH, GET, NOTHING key";
 
+/// Commands for lists, sets, sorted sets and bitmaps. Random choices are asked for everything or nothing. The key `lex`
+/// has equal scores, because ranges by member are undefined otherwise.
+pub(crate) const OF_COLLECTIONS: &str = "LPUSH list member member, RPUSH list member member member, LPUSHX list member, \
+    RPUSHX list member, LPOP list, RPOP list, LPOP list index, RPOP list index, LLEN list, LINDEX list index, \
+    LSET list index member, LRANGE list index index, LRANGE list 0 -1, LTRIM list index index, LREM list number member, \
+    LINSERT list where member member, LPOS list member, LPOS list member lpos index lpos index, \
+    LMOVE list list side side, RPOPLPUSH list list, LMPOP 2 list list side, LMPOP number list side COUNT index, \
+    BLPOP list list timeout, BRPOP list timeout, BLMOVE list list side side timeout, BRPOPLPUSH list list timeout, \
+    BLMPOP timeout 2 list list side COUNT index, \
+    SADD set member, SADD set member member member, SREM set member member, SCARD set, SISMEMBER set member, \
+    SMISMEMBER set member member, SMEMBERS set, SMOVE set set member, SPOP set everything, SRANDMEMBER set everything, \
+    SINTER set set, SUNION set set, SDIFF set set set, SINTERSTORE set set set, SUNIONSTORE set set set, \
+    SDIFFSTORE set set set, SINTERCARD 2 set set LIMIT number, SINTERCARD number set, \
+    SSCAN set 0 COUNT 10000 MATCH pattern, \
+    ZADD zset score member score member, ZADD zset score member score member, ZADD zset zadd zadd score member, \
+    ZINCRBY zset score member, ZREM zset member member, ZCARD zset, ZSCORE zset member, ZMSCORE zset member member, \
+    ZRANK zset member, ZREVRANK zset member, ZCOUNT zset bound bound, ZRANGE zset 0 -1 WITHSCORES, \
+    ZRANGE zset index index zrange zrange, ZRANGE zset bound bound BYSCORE zrange zrange, \
+    ZREVRANGE zset index index zrange, ZRANGEBYSCORE zset bound bound zrange, \
+    ZREVRANGEBYSCORE zset bound bound LIMIT index index, ZRANGESTORE zset zset index index zrange, \
+    ZRANGESTORE zset zset bound bound BYSCORE zrange, ZREMRANGEBYRANK zset index index, \
+    ZREMRANGEBYSCORE zset bound bound, ZPOPMIN zset, ZPOPMAX zset index, ZMPOP 2 zset zset extreme COUNT index, \
+    BZPOPMIN zset zset timeout, BZPOPMAX zset timeout, BZMPOP timeout 1 zset extreme, ZRANDMEMBER zset everything, \
+    ZSCAN zset 0 COUNT 10000 MATCH pattern, ZUNION 2 zset input combine WITHSCORES, ZINTER 2 zset input combine combine, \
+    ZDIFF 2 input zset combine, ZUNIONSTORE zset 2 zset input combine, ZINTERSTORE zset 2 input zset combine, \
+    ZDIFFSTORE zset number zset input, ZINTERCARD 2 zset input LIMIT number, \
+    ZADD lex 0 member 0 member 0 member, ZLEXCOUNT lex name name, ZRANGEBYLEX lex name name zrange, \
+    ZREVRANGEBYLEX lex name name zrange, ZRANGE lex name name BYLEX zrange, ZREMRANGEBYLEX lex name name, \
+    BITCOUNT key, BITCOUNT key number number unit, BITPOS key bit, BITPOS key bit number, \
+    BITPOS key bit number number unit, BITOP operation key key key, BITOP NOT key key, BITFIELD_RO key GET type offset, \
+    COPY any any REPLACE, RENAME any any, TYPE any, PEXPIREAT any time, PEXPIRETIME any, SET any value, DEL any, DEL any";
+
+/// Scripts that make collections large enough for several blocks.
+const FILLS: &str = "EVAL fill_list 1 list, EVAL fill_set 1 set, EVAL fill_zset 1 zset";
+
 const OTHERS: &str = "MULTI, MULTI, MULTI, EXEC, EXEC, EXEC, EXEC, EXEC, DISCARD, WATCH key, WATCH key key, UNWATCH, \
     SWAPDB database database, FLUSHDB, HELLO protocol, EVAL script 1 key value, EVAL script 1 key value, \
     EVAL_RO script 1 key value, EVAL script number key";
 
-const CHOICES: [(&str, &str); 17] = [
+const CHOICES: &[(&str, &str)] = &[
+    ("list", "l|l|l|m|m|a"),
+    ("set", "s|s|s|t|t|b"),
+    ("zset", "y|y|y|z|z|c"),
+    ("input", "y|z|s|a"),
+    ("any", "l|m|s|t|y|z|a|b|c"),
+    ("member", "1|2|7|150|-3|x|xy|''"),
+    ("index", "0|0|1|2|3|-1|-1|-2|130|-140|1000|-1000|x"),
+    ("score", "0|1|1|2|-1.5|0.1|1e20|2.5e-7|inf|-inf|nan|x"),
+    ("bound", "0|1|(1|2|(2|-1.5|70|-inf|-inf|+inf|+inf|(inf|x"),
+    ("name", "-|-|+|+|[1|(1|[x|(x|[7|(|x"),
+    ("side", "LEFT|LEFT|RIGHT|RIGHT|UP"),
+    ("extreme", "MIN|MIN|MAX|MAX|LEFT"),
+    ("where", "BEFORE|AFTER|AFTER|AT"),
+    ("lpos", "RANK|COUNT|MAXLEN"),
+    ("timeout", "0.001|0.001|0.001|-1|x"),
+    ("everything", "0|10000|x"),
+    ("zadd", "|NX|XX|GT|LT|CH|INCR"),
+    ("zrange", "||REV|WITHSCORES|LIMIT 1 2|LIMIT 0 -1|LIMIT -1 5"),
+    ("combine", "|WITHSCORES|WEIGHTS 2 -1|WEIGHTS 0 inf|WEIGHTS 1|AGGREGATE MIN|AGGREGATE MAX|AGGREGATE SUM"),
+    ("unit", "|BYTE|BIT|BIT"),
+    ("operation", "AND|OR|XOR|NOT|NAND"),
+    ("fill_list", "'for i = 1, 300 do redis.call(\"rpush\", KEYS[1], i % 9) end'"),
+    ("fill_set", "'for i = 1, 300 do redis.call(\"sadd\", KEYS[1], i) end'"),
+    ("fill_zset", "'for i = 1, 300 do redis.call(\"zadd\", KEYS[1], i % 100, i) end'"),
     ("overflow", "WRAP|SAT|FAIL"),
     ("type", "u1|u4|i3|i8|u9|u50|i51|i13|u64"),
     ("offset", "0|3|7|#1|9"),
@@ -52,14 +114,25 @@ const CHOICES: [(&str, &str); 17] = [
 /// A client and its command.
 type Step = (usize, String);
 
-fn step(random: &mut Random) -> Step {
-    let (client, kind) = (random.below(2), random.below(10));
+/// Chooses one of these command templates, and fills it in.
+pub(crate) fn command(random: &mut Random, templates: &'static str) -> String {
     let mut pick = |all: &'static str, separator| {
         all.split(separator).nth(random.below(all.split(separator).count())).unwrap()
     };
-    let words = pick(if kind < 2 { OTHERS } else { OF_KEYS }, ", ").split(' ');
+    let words = pick(templates, ", ").split(' ');
     let fill = |word| CHOICES.iter().find(|(name, _)| *name == word).map_or(word, |(_, all)| pick(all, "|"));
-    let command = words.map(fill).collect::<Vec<_>>().join(" ");
+    words.map(fill).collect::<Vec<_>>().join(" ")
+}
+
+fn step(random: &mut Random, with_collections: bool) -> Step {
+    let (client, kind) = (random.below(2), random.below(10));
+    let templates = match kind {
+        0 | 1 => OTHERS,
+        4 if with_collections && random.below(3) == 0 => FILLS,
+        _ if with_collections && random.below(10) > 0 => OF_COLLECTIONS,
+        _ => OF_KEYS,
+    };
+    let command = command(random, templates);
     let script = match kind {
         2 => "EVAL 'return redis.call(unpack(ARGV))' 0 ",
         3 => "EVAL 'return redis.pcall(unpack(ARGV))' 0 ",
@@ -68,8 +141,9 @@ fn step(random: &mut Random) -> Step {
     (client, format!("{script}{command}"))
 }
 
-/// Removes what may differ: the order of keys, and what a server says about itself.
+/// Removes what may differ: the order of keys and of a set's members, and what a server says about itself.
 fn normalize(command: &str, reply: &mut Reply, queued: &mut Vec<String>) {
+    let is_any_of = |names: &str| command.split(' ').any(|word| names.split(' ').any(|name| name == word));
     match command {
         _ if reply.0 == "+QUEUED" => queued.push(command.to_owned()),
         "EXEC" | "DISCARD" => {
@@ -79,7 +153,8 @@ fn normalize(command: &str, reply: &mut Reply, queued: &mut Vec<String>) {
         }
         _ if command.starts_with("HELLO") => reply.1.clear(),
         _ if command.contains("KEYS ") => reply.1.sort(),
-        _ if command.contains("SCAN 0") => reply.1[1].1.sort(),
+        _ if is_any_of("SMEMBERS SPOP SRANDMEMBER ZRANDMEMBER SINTER SUNION SDIFF") => reply.1.sort(),
+        _ if is_any_of("SCAN SSCAN ZSCAN") && reply.1.len() == 2 => reply.1[1].1.sort(),
         _ => {}
     }
 }
@@ -99,7 +174,8 @@ fn replies(server: &Server, steps: &[Step]) -> Vec<String> {
 #[test]
 fn random_commands_get_the_replies_of_redis() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(redis) = start("redis-server", folder.path(), &["--save", ""]) else {
+    // Redis checks the timeouts of blocking commands only `hz` times per second.
+    let Some(redis) = start("redis-server", folder.path(), &["--save", "", "--hz", "500"]) else {
         return println!("skipped: redis-server is not installed");
     };
     let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
@@ -114,8 +190,9 @@ fn random_commands_get_the_replies_of_redis() {
         format!("{steps:?}\n   ours: {:?}\n  Redis: {:?}", replies(&ours, &steps), replies(&redis, &steps))
     };
     let mut random = Random::seeded();
-    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 1000 } else { 150 };
-    let sequences = (0..count).map(|_| (0..100).map(|_| step(&mut random)).collect::<Vec<_>>());
+    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 2000 } else { 200 };
+    let sequences =
+        (0..count).map(|number| (0..100).map(|_| step(&mut random, number % 2 == 1)).collect::<Vec<_>>());
     let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -23,7 +23,7 @@ impl Help {
     }
 }
 
-const HELP: [Help; 9] = [
+const HELP: [Help; 10] = [
     Help {
         name: "CACHE",
         subcommands: &[
@@ -53,6 +53,7 @@ const HELP: [Help; 9] = [
                 "KILL [ID <id>] [ADDR <ip:port>] [LADDR <ip:port>] [TYPE <type>] [MAXAGE <seconds>] [SKIPME YES|NO]",
                 "Close the connections that match all filters.",
             ],
+            ["UNBLOCK <id> [TIMEOUT|ERROR]", "End the wait of a client that is in a blocking command."],
             ["SETINFO <option> <value>", "Accepted, but ignored."],
             [
                 "TRACKING ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix>]... [OPTIN] [OPTOUT] [NOLOOP]",
@@ -100,6 +101,16 @@ const HELP: [Help; 9] = [
             ["FREQ <key>", "The access frequency of a key, on a logarithmic scale."],
             ["IDLETIME <key>", "The seconds since a key was last used."],
             ["REFCOUNT <key>", "Always 1."],
+        ],
+    },
+    Help {
+        name: "PUBSUB",
+        subcommands: &[
+            ["CHANNELS [<pattern>]", "The channels that have subscribers on this node."],
+            ["NUMSUB [<channel> ...]", "The number of subscribers of each channel on this node."],
+            ["NUMPAT", "The number of patterns that have subscribers on this node."],
+            ["SHARDCHANNELS [<pattern>]", "The shard channels that have subscribers on this node."],
+            ["SHARDNUMSUB [<channel> ...]", "The number of subscribers of each shard channel."],
         ],
     },
     Help {

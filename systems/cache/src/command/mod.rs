@@ -265,7 +265,7 @@ pub enum Refused {
     #[error("ERR timeout is negative")]
     Timeout,
     /// The command is for a type or a feature that was left out.
-    #[error("ERR unknown command '{0}': cache-server has strings and hashes, and no {1}")]
+    #[error("ERR unknown command '{0}': cache-server does not support {1}")]
     LeftOut(String, &'static str),
     /// Any other error, with its code.
     #[error("{0}")]
@@ -397,7 +397,9 @@ impl Command {
                 _ => Command::FlushAll,
             },
             (b"role", []) => Command::Other { words: words.to_vec(), keys: Vec::new() },
-            _ if matches!(spec.runner, Runner::Server) || matches!(spec.name, "ping" | "echo" | "mset") => {
+            _ if matches!(spec.runner, Runner::Server) && !spec.has(table::PUBSUB)
+                || matches!(spec.name, "ping" | "echo" | "mset" | "subscribe" | "unsubscribe") =>
+            {
                 Command::about_server(lower, name, arguments)?
             }
             _ => Command::Other {

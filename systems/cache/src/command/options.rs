@@ -1,5 +1,7 @@
 //! The options of commands, in any order and any case.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::{Condition, Expires, Refused, Unit, When, number};
@@ -133,4 +135,17 @@ pub(crate) fn of_scan<'a>(options: &[&'a [u8]], has_types: bool) -> Result<Scan<
         }
     }
     Ok(scan)
+}
+
+/// Parses the timeout of a blocking command, in seconds. Zero means no limit.
+pub(crate) fn timeout(text: &[u8]) -> Result<Duration, Refused> {
+    let seconds =
+        crate::float::parse(text).ok_or(Refused::Other("ERR timeout is not a float or out of range"))?;
+    if seconds < 0.0 {
+        return Err(Refused::Timeout);
+    }
+    let timeout = Duration::try_from_secs_f64(seconds)
+        .ok()
+        .filter(|timeout| i64::try_from(timeout.as_millis()).is_ok());
+    timeout.ok_or(Refused::Other("ERR timeout is out of range"))
 }

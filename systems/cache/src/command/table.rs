@@ -1,12 +1,17 @@
 //! The table of all commands: name, number of arguments, keys, whether they write, and what executes them.
 //!
-//! Servers, the router of a cluster and the reply to `COMMAND` read it. A new command is one line here, and one function.
+//! Servers, the router of a cluster and the reply to `COMMAND` read it. A new command is one line in
+//! [`TABLE`], and one function.
 
+mod list;
+
+use std::time::Duration;
+
+pub use self::list::TABLE;
 pub use super::help::{Help, help};
-use super::{Refused, integer, shown};
-use crate::store::commands::{
-    Call, Done, bits, databases, expiry, hashes, keys, numbers, strings, subsequence,
-};
+use super::{Refused, integer, options, shown};
+pub use crate::released::{COMMANDS, Known, known};
+use crate::store::commands::{Call, Done, keys};
 
 /// It reads keys, and never changes one.
 pub const READS: u16 = 1;
@@ -26,6 +31,12 @@ pub const NO_MULTI: u16 = 1 << 6;
 pub const NO_AUTH: u16 = 1 << 7;
 /// It is not queued after `MULTI`, and a script cannot call it.
 pub const AT_ONCE: u16 = 1 << 8 | NO_SCRIPT;
+/// It belongs to lists, sets or sorted sets.
+pub const COLLECTION: u16 = 1 << 9;
+/// If its reply is null, a server lets the client wait until one of its keys changes.
+pub const BLOCKS: u16 = 1 << 10;
+/// It belongs to pub/sub.
+pub const PUBSUB: u16 = 1 << 11;
 const ADDS: u16 = WRITES | GROWS;
 
 const NO_KEY: [i64; 3] = [0, 0, 0];
@@ -33,133 +44,21 @@ const ONE_KEY: [i64; 3] = [1, 1, 1];
 const SECOND: [i64; 3] = [2, 2, 1];
 const TWO_KEYS: [i64; 3] = [1, 2, 1];
 const ALL_KEYS: [i64; 3] = [1, -1, 1];
+const ALL_BUT_FIRST: [i64; 3] = [2, -1, 1];
+const ALL_BUT_LAST: [i64; 3] = [1, -2, 1];
 const PAIRS: [i64; 3] = [1, -1, 2];
-
-/// All commands.
-pub const TABLE: &[Spec] = &[
-    // Strings
-    store("get", 2, ONE_KEY, READS | FAST, strings::get),
-    store("set", -3, ONE_KEY, ADDS | FAST, strings::set),
-    store("append", 3, ONE_KEY, ADDS | FAST, strings::append),
-    store("getbit", 3, ONE_KEY, READS | FAST, bits::getbit),
-    store("getdel", 2, ONE_KEY, WRITES | FAST, strings::getdel),
-    store("getex", -2, ONE_KEY, WRITES | FAST, strings::getex),
-    store("getrange", 4, ONE_KEY, READS, strings::getrange),
-    store("getset", 3, ONE_KEY, ADDS | FAST, strings::getset),
-    store("lcs", -3, TWO_KEYS, READS, subsequence::lcs),
-    store("mget", -2, ALL_KEYS, READS, strings::mget),
-    store("mset", -3, PAIRS, ADDS, strings::mset),
-    store("msetnx", -3, PAIRS, ADDS, strings::msetnx),
-    store("psetex", 4, ONE_KEY, ADDS | FAST, strings::psetex),
-    store("setbit", 4, ONE_KEY, ADDS, bits::setbit),
-    store("bitfield", -2, ONE_KEY, ADDS, bits::bitfield),
-    store("setex", 4, ONE_KEY, ADDS | FAST, strings::setex),
-    store("setnx", 3, ONE_KEY, ADDS | FAST, strings::msetnx),
-    store("setrange", 4, ONE_KEY, ADDS, strings::setrange),
-    store("strlen", 2, ONE_KEY, READS | FAST, strings::strlen),
-    store("substr", 4, ONE_KEY, READS, strings::getrange),
-    store("decr", 2, ONE_KEY, ADDS | FAST, numbers::decr),
-    store("decrby", 3, ONE_KEY, ADDS | FAST, numbers::decr),
-    store("incr", 2, ONE_KEY, ADDS | FAST, numbers::incr),
-    store("incrby", 3, ONE_KEY, ADDS | FAST, numbers::incr),
-    store("incrbyfloat", 3, ONE_KEY, ADDS | FAST, numbers::incrbyfloat),
-    // Hashes
-    store("hdel", -3, ONE_KEY, WRITES | FAST, hashes::hdel),
-    store("hexists", 3, ONE_KEY, READS | FAST, hashes::hexists),
-    store("hget", 3, ONE_KEY, READS | FAST, hashes::hget),
-    store("hgetall", 2, ONE_KEY, READS, hashes::hgetall),
-    store("hincrby", 4, ONE_KEY, ADDS | FAST, hashes::hincrby),
-    store("hincrbyfloat", 4, ONE_KEY, ADDS | FAST, hashes::hincrbyfloat),
-    store("hkeys", 2, ONE_KEY, READS, hashes::hkeys),
-    store("hlen", 2, ONE_KEY, READS | FAST, hashes::hlen),
-    store("hmget", -3, ONE_KEY, READS | FAST, hashes::hmget),
-    store("hmset", -4, ONE_KEY, ADDS | FAST, hashes::hmset),
-    store("hrandfield", -2, ONE_KEY, READS, hashes::hrandfield),
-    store("hscan", -3, ONE_KEY, READS, hashes::hscan),
-    store("hset", -4, ONE_KEY, ADDS | FAST, hashes::hset),
-    store("hsetnx", 4, ONE_KEY, ADDS | FAST, hashes::hsetnx),
-    store("hstrlen", 3, ONE_KEY, READS | FAST, hashes::hstrlen),
-    store("hvals", 2, ONE_KEY, READS, hashes::hvals),
-    // Keys of any type
-    store("copy", -3, TWO_KEYS, ADDS, keys::copy),
-    store("del", -2, ALL_KEYS, WRITES, keys::del),
-    store("exists", -2, ALL_KEYS, READS | FAST, keys::exists),
-    store("memory", -2, SECOND, READS, keys::memory),
-    store("move", 3, ONE_KEY, WRITES, keys::move_key),
-    store("object", -2, SECOND, READS, keys::object),
-    store("rename", 3, TWO_KEYS, WRITES, keys::rename),
-    store("renamenx", 3, TWO_KEYS, WRITES, keys::renamenx),
-    store("touch", -2, ALL_KEYS, READS | FAST, keys::exists),
-    store("type", 2, ONE_KEY, READS | FAST, keys::kind),
-    store("unlink", -2, ALL_KEYS, WRITES, keys::del),
-    store("expire", -3, ONE_KEY, WRITES | FAST, expiry::expire),
-    store("expireat", -3, ONE_KEY, WRITES | FAST, expiry::expireat),
-    store("expiretime", 2, ONE_KEY, READS | FAST, expiry::expiretime),
-    store("persist", 2, ONE_KEY, WRITES | FAST, expiry::persist),
-    store("pexpire", -3, ONE_KEY, WRITES | FAST, expiry::pexpire),
-    store("pexpireat", -3, ONE_KEY, WRITES | FAST, expiry::pexpireat),
-    store("pexpiretime", 2, ONE_KEY, READS | FAST, expiry::pexpiretime),
-    store("pttl", 2, ONE_KEY, READS | FAST, expiry::pttl),
-    store("ttl", 2, ONE_KEY, READS | FAST, expiry::ttl),
-    // No key
-    store("dbsize", 1, NO_KEY, READS, databases::dbsize).of_all_shards(Combine::Sum),
-    store("flushall", -1, NO_KEY, WRITES, databases::flushall).of_all_shards(Combine::Status),
-    store("flushdb", -1, NO_KEY, WRITES, databases::flushdb).of_all_shards(Combine::Status),
-    store("keys", 2, NO_KEY, READS, databases::keys).of_all_shards(Combine::List),
-    store("randomkey", 1, NO_KEY, READS, databases::randomkey).of_all_shards(Combine::Any),
-    store("scan", -2, NO_KEY, READS, databases::scan).of_all_shards(Combine::Scan),
-    store("swapdb", 3, NO_KEY, WRITES, databases::swapdb),
-    store("echo", 2, NO_KEY, FAST, databases::ping),
-    store("ping", -1, NO_KEY, FAST, databases::ping),
-    store("time", 1, NO_KEY, FAST, databases::time),
-    // Transactions and scripts
-    spec("discard", 1, NO_KEY, AT_ONCE, Runner::Transaction),
-    spec("exec", 1, NO_KEY, AT_ONCE, Runner::Transaction),
-    spec("multi", 1, NO_KEY, AT_ONCE, Runner::Transaction),
-    spec("unwatch", 1, NO_KEY, NO_SCRIPT, Runner::Transaction),
-    spec("watch", -2, ALL_KEYS, AT_ONCE, Runner::Transaction),
-    spec("eval", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT, Runner::Script),
-    spec("eval_ro", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT | READS, Runner::Script),
-    spec("evalsha", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT, Runner::Script),
-    spec("evalsha_ro", -3, NO_KEY, COUNTED_KEYS | NO_SCRIPT | READS, Runner::Script),
-    spec("script", -2, NO_KEY, NO_SCRIPT, Runner::Script),
-    // The connection, the server and the cluster
-    spec("asking", 1, NO_KEY, FAST, Runner::Server),
-    spec("auth", -2, NO_KEY, NO_SCRIPT | NO_AUTH, Runner::Server),
-    spec("cache", -2, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
-    spec("client", -2, NO_KEY, NO_SCRIPT, Runner::Server),
-    spec("cluster", -2, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
-    spec("command", -1, NO_KEY, 0, Runner::Server),
-    spec("config", -2, NO_KEY, NO_SCRIPT, Runner::Server),
-    spec("function", -2, NO_KEY, NO_SCRIPT, Runner::Server),
-    spec("hello", -1, NO_KEY, NO_SCRIPT | NO_AUTH, Runner::Server),
-    spec("info", -1, NO_KEY, 0, Runner::Server),
-    spec("quit", -1, NO_KEY, AT_ONCE | NO_AUTH, Runner::Server),
-    spec("readonly", 1, NO_KEY, FAST, Runner::Server),
-    spec("readwrite", 1, NO_KEY, FAST, Runner::Server),
-    spec("reset", 1, NO_KEY, AT_ONCE | NO_AUTH, Runner::Server),
-    spec("select", 2, NO_KEY, FAST, Runner::Server),
-    spec("slowlog", -2, NO_KEY, 0, Runner::Server),
-    spec("subscribe", -2, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
-    spec("unsubscribe", -1, NO_KEY, NO_SCRIPT | NO_MULTI, Runner::Server),
-    spec("wait", 3, NO_KEY, NO_SCRIPT, Runner::Server),
-    // New commands go here, because `COMMANDS` is a fixed-size prefix of this table.
-    spec("role", 1, NO_KEY, FAST | NO_SCRIPT, Runner::Server),
-];
 
 /// `EXISTS` for one key, which does not count as a use of it. `WATCH` needs that; clients cannot send it.
 pub const PEEK: &Spec = &store("exists", 2, ONE_KEY, FAST, keys::peek);
 
-/// The commands that clients use for what a cache does not have.
-const LEFT_OUT: [(&str, &str); 5] = [
-    ("lists", "lpush rpush lpop rpop blpop brpop llen lrange lindex ltrim lrem lmove"),
-    ("sets", "sadd srem smembers sismember scard spop sscan"),
-    (
-        "sorted sets",
-        "zadd zrem zcard zcount zscore zincrby zrange zrangebyscore zremrangebyscore zremrangebyrank",
-    ),
-    ("streams", "xadd xread xreadgroup xrange xgroup xlen"),
-    ("channels", "publish psubscribe"),
+/// `TYPE` for internal use. Like [`PEEK`], it doesn't count as a use of the key.
+pub const PEEK_TYPE: &Spec = &store("type", 2, ONE_KEY, FAST, keys::peek_type);
+
+/// The most common commands of the data types that are not supported.
+const LEFT_OUT: [(&str, &str); 3] = [
+    ("streams", "xadd xread xreadgroup xrange xrevrange xgroup xlen xtrim"),
+    ("geo commands", "geoadd geopos geodist geosearch georadius"),
+    ("HyperLogLog", "pfadd pfcount pfmerge"),
 ];
 
 /// A line of the table.
@@ -175,12 +74,14 @@ pub struct Spec {
     /// What executes it.
     pub runner: Runner,
     pub(crate) combine: Option<Combine>,
+    /// The position of an argument that counts the keys after it, or 0 if there is none.
+    key_count_at: usize,
 }
 
 /// What executes a command. All but the first need a connection, which only a server has.
 #[derive(Clone, Copy, Debug)]
 pub enum Runner {
-    /// This function, through [`Store::call`](crate::Store::call).
+    /// This function, through [`Store::run`](crate::Store::run).
     Store(Function),
     /// The transaction of the connection.
     Transaction,
@@ -205,7 +106,15 @@ pub(crate) enum Combine {
 }
 
 const fn spec(name: &'static str, arity: i64, positions: [i64; 3], flags: u16, runner: Runner) -> Spec {
-    Spec { name, arity, positions, flags, runner, combine: None }
+    Spec {
+        name,
+        arity,
+        positions,
+        flags,
+        runner,
+        combine: None,
+        key_count_at: if flags & COUNTED_KEYS == 0 { 0 } else { 2 },
+    }
 }
 
 const fn store(
@@ -223,6 +132,10 @@ impl Spec {
         Spec { combine: Some(combine), ..self }
     }
 
+    const fn with_key_count_at(self, position: usize) -> Spec {
+        Spec { key_count_at: position, ..self }
+    }
+
     /// Whether it has all these flags.
     pub const fn has(&self, flags: u16) -> bool {
         self.flags & flags == flags
@@ -237,19 +150,29 @@ impl Spec {
     pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
         let names =
             ["readonly", "write", "denyoom", "fast", "movablekeys", "noscript", "no_multi", "no_auth"];
-        (0..).zip(names).filter(|(bit, _)| self.has(1 << bit)).map(|(_, name)| name)
+        let flags = self.flags | if self.key_count_at > 0 { COUNTED_KEYS } else { 0 };
+        let names = (0..).zip(names).chain([(BLOCKS.ilog2(), "blocking"), (PUBSUB.ilog2(), "pubsub")]);
+        names.filter(move |(bit, _)| flags >> bit & 1 == 1).map(|(_, name)| name)
     }
 
     /// Those words of a request that are keys.
     pub fn keys<'a, 'b>(&self, words: &'a [&'b [u8]]) -> impl Iterator<Item = &'b [u8]> + use<'a, 'b> {
-        let [first, last, step] =
-            self.positions.map(|position| usize::try_from(position).unwrap_or(words.len() - 1));
-        let keys = if self.has(COUNTED_KEYS) {
-            integer(words[2]).and_then(|count| words[3..].get(..count.try_into().ok()?))
-        } else {
-            words.get(first..=last).filter(|_| first > 0)
+        let [first, last, step] = self.positions.map(|position| {
+            let distance = usize::try_from(position.unsigned_abs()).unwrap_or(0);
+            if position < 0 { words.len() - distance } else { distance }
+        });
+        let fixed = if first > 0 { words.get(first..=last) } else { None };
+        let counted = match self.key_count_at {
+            0 => None,
+            at => integer(words[at]).and_then(|count| words[at + 1..].get(..count.try_into().ok()?)),
         };
-        keys.unwrap_or_default().iter().step_by(step.max(1)).copied()
+        fixed.unwrap_or_default().iter().step_by(step.max(1)).chain(counted.unwrap_or_default()).copied()
+    }
+
+    /// Returns how long a valid request for a [blocking](BLOCKS) command may wait, or `None` if there is no limit.
+    pub fn timeout(&self, words: &[&[u8]]) -> Option<Duration> {
+        let position = if self.key_count_at > 0 { 1 } else { words.len() - 1 };
+        options::timeout(words[position]).ok().filter(|timeout| !timeout.is_zero())
     }
 }
 
@@ -308,44 +231,6 @@ static INDEX: [Option<&Spec>; PLACES] = {
 const fn hash(name: &[u8]) -> usize {
     let [first, second, .., last] = *name else { return 0 };
     first as usize % 32 * 67 + second as usize % 32 * 29 + last as usize % 32 * 7 + name.len()
-}
-
-/// The description of a command for clients.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Known {
-    /// Its name.
-    pub name: &'static str,
-    /// The number of words, including the name. A negative number is a minimum.
-    pub arity: i64,
-    /// `readonly`, `write`, or `fast` if it does neither.
-    pub flag: &'static str,
-    /// The position of the first key, that of the last one (counted from the end if negative), and the distance between
-    /// keys.
-    pub keys: [i64; 3],
-}
-
-/// The first 100 commands of [`TABLE`]. The length is part of this constant's type, so later commands are missing.
-pub const COMMANDS: [Known; 100] = {
-    let mut all = [Known { name: "", arity: 0, flag: "", keys: NO_KEY }; 100];
-    let mut line = 0;
-    while line < all.len() {
-        let spec = &TABLE[line];
-        let flag = if spec.writes() {
-            "write"
-        } else if spec.has(READS) {
-            "readonly"
-        } else {
-            "fast"
-        };
-        all[line] = Known { name: spec.name, arity: spec.arity, flag, keys: spec.positions };
-        line += 1;
-    }
-    all
-};
-
-/// Finds a lowercase name in [`COMMANDS`]. Use [`named`] to search all commands.
-pub fn known(name: &[u8]) -> Option<&'static Known> {
-    COMMANDS.iter().find(|known| known.name.as_bytes() == name)
 }
 
 #[cfg(test)]

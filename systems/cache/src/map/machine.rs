@@ -6,10 +6,12 @@
 //! |---|---|---|
 //! | log entry | 1 | a [`Proposal`] |
 //! | log entry | 2 | a [`RingEntry`] |
+//! | log entry | 3 | a [`Feature`] that is enabled |
 //! | snapshot | 1 | a map without membership changes and async mode; only read |
 //! | snapshot | 2 | a map without async mode; only read |
 //! | snapshot | 3 | a map, then the last [`Rebalance`] if there was one. Earlier releases ignore that part |
 //! | snapshot | 4 | the same fields, for a cluster that uses the ring |
+//! | snapshot | 5, 6 | the fields of versions 3 and 4, for a cluster that has enabled collections |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,12 +31,25 @@ use crate::placement::{Rebalance, Strategy};
 const VERSION: u8 = 1;
 /// The version of log entries that hold a [`RingEntry`].
 const RING_VERSION: u8 = 2;
+/// The version of log entries that hold a [`Feature`].
+const FEATURE_VERSION: u8 = 3;
 /// The snapshot version of a cluster with the default placement.
 const SNAPSHOT: u8 = 3;
 /// The snapshot version of a cluster that uses the ring.
 const RING_SNAPSHOT: u8 = 4;
+/// The snapshot versions of a cluster that has enabled collections.
+const COLLECTIONS_SNAPSHOT: u8 = 5;
+const RING_COLLECTIONS_SNAPSHOT: u8 = 6;
 /// The feature level that introduced the ring.
 const RING_LEVEL: u32 = 1;
+/// The feature level that introduced lists, sets, sorted sets and pub/sub.
+const COLLECTIONS_LEVEL: u32 = 2;
+
+/// A feature that changes the messages between nodes.
+#[derive(Serialize, Deserialize)]
+enum Feature {
+    Collections,
+}
 
 /// A snapshot of version 1.
 #[derive(Deserialize)]
@@ -66,11 +81,14 @@ fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
     postcard::from_bytes(&postcard::to_extend(&AsyncMode::default(), fields.to_vec())?)
 }
 
-/// Reads the fields of a snapshot of version 3 or 4.
-fn current(fields: &[u8], strategy: Strategy) -> Result<Map, postcard::Error> {
+/// Reads the fields of a snapshot of version 3 or later.
+fn current(fields: &[u8], version: u8) -> Result<Map, postcard::Error> {
+    let is_ring = matches!(version, RING_SNAPSHOT | RING_COLLECTIONS_SNAPSHOT);
+    let strategy = if is_ring { Strategy::Ring } else { Strategy::Balanced };
+    let has_collections = version >= COLLECTIONS_SNAPSHOT;
     let (map, rest) = postcard::take_from_bytes::<Map>(fields)?;
     let last_rebalance = if rest.is_empty() { None } else { Some(postcard::from_bytes::<Rebalance>(rest)?) };
-    Ok(Map { strategy, last_rebalance, ..map })
+    Ok(Map { strategy, last_rebalance, has_collections, ..map })
 }
 
 /// Appends a value to `bytes`.
@@ -128,6 +146,15 @@ impl Machine {
     pub fn select_ring() -> Bytes {
         append(vec![RING_VERSION], &RingEntry::Select).into()
     }
+
+    /// Returns the log entry that enables lists, sets, sorted sets and pub/sub.
+    ///
+    /// An older node can't decode the messages for these features. The entry has feature level 2, so it enters the log
+    /// only if every member supports that level. An older node that joins later halts at the entry, before it reads
+    /// its own registration, so it never holds a shard.
+    pub fn enable_collections() -> Bytes {
+        append(vec![FEATURE_VERSION], &Feature::Collections).into()
+    }
 }
 
 impl Map {
@@ -166,19 +193,23 @@ impl StateMachine for Machine {
             None => Ok(()),
             Some((&VERSION, fields)) => check_fields::<Proposal>(fields),
             Some((&RING_VERSION, fields)) => check_fields::<RingEntry>(fields),
-            Some((version, _)) => {
-                Err(unreadable_entry(&format!("has version {version}, this build reads 1 to {RING_VERSION}")))
-            }
+            Some((&FEATURE_VERSION, fields)) => check_fields::<Feature>(fields),
+            Some((version, _)) => Err(unreadable_entry(&format!(
+                "has version {version}, this build reads 1 to {FEATURE_VERSION}"
+            ))),
         }
     }
 
     fn level(&self) -> u32 {
-        RING_LEVEL
+        COLLECTIONS_LEVEL
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
         if self.check(command).is_err() {
             return u32::MAX;
+        }
+        if command.starts_with(&[FEATURE_VERSION]) {
+            return COLLECTIONS_LEVEL;
         }
         // An older member halts at the entry that selected the ring, so it never sees a later one. Waiting for its
         // upgrade would only keep restarted nodes from registering.
@@ -193,6 +224,9 @@ impl StateMachine for Machine {
             !map.needs_ring_entry(&proposal) && map.apply_with(index, &proposal, self.bugs)
         } else if let Some(ring_entry) = decode(command, RING_VERSION) {
             map.apply_ring_entry(index, &ring_entry, self.bugs)
+        } else if let Some(Feature::Collections) = decode(command, FEATURE_VERSION) {
+            map.version = index;
+            !std::mem::replace(&mut map.has_collections, true)
         } else {
             // An invalid entry changes nothing, on any node.
             false
@@ -212,9 +246,11 @@ impl StateMachine for Machine {
     }
 
     fn freeze(&self) -> Self::Frozen {
-        let version = match self.map.strategy {
-            Strategy::Balanced => SNAPSHOT,
-            Strategy::Ring => RING_SNAPSHOT,
+        let version = match (self.map.strategy, self.map.has_collections) {
+            (Strategy::Balanced, false) => SNAPSHOT,
+            (Strategy::Ring, false) => RING_SNAPSHOT,
+            (Strategy::Balanced, true) => COLLECTIONS_SNAPSHOT,
+            (Strategy::Ring, true) => RING_COLLECTIONS_SNAPSHOT,
         };
         let mut bytes = append(vec![version], &*self.map);
         if let Some(rebalance) = &self.map.last_rebalance {
@@ -226,12 +262,11 @@ impl StateMachine for Machine {
     fn restore(&mut self, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<(), Unreadable> {
         let bytes: Vec<u8> = pieces.flatten().collect();
         let why = match bytes.split_first() {
-            Some((version @ 1..=RING_SNAPSHOT, fields)) => {
+            Some((version @ 1..=RING_COLLECTIONS_SNAPSHOT, fields)) => {
                 let read = match version {
                     1 => postcard::from_bytes::<First>(fields).map(Map::from),
                     2 => second(fields),
-                    &SNAPSHOT => current(fields, Strategy::Balanced),
-                    _ => current(fields, Strategy::Ring),
+                    _ => current(fields, *version),
                 };
                 match read {
                     Ok(map) => {
@@ -241,7 +276,9 @@ impl StateMachine for Machine {
                     Err(why) => why.to_string(),
                 }
             }
-            Some((version, _)) => format!("version {version}, and this build reads 1 to {RING_SNAPSHOT}"),
+            Some((version, _)) => {
+                format!("version {version}, and this build reads 1 to {RING_COLLECTIONS_SNAPSHOT}")
+            }
             None => "it is empty".to_owned(),
         };
         Err(Unreadable(format!("the map of the cache: {why}")))

@@ -10,7 +10,8 @@
 
 use raft::{Index, NodeId};
 
-use super::{Holding, Node, Part, What};
+use super::{Action, Holding, Node, Update};
+use crate::mutation::Log;
 use crate::store::{Limit, Millis, Policy};
 
 /// Shares are in millionths.
@@ -88,15 +89,17 @@ impl Node {
                 let bytes = (used - used * share.min(WHOLE) / WHOLE).max(1);
                 data.store.set_limit(Limit { bytes, policy });
                 let before = lead.effects.len();
-                data.store.shrink(now, &mut lead.effects);
+                data.store.record_events(self.event_classes);
+                data.store.shrink(now, &mut Log(Some(&mut lead.effects)));
                 if lead.effects.len() > before {
                     self.touched.insert(shard);
                 }
                 if let Some(changes) = &mut self.changes {
-                    lead.effects[before..].iter().for_each(|effect| changes.add(effect));
+                    changes.add_all(&lead.effects[before..]);
                 }
             }
             data.store.set_limit(calm);
+            self.collect_events(shard);
         }
         if policy != Policy::NoEviction {
             self.peers.values_mut().for_each(|peer| peer.share = 0);
@@ -120,11 +123,11 @@ impl Node {
     }
 
     /// What a peer is told about the memory of this process. A peer that was told of no need is not told so again.
-    pub(super) fn request_for_memory(&mut self, node: NodeId) -> Option<Part> {
+    pub(super) fn request_for_memory(&mut self, node: NodeId) -> Option<Update> {
         let share = self.memory.share;
         let told = std::mem::replace(&mut self.peers.get_mut(&node)?.told, share);
         let is_news = share > 0 || told > 0;
-        is_news.then(|| Part { shard: 0, since: Index::default(), what: What::Shrink(share) })
+        is_news.then(|| Update { shard: 0, since: Index::default(), what: Action::Shrink(share) })
     }
 }
 

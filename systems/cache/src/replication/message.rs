@@ -3,11 +3,12 @@
 //! Each process has one ordered stream to each other process. It carries the batches of the sender, and its
 //! acknowledgements of the batches that it received from the other process.
 
+use bytes::Bytes;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::effect::Effect;
 use crate::map::Incarnation;
+use crate::mutation::Mutation;
 
 /// The handshake with which the stream from one process to another begins.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -26,9 +27,9 @@ pub struct Hello {
 
 /// A message after the handshake.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Message {
+pub enum Frame {
     /// What one pass of the sender's event loop did.
-    Batch(Batch),
+    Batch(Parcel),
     /// All batches up to this one have arrived.
     Ack {
         /// The number of that batch.
@@ -40,7 +41,8 @@ pub enum Message {
 
 /// What one pass of the sender's event loop did, as far as it concerns the receiver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Batch {
+#[non_exhaustive]
+pub struct Parcel {
     /// The number that the sender gave it.
     pub number: u64,
     /// The number of the batch that was sent to this receiver before.
@@ -50,36 +52,38 @@ pub struct Batch {
     /// All nodes that the sender waits for have acknowledged all batches up to this one.
     pub confirmed: u64,
     /// The changes, shard by shard.
-    pub parts: Vec<Part>,
+    pub parts: Vec<Update>,
 }
 
 /// What a primary did with one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Part {
+#[non_exhaustive]
+pub struct Update {
     /// The shard.
     pub shard: u16,
     /// The primary term of the sender: the log entry with which it began.
     pub since: Index,
     /// What the primary did.
-    pub what: What,
+    pub what: Action,
 }
 
 /// What a primary did.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum What {
+#[non_exhaustive]
+pub enum Action {
     /// It executed commands.
     Record {
         /// The number of this record in its shard: one more than that of the record before.
         seq: u64,
         /// What the commands changed.
-        effects: Record,
+        effects: Vec<Mutation>,
     },
     /// It became the primary (D5).
     Takeover {
         /// The last record that it had applied before.
         base: u64,
         /// All records after that: its tail.
-        tail: Vec<Record>,
+        tail: Vec<Vec<Mutation>>,
     },
     /// It copies the shard to the receiver, to add it as a member (D4). This is one piece of the copy.
     Copy {
@@ -88,17 +92,21 @@ pub enum What {
         /// The number of this piece: 0, 1, …
         piece: u32,
         /// Keys and values.
-        content: Vec<Effect>,
+        content: Vec<Mutation>,
         /// Whether it is the last piece.
         last: bool,
     },
     /// This is about no shard: everything that the sender holds has to shrink by this many millionths, or its memory is
     /// used up. Only sent if there is a memory limit.
     Shrink(u32),
+    /// A message for the receiver's subscribers. It concerns no shard, and needs feature level 2.
+    Publish {
+        /// The channel.
+        channel: Bytes,
+        /// The message.
+        message: Bytes,
+    },
 }
-
-/// What one pass changed in one shard.
-pub type Record = Vec<Effect>;
 
 impl Hello {
     /// Encodes it: the length of the rest in four bytes, and then the handshake.
@@ -115,17 +123,17 @@ impl Hello {
     }
 }
 
-impl Message {
+impl Frame {
     /// The version of the sender's map. The message takes effect only when the receiver's map is at least as new (D1).
     pub fn map(&self) -> Index {
         match self {
-            Message::Batch(batch) => batch.map,
-            Message::Ack { map, .. } => *map,
+            Frame::Batch(batch) => batch.map,
+            Frame::Ack { map, .. } => *map,
         }
     }
 
     /// Encodes it: the length of the rest in four bytes, and then the message.
-    pub fn frame(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         frame(self)
     }
 
@@ -133,12 +141,12 @@ impl Message {
     ///
     /// # Errors
     /// The bytes are not exactly one message.
-    pub fn decode(bytes: &[u8]) -> Result<Message, postcard::Error> {
+    pub fn decode(bytes: &[u8]) -> Result<Frame, postcard::Error> {
         whole(bytes)
     }
 }
 
-fn frame(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
     // Encoded together with room for the length: to insert the length later would move the message, which can be long.
     let mut bytes = postcard::to_stdvec(&([0_u8; 4], value)).expect("it has nothing that cannot be written");
     let length = u32::try_from(bytes.len() - 4).expect("what one pass reads from clients is less");
@@ -146,7 +154,7 @@ fn frame(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, postcard::Error> {
+pub(crate) fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, postcard::Error> {
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
         _ => Err(postcard::Error::SerdeDeCustom),

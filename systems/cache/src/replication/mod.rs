@@ -40,15 +40,16 @@
 //! a failover may lose the latest writes.
 //!
 //! A [`Node`] uses no clocks, sockets or threads. The server passes it commands, messages and maps, calls
-//! [`flush`](Node::flush) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
+//! [`flush_frames`](Node::flush_frames) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
 //! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand a shard over to
 //! another primary. Safety doesn't depend on those decisions.
 
 mod early;
 mod memory;
-mod message;
+pub(crate) mod message;
 mod office;
 mod primary;
+mod publications;
 mod replica;
 mod router;
 
@@ -56,17 +57,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft::{Index, NodeId};
 
 pub use early::Asked;
-pub use message::{Batch, Hello, Message, Part, Record, What};
+pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::Refused;
 pub use router::{Refusal, common_slot};
 
 use crate::bug::{Bug, Bugs};
-use crate::effect::{Changes, Effect};
+use crate::effect::Changes;
+use crate::events::{Classes, Event};
 use crate::map::{Change, Incarnation, Map};
+use crate::mutation::Mutation;
+#[doc(hidden)]
+pub use crate::released::{Batch, Message, Part, Record, What};
 use crate::slots::slot;
 use crate::store::Store;
 
@@ -98,6 +104,14 @@ pub struct Node {
     joining: BTreeSet<usize>,
     /// The keys that have changed since the last call to `take_changes`, or `None` if tracking is off.
     changes: Option<Changes>,
+    /// The classes of keyspace events that are recorded.
+    event_classes: Classes,
+    /// The events since the last call to `take_events`, each with the wait after which it may be announced.
+    events: Vec<(Event, Wait)>,
+    /// The pub/sub messages to send at the end of the current pass, with their receivers.
+    outgoing_messages: Vec<(NodeId, Update)>,
+    /// The channels and pub/sub messages that have arrived since the last call to `take_published`.
+    incoming_messages: Vec<(Bytes, Bytes)>,
     memory: memory::Memory,
     /// In async mode, the batch that the peers must acknowledge before this process can start replying without
     /// waiting for them.
@@ -129,7 +143,7 @@ struct Data {
     /// The sequence number of the last applied record.
     seq: u64,
     /// The records that have been received but not yet confirmed, each with its batch number (D2).
-    tail: VecDeque<(u64, Record)>,
+    tail: VecDeque<(u64, Vec<Mutation>)>,
     /// The primary term in which the records in `tail` were sent.
     office: Index,
     /// The progress of an incoming copy. It is kept until this process becomes a member.
@@ -150,10 +164,10 @@ struct Copying {
 struct Lead {
     since: Index,
     /// The changes made in the current pass.
-    effects: Record,
+    effects: Vec<Mutation>,
     /// The tail that a new primary must send before anything else (D5), paired with the sequence number of the record
     /// that precedes the tail.
-    takeover: Option<(u64, Vec<Record>)>,
+    takeover: Option<(u64, Vec<Vec<Mutation>>)>,
     /// The last batch that involved this shard.
     last: u64,
     joining: Option<Joining>,
@@ -174,7 +188,7 @@ struct Joining {
     node: NodeId,
     incarnation: Incarnation,
     /// The data that remains to be copied, or `None` before the first piece is sent.
-    rest: Option<VecDeque<Effect>>,
+    rest: Option<VecDeque<Mutation>>,
     /// The sequence number of the last record that the copy contains.
     seq: u64,
     pieces: u32,
@@ -264,6 +278,10 @@ impl Node {
             changed: 0,
             joining: BTreeSet::new(),
             changes: None,
+            event_classes: Classes::default(),
+            events: Vec::new(),
+            outgoing_messages: Vec::new(),
+            incoming_messages: Vec::new(),
             memory: memory::Memory::default(),
             trusted: 0,
             answered: early::Answered::new(),

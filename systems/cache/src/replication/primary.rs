@@ -7,11 +7,12 @@ use std::time::Duration;
 use raft::NodeId;
 
 use super::early::Pending;
-use super::{Batch, Holding, Joining, Message, Node, Part, What};
+use super::{Action, Frame, Holding, Joining, Node, Parcel, Update};
 use crate::bug::Bug;
 use crate::command::Command;
 use crate::effect::Effect;
 use crate::map::{Change, Incarnation};
+use crate::mutation::{Log, Mutation};
 use crate::store::{self, Millis};
 
 /// A new piece of a copy waits while more than this many bytes of copies are not acknowledged.
@@ -52,7 +53,7 @@ pub enum Progress {
 }
 
 impl Wait {
-    fn new(batch: u64, shard: usize, writes: bool) -> Wait {
+    pub(super) fn new(batch: u64, shard: usize, writes: bool) -> Wait {
         let mut shards = [0; 4];
         shards[shard / 64] = 1 << (shard % 64);
         Wait { batch, shards, writes, pending: Vec::new() }
@@ -156,13 +157,15 @@ impl Node {
                 continue;
             }
             let before = lead.effects.len();
-            data.store.expire_noting(now, most, &mut lead.effects);
+            data.store.record_events(self.event_classes);
+            data.store.expire_noting(now, most, &mut Log(Some(&mut lead.effects)));
             if lead.effects.len() > before {
                 self.touched.insert(shard);
             }
             if let Some(changes) = self.changes.as_mut().filter(|_| tells) {
-                lead.effects[before..].iter().for_each(|effect| changes.add(effect));
+                changes.add_all(&lead.effects[before..]);
             }
+            self.collect_events(shard);
         }
     }
 
@@ -297,27 +300,25 @@ impl Node {
     /// `beat`, a peer to which nothing else is sent gets an empty batch as a heartbeat, unless it has yet to
     /// acknowledge another one.
     ///
-    /// In async mode, use [`flush_at`](Node::flush_at): without a time, all replies wait for acknowledgements.
-    pub fn flush(&mut self, beat: bool, out: &mut Vec<(NodeId, Message)>) {
-        self.flush_at(Duration::ZERO, beat, out);
-    }
-
-    /// The same at this time, by the clock that [`release`](Node::release) gets.
-    pub fn flush_at(&mut self, now: Duration, beat: bool, out: &mut Vec<(NodeId, Message)>) {
+    /// `now` must come from the same clock as the time that [`release`](Node::release) gets.
+    pub fn flush_frames(&mut self, now: Duration, beat: bool, out: &mut Vec<(NodeId, Frame)>) {
         let is_async = self.map.async_mode.window.is_some();
         let map = self.map.version;
         for (node, peer) in &mut self.peers {
             if mem::take(&mut peer.is_owed) {
-                out.push((*node, Message::Ack { number: peer.taken, map }));
+                out.push((*node, Frame::Ack { number: peer.taken, map }));
             }
         }
         let touched = mem::take(&mut self.touched);
         self.changed = 0;
-        let mut parcels: BTreeMap<NodeId, Vec<Part>> = BTreeMap::new();
+        let mut parcels: BTreeMap<NodeId, Vec<Update>> = BTreeMap::new();
         let asks_for_memory = beat && self.asks_for_memory();
         if beat && self.is_registered() {
             let quiet = self.peers.iter().filter(|(_, peer)| peer.acked == peer.sent);
             parcels.extend(quiet.map(|(node, _)| (*node, Vec::new())));
+        }
+        for (node, update) in self.outgoing_messages.drain(..) {
+            parcels.entry(node).or_default().push(update);
         }
         if touched.is_empty() && parcels.is_empty() {
             return;
@@ -337,7 +338,7 @@ impl Node {
                 if is_async {
                     peer.wait_for(number, now);
                 }
-                out.push((node, Message::Batch(Batch { number, previous, map, confirmed, parts })));
+                out.push((node, Frame::Batch(Parcel { number, previous, map, confirmed, parts })));
             }
         }
     }
@@ -353,24 +354,24 @@ impl Node {
     /// Adds what this pass did with a shard to the messages for its members and for a node that is being added.
     /// `copying` is the number of bytes of copies that are not acknowledged yet: if these are too many, a copy
     /// continues when some are acknowledged, so that it does not delay everything else.
-    fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Part>>, copying: &mut usize) {
+    fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Update>>, copying: &mut usize) {
         let (number, piece, forgets) = (self.number, self.piece, self.has(Bug::ForgetExpiry));
         let members = self.map.shards[shard].members.iter().copied().filter(|node| *node != self.id);
         let members: Vec<NodeId> = members.collect();
         let Holding { data: Some(data), lead: Some(lead), .. } = &mut self.shards[shard] else { return };
-        let part = |what| Part { shard: u16::try_from(shard).unwrap_or(u16::MAX), since: lead.since, what };
+        let part = |what| Update { shard: u16::try_from(shard).unwrap_or(u16::MAX), since: lead.since, what };
         lead.last = number;
         let mut parts = Vec::new();
         if let Some((base, tail)) = lead.takeover.take() {
-            parts.push(part(What::Takeover { base, tail }));
+            parts.push(part(Action::Takeover { base, tail }));
         }
         let mut effects = mem::take(&mut lead.effects);
         if forgets {
-            effects.retain(|effect| !matches!(effect, Effect::Expired(_)));
+            effects.retain(|effect| !matches!(effect, Mutation::Key(Effect::Expired(_))));
         }
         if !effects.is_empty() {
             data.seq += 1;
-            parts.push(part(What::Record { seq: data.seq, effects }));
+            parts.push(part(Action::Record { seq: data.seq, effects }));
         }
         for node in members {
             parcels.entry(node).or_default().extend(parts.iter().cloned());
@@ -383,7 +384,7 @@ impl Node {
         let parcel = parcels.entry(joining.node).or_default();
         if joining.rest.is_none() {
             // The copy contains what this pass has changed.
-            (joining.rest, joining.seq) = (Some(data.store.effects().collect()), data.seq);
+            (joining.rest, joining.seq) = (Some(data.store.mutations().into()), data.seq);
         } else {
             parcel.extend(parts);
             let acked = self.peers.get(&joining.node).map_or(0, |peer| peer.acked);
@@ -393,7 +394,7 @@ impl Node {
         }
         let (content, last) = joining.next_piece(piece);
         *copying += joining.size;
-        let copy = What::Copy { seq: joining.seq, piece: joining.pieces, content, last };
+        let copy = Action::Copy { seq: joining.seq, piece: joining.pieces, content, last };
         parcel.push(part(copy));
         (joining.pieces, joining.sent, joining.is_whole) = (joining.pieces + 1, number, last);
         if last {
@@ -437,7 +438,7 @@ impl Joining {
     }
 
     /// The next piece of the copy, and whether it is the last one.
-    fn next_piece(&mut self, size: usize) -> (Vec<Effect>, bool) {
+    fn next_piece(&mut self, size: usize) -> (Vec<Mutation>, bool) {
         let mut content = Vec::new();
         self.size = 0;
         let rest = self.rest.get_or_insert_default();

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raft::{Index, NodeId};
 
-use super::{Batch, Copying, Data, Fault, Message, Missing, Node, Part, What};
+use super::{Action, Copying, Data, Fault, Frame, Missing, Node, Parcel, Update};
 use crate::bug::Bug;
 use crate::map::Incarnation;
 
@@ -21,7 +21,7 @@ pub enum Refused {
 
 impl Node {
     /// Whether a message has to wait until this process has read a newer map (D1). The messages behind it wait, too.
-    pub fn holds(&self, message: &Message) -> bool {
+    pub fn must_hold(&self, message: &Frame) -> bool {
         message.map() > self.map.version && !self.has(Bug::IgnoreMapVersion)
     }
 
@@ -34,26 +34,26 @@ impl Node {
     ///
     /// # Errors
     /// The stream has a gap, or this process cannot continue.
-    pub fn receive(
+    pub fn receive_frame(
         &mut self,
         from: NodeId,
         incarnation: Incarnation,
-        message: Message,
+        message: Frame,
     ) -> Result<(), Refused> {
         // Messages of a process that has ended are ignored.
         if !self.is_registered() || self.map.incarnation(from) != Some(incarnation) {
             return Ok(());
         }
         match message {
-            Message::Ack { number, .. } => {
+            Frame::Ack { number, .. } => {
                 self.acked(from, number);
                 Ok(())
             }
-            Message::Batch(batch) => self.take(from, batch),
+            Frame::Batch(batch) => self.take(from, batch),
         }
     }
 
-    fn take(&mut self, from: NodeId, batch: Batch) -> Result<(), Refused> {
+    fn take(&mut self, from: NodeId, batch: Parcel) -> Result<(), Refused> {
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
         peer.is_owed = true;
         if batch.number <= peer.taken {
@@ -76,12 +76,16 @@ impl Node {
         known.primary == Some(from) && (known.since == since || self.has(Bug::IgnoreSince))
     }
 
-    fn take_part(&mut self, from: NodeId, batch: u64, part: Part) -> Result<(), Fault> {
-        let Part { shard, since, what } = part;
-        if let What::Shrink(share) = what {
+    fn take_part(&mut self, from: NodeId, batch: u64, part: Update) -> Result<(), Fault> {
+        let Update { shard, since, what } = part;
+        if let Action::Shrink(share) = what {
             if let Some(peer) = self.peers.get_mut(&from) {
                 peer.share = share;
             }
+            return Ok(());
+        }
+        if let Action::Publish { channel, message } = what {
+            self.incoming_messages.push((channel, message));
             return Ok(());
         }
         let shard = usize::from(shard);
@@ -89,7 +93,7 @@ impl Node {
             return Ok(());
         }
         let holding = &mut self.shards[shard];
-        if let What::Copy { piece: 0, seq, .. } = what {
+        if let Action::Copy { piece: 0, seq, .. } = what {
             let copy = Some(Copying { since, pieces: 0, is_whole: false });
             let store = self.empty.clone();
             holding.data = Some(Data { store, seq, tail: VecDeque::new(), office: since, copy });
@@ -97,9 +101,9 @@ impl Node {
         let Some(data) = &mut holding.data else { return Ok(()) };
         let gap = |has, next| Fault::Gap { shard, from, has, next };
         match what {
-            // It is about no shard, and was handled above.
-            What::Shrink(_) => {}
-            What::Record { seq, effects } => {
+            // These concern no shard, and were handled above.
+            Action::Shrink(_) | Action::Publish { .. } => {}
+            Action::Record { seq, effects } => {
                 let has = data.seq + data.tail.len() as u64;
                 if seq != has + 1 {
                     return Err(gap(has, seq));
@@ -107,20 +111,18 @@ impl Node {
                 data.tail.push_back((batch, effects));
                 data.office = since;
             }
-            What::Takeover { base, tail } => {
+            Action::Takeover { base, tail } => {
                 while data.seq < base && data.apply_next() {}
                 let known = data.seq.checked_sub(base).and_then(|known| usize::try_from(known).ok());
                 let known = known.filter(|known| *known <= tail.len()).ok_or(gap(data.seq, base))?;
                 data.tail = tail.into_iter().skip(known).map(|record| (batch, record)).collect();
                 data.office = since;
             }
-            What::Copy { piece, content, last, .. } => {
+            Action::Copy { piece, content, last, .. } => {
                 let copy = data.copy.as_mut().filter(|copy| copy.pieces == piece && !copy.is_whole);
                 let Some(copy) = copy else { return Err(gap(data.seq, u64::from(piece))) };
                 (copy.pieces, copy.is_whole) = (piece + 1, last);
-                for effect in content {
-                    data.store.apply(effect);
-                }
+                data.store.apply_mutations(&content);
             }
         }
         Ok(())
@@ -149,7 +151,7 @@ impl Data {
     /// Applies the oldest record of the tail. Returns whether there was one.
     pub(super) fn apply_next(&mut self) -> bool {
         let Some((_, record)) = self.tail.pop_front() else { return false };
-        self.store.apply_all(record);
+        self.store.apply_mutations(&record);
         self.seq += 1;
         true
     }

@@ -4,18 +4,22 @@
 //! those of a transaction or a script, reach every copy together or not at all.
 
 use super::{Node, Outcome, Wait};
-use crate::bug::Bug;
-use crate::command::table::{Combine, Spec};
+use crate::bug::{AddedBug, Bug};
+use crate::command::table::{self, Combine, Spec};
 use crate::command::{Command, options};
 use crate::effect::Effect;
+use crate::mutation::Mutation;
 use crate::reply::{self, Sink};
 use crate::request::LONGEST_IN_CLUSTER;
 use crate::slots::{SLOTS, slot};
 use crate::store::{Context, Millis, Store};
 
-/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script gets
-/// that far, since a transaction has a limit of its own, and effects are about as long as their commands.
+/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script or a
+/// series of commands such as `SUNIONSTORE` gets that far, because other effects are about as long as their commands.
 const MOST_CHANGED: usize = 1 << 30;
+
+/// The error for a write to a collection while some replica may be unable to decode it.
+const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled in this cluster yet";
 
 /// Why a command is not executed. It has changed nothing, and no reply is written.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,8 +53,14 @@ impl Node {
     ) -> Result<Option<Wait>, Refusal> {
         if let Some(slot) = common_slot(None, spec.keys(words))? {
             self.admit(slot, spec.writes())?;
+            if spec.has(table::COLLECTION | table::WRITES) && !self.map.has_collections() {
+                return Err(Refusal::Error(NOT_ENABLED.to_owned()));
+            }
             let shard = self.shard_of_slot(slot);
             let has_changed = self.carry_out(shard, spec, words, context);
+            if spec.has(table::BLOCKS) && has_changed && self.bugs.has_added(AddedBug::UnblockEarly) {
+                return Ok(None);
+            }
             return Ok(self.wait(shard, spec.writes(), has_changed));
         }
         // An empty store finds what is wrong with the arguments, and answers commands that concern no shard.
@@ -107,18 +117,32 @@ impl Node {
     /// evicted.
     fn carry_out(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
         let holding = &mut self.shards[shard];
-        if let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) {
-            let before = lead.effects.len();
-            data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, Some(&mut lead.effects));
-            self.changed += lead.effects[before..].iter().map(Effect::size).sum::<usize>();
-            if let Some(changes) = &mut self.changes {
-                lead.effects[before..].iter().for_each(|effect| changes.add(effect));
-            }
-            self.touched.insert(shard);
-            let is_asked = |effect: &Effect| !matches!(effect, Effect::Expired(_) | Effect::Evicted(_));
-            return lead.effects[before..].iter().any(is_asked);
+        let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) else { return false };
+        let before = lead.effects.len();
+        let mut effects = Some(&mut lead.effects);
+        if self.bugs.has_added(AddedBug::RepeatSpop) && spec.name == "spop" {
+            // Replicas get the result of a second execution, which makes its own random choice.
+            let (mut replica, end) = (data.store.clone(), context.out.out.len());
+            replica.skip_random_number();
+            replica.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects.take());
+            context.out.out.truncate(end);
         }
-        false
+        data.store.record_events(self.event_classes);
+        data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects);
+
+        let effects = &lead.effects[before..];
+        self.changed += effects.iter().map(Mutation::size).sum::<usize>();
+        if let Some(changes) = &mut self.changes {
+            changes.add_all(effects);
+        }
+        self.touched.insert(shard);
+        let is_requested =
+            |effect: &Mutation| !matches!(effect, Mutation::Key(Effect::Expired(_) | Effect::Evicted(_)));
+        let has_changed = effects.iter().any(is_requested);
+        if data.store.has_events() {
+            self.collect_events(shard);
+        }
+        has_changed
     }
 
     /// Executes a command for the shards that this process leads, and combines their replies. The cursor of `SCAN` is the
@@ -202,7 +226,7 @@ impl Node {
             return error("NOREPLICAS Not enough good replicas to write.");
         }
         if writes && self.changed > MOST_CHANGED {
-            return error("OOM a script may change 1 GiB at most");
+            return error("OOM a script or a transaction may change 1 GiB at most");
         }
         None
     }

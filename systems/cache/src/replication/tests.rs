@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::*;
 use crate::Millis;
 use crate::command::Command;
+use crate::effect::Effect;
 use crate::map::Proposal;
 
 mod early;
@@ -17,7 +18,7 @@ type Way = (u16, u16);
 struct TestCluster {
     map: Map,
     nodes: BTreeMap<u16, Node>,
-    on_the_way: BTreeMap<Way, VecDeque<Message>>,
+    on_the_way: BTreeMap<Way, VecDeque<Frame>>,
     now: Duration,
 }
 
@@ -85,7 +86,7 @@ impl TestCluster {
     /// Ends a pass, with heartbeats if they are due.
     fn flush_with(&mut self, node: u16, beats: bool) {
         let mut messages = Vec::new();
-        self.nodes.get_mut(&node).unwrap().flush_at(self.now, beats, &mut messages);
+        self.nodes.get_mut(&node).unwrap().flush_frames(self.now, beats, &mut messages);
         for (to, message) in messages {
             self.on_the_way.entry((node, to.0)).or_default().push_back(message);
         }
@@ -96,8 +97,8 @@ impl TestCluster {
         let receiver = self.nodes.get_mut(&to).unwrap();
         let way = self.on_the_way.entry((from, to)).or_default();
         let mut delivered = 0;
-        while let Some(message) = way.pop_front_if(|message| !receiver.holds(message)) {
-            receiver.receive(NodeId(from), Incarnation(from.into()), message).unwrap();
+        while let Some(message) = way.pop_front_if(|message| !receiver.must_hold(message)) {
+            receiver.receive_frame(NodeId(from), Incarnation(from.into()), message).unwrap();
             delivered += 1;
         }
         self.flush(to);
@@ -253,6 +254,7 @@ fn message_encoding_is_stable() {
         let framed = message.frame();
         assert_eq!(framed[..4], u32::try_from(bytes.len()).unwrap().to_le_bytes());
         assert_eq!(framed[4..], bytes, "{message:?}");
+        assert_eq!(Frame::decode(&bytes).map(|frame| frame.encode()), Ok(framed));
         assert_eq!(Message::decode(&bytes), Ok(message));
     }
 }

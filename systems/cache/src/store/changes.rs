@@ -3,14 +3,16 @@
 use bytes::Bytes;
 
 use super::Millis;
+use super::collections::Collection;
 use super::entries::{Entry, Kind, Place};
 use super::fields::{Fields, Large, change_packed};
 use super::table::Table;
 use crate::command::Expires;
 use crate::effect::Effect;
+use crate::mutation::Mutation;
 
-/// The copy of a hash has effects of about this many bytes, so that it can be sent in pieces.
-const PIECE: usize = 64 << 10;
+/// The copy of a hash or a collection has effects of about this many bytes, so that it can be sent in pieces.
+pub(super) const PIECE: usize = 64 << 10;
 
 /// All that a key holds, on its way to another key.
 pub(super) struct Content {
@@ -18,6 +20,7 @@ pub(super) struct Content {
     value: Vec<u8>,
     expires: Option<Millis>,
     large: Option<Large>,
+    collection: Option<Collection>,
 }
 
 impl Table {
@@ -53,12 +56,14 @@ impl Table {
         }
     }
 
-    /// The content of an entry. If it `moves`, the entry is removed, and a large hash is not copied.
+    /// The content of an entry. If it `moves`, the entry is removed, and a large value is not copied.
     pub(super) fn content(&mut self, place: Place, moves: bool) -> Content {
         let entry = self.get(place);
         let (key, kind, value, expires) =
             (entry.key().to_vec(), entry.kind(), entry.value().to_vec(), entry.expires());
         let mut large = if moves { self.large.remove(&*key) } else { self.large.get(&*key).cloned() };
+        let collection =
+            if moves { self.take_collection(place) } else { self.collections.copy(self.get(place)) };
         if moves {
             self.large_bytes -= large.as_ref().map_or(0, |large| large.bytes);
             self.remove(place);
@@ -66,11 +71,15 @@ impl Table {
         if let Some(large) = &mut large {
             large.bytes -= key.len();
         }
-        Content { kind, value, expires, large }
+        Content { kind, value, expires, large, collection }
     }
 
     /// Creates a key, which does not exist.
-    pub(super) fn insert(&mut self, key: &[u8], Content { kind, value, expires, large }: Content) {
+    pub(super) fn insert(&mut self, key: &[u8], content: Content) {
+        let Content { kind, mut value, expires, large, collection } = content;
+        if let Some(collection) = collection {
+            value = self.collections.encode(collection);
+        }
         if let Some(mut large) = large {
             large.bytes += key.len();
             self.large_bytes += large.bytes;
@@ -82,7 +91,7 @@ impl Table {
     /// The fields of an entry, if it is a hash.
     pub(super) fn fields<'a>(&'a self, entry: Entry<'a>) -> Option<Fields<'a>> {
         match entry.kind() {
-            Kind::String => None,
+            Kind::String | Kind::Collection => None,
             Kind::PackedHash => Some(Fields::Packed(entry.value())),
             Kind::LargeHash => Some(Fields::Large(&self.large[entry.key()])),
         }
@@ -124,21 +133,29 @@ impl Table {
         had
     }
 
-    /// Adds the effects that create this entry in another table.
-    pub(super) fn copy(&self, entry: Entry<'_>, out: &mut Vec<Effect>) {
+    /// Adds the mutations that create this entry in another table.
+    pub(super) fn copy(&self, entry: Entry<'_>, out: &mut Vec<Mutation>) {
         let (key, expires) = (Bytes::copy_from_slice(entry.key()), entry.expires());
-        let Some(fields) = self.fields(entry) else {
-            return out.push(Effect::Put { key, value: Bytes::copy_from_slice(entry.value()), expires });
-        };
-        let mut left = fields.iter().peekable();
+        if entry.kind() == Kind::String {
+            return out.push(Mutation::Key(Effect::Put {
+                key,
+                value: Bytes::copy_from_slice(entry.value()),
+                expires,
+            }));
+        }
+        if let Some(collection) = self.collection(entry) {
+            out.extend(collection.edits().map(|edit| Mutation::collection(&key, edit)));
+        }
+        let mut left = self.fields(entry).unwrap_or(Fields::NONE).iter().peekable();
         while left.peek().is_some() {
             let (mut fields, mut size) = (Vec::new(), 0);
             while let Some((field, value)) = left.next_if(|_| size < PIECE) {
                 size += field.len() + value.len();
                 fields.push((Bytes::copy_from_slice(field), Some(Bytes::copy_from_slice(value))));
             }
-            out.push(Effect::Fields { key: key.clone(), fields, is_large: entry.kind() == Kind::LargeHash });
+            let is_large = entry.kind() == Kind::LargeHash;
+            out.push(Mutation::Key(Effect::Fields { key: key.clone(), fields, is_large }));
         }
-        out.extend(expires.map(|at| Effect::Expires { key, at: Some(at) }));
+        out.extend(expires.map(|at| Mutation::Key(Effect::Expires { key, at: Some(at) })));
     }
 }

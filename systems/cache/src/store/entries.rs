@@ -37,12 +37,8 @@ pub(super) enum Kind {
     PackedHash,
     /// Nothing: the fields are in a table of their own.
     LargeHash,
-}
-
-impl Kind {
-    pub(super) fn name(self) -> &'static str {
-        if self == Kind::String { "string" } else { "hash" }
-    }
+    /// A list, a set or a sorted set. The value [says which](super::collections).
+    Collection,
 }
 
 /// Where an entry is. It changes when entries of the same class are removed.
@@ -203,7 +199,8 @@ impl<'a> Entry<'a> {
         match self.bytes[3] >> (KEY_BITS - 24) {
             0 => Kind::String,
             1 => Kind::PackedHash,
-            _ => Kind::LargeHash,
+            2 => Kind::LargeHash,
+            _ => Kind::Collection,
         }
     }
 
@@ -233,12 +230,6 @@ impl<'a> Entry<'a> {
     /// Reads the first cache lines of the entry. The result has no meaning.
     pub(super) fn read(self) -> u8 {
         self.bytes.iter().step_by(64).take(4).fold(0, |all, byte| all ^ byte)
-    }
-
-    /// Whether both have the same key, value and expiry time.
-    pub(super) fn same(self, other: Entry<'_>) -> bool {
-        (self.kind(), self.key(), self.value(), self.expires())
-            == (other.kind(), other.key(), other.value(), other.expires())
     }
 
     pub(super) fn accessed(self) -> Seen {

@@ -102,6 +102,10 @@ pub(super) struct Eviction {
 }
 
 impl Eviction {
+    pub(super) fn with_seed(seed: u64) -> Eviction {
+        Eviction { random: seed, ..Eviction::default() }
+    }
+
     /// How keys note that they are used now.
     pub(super) fn note(&mut self, now: Millis) -> Use {
         if !matches!(self.limit.policy, Policy::AllKeysLfu | Policy::VolatileLfu) {

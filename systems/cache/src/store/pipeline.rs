@@ -7,8 +7,9 @@
 use std::array;
 
 use super::table::Table;
-use super::{Context, Effect, Millis, Store};
+use super::{Context, Millis, Store};
 use crate::command::table;
+use crate::mutation::Mutation;
 use crate::reply::Sink;
 
 /// How many requests are parsed before they are executed.
@@ -24,16 +25,17 @@ struct Request<'a> {
 }
 
 impl Store {
-    /// Applies several changes, as [`Store::apply`].
-    pub fn apply_all(&mut self, effects: Vec<Effect>) {
-        let mut left = effects.into_iter();
-        while left.len() > 0 {
-            let next = left.as_slice();
+    /// Applies changes that commands have made in another store.
+    pub fn apply_mutations(&mut self, mutations: &[Mutation]) {
+        for next in mutations.chunks(AHEAD) {
             if next.len() > 1 {
                 Table::read_ahead(&array::from_fn(|place| Some((&self.keys, &next.get(place)?.key()?[..]))));
             }
-            for effect in left.by_ref().take(AHEAD) {
-                self.apply(effect);
+            for mutation in next {
+                match mutation {
+                    Mutation::Key(effect) => self.keys.apply(effect),
+                    Mutation::Collection(effect) => self.keys.apply_edit(&effect.key, &effect.edit),
+                }
             }
         }
     }
@@ -43,7 +45,7 @@ impl Store {
     pub fn execute_plain(&mut self, words: &[&[u8]], now: Millis, out: &mut impl Sink) -> bool {
         let spec = matches!(words.len(), 2 | 3).then(|| table::find(words).ok()).flatten();
         let plain = spec.filter(|spec| matches!(spec.name, "get" | "set"));
-        plain.map(|spec| Context::plain(now, out, |context| self.call(spec, words, context, None))).is_some()
+        plain.map(|spec| Context::plain(now, out, |context| self.run(spec, words, context, None))).is_some()
     }
 
     /// Executes such requests at the beginning of `bytes`, until `out` has more than `most` bytes. Returns their length.

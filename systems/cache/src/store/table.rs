@@ -13,6 +13,7 @@ use foldhash::fast::SeedableRandomState;
 use hashbrown::{HashMap, HashTable};
 
 use super::Millis;
+use super::collections::{Collection, LargeCollections};
 use super::entries::{Entries, Entry, Kind, New, Place, Use};
 use super::fields::Large;
 use super::pipeline::AHEAD;
@@ -38,6 +39,7 @@ pub(super) struct Table {
     /// The fields of large hashes, by key, and their memory.
     pub(super) large: HashMap<Box<[u8]>, Large, SeedableRandomState>,
     pub(super) large_bytes: usize,
+    pub(super) collections: LargeCollections,
     /// How entries note that the current command uses them.
     pub(super) now: Use,
 }
@@ -48,6 +50,7 @@ impl Table {
             parts: vec![HashTable::new(); parts],
             large: HashMap::with_hasher(hasher.clone()),
             large_bytes: 0,
+            collections: LargeCollections::default(),
             hasher,
             entries: Entries::default(),
             due: BTreeSet::new(),
@@ -67,14 +70,24 @@ impl Table {
 
     /// The memory of all entries and of both indexes, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.entries.bytes() + self.index + self.due.len() * DUE + self.large_bytes
+        self.entries.bytes() + self.index + self.due.len() * DUE + self.large_bytes + self.collections.bytes
     }
 
     /// The memory of one key.
     pub(super) fn bytes_of(&self, place: Place) -> usize {
         let entry = self.get(place);
         let fields = self.large.get(entry.key()).map_or(0, |large| large.bytes);
-        entry.size() + size_of::<Place>() + 1 + entry.expires().map_or(0, |_| DUE) + fields
+        let members = self.collections.bytes_of(entry);
+        entry.size() + size_of::<Place>() + 1 + entry.expires().map_or(0, |_| DUE) + fields + members
+    }
+
+    /// Returns the reply to `TYPE` for an entry.
+    pub(super) fn type_name(&self, entry: Entry<'_>) -> &'static str {
+        match self.collection(entry) {
+            Some(collection) => collection.kind.name(),
+            None if entry.kind() == Kind::String => "string",
+            None => "hash",
+        }
     }
 
     /// The entries of a part, if there is one with this number.
@@ -183,6 +196,10 @@ impl Table {
                 entries.set_expiry(*place, at);
             }
         } else {
+            // A collection is only ever overwritten by another type, or by itself with a new size or expiry time.
+            if kind != Kind::Collection {
+                self.collections.release(entries.get(*place));
+            }
             let new = New { kind, key, value, expires: after, accessed: now.after(Some(last)) };
             let old = std::mem::replace(place, entries.add(&new));
             self.free(old);
@@ -248,6 +265,7 @@ impl Table {
         if entry.kind() == Kind::LargeHash {
             self.large_bytes -= self.large.remove(entry.key()).map_or(0, |large| large.bytes);
         }
+        self.collections.release(entry);
         let (hash, expires) = (self.hash(entry.key()), entry.expires());
         let part = self.part(hash);
         let (part, entries, hasher) = (&mut self.parts[part], &self.entries, &self.hasher);
@@ -260,6 +278,11 @@ impl Table {
         }
         self.note_expiry(hash, expires, None);
         self.free(place);
+    }
+
+    /// Removes the large collection of an entry, if it has one, so that it can move to another key.
+    pub(super) fn take_collection(&mut self, place: Place) -> Option<Collection> {
+        self.collections.release(self.entries.get(place))
     }
 
     /// When the next key expires.
@@ -296,11 +319,16 @@ impl Table {
 
 impl PartialEq for Table {
     fn eq(&self, other: &Table) -> bool {
-        self.len() == other.len()
-            && self.large == other.large
-            && self
-                .iter()
-                .all(|entry| other.find(entry.key()).is_some_and(|place| other.get(place).same(entry)))
+        let is_in_other = |own: Entry<'_>| {
+            let Some(theirs) = other.find(own.key()).map(|place| other.get(place)) else { return false };
+            // Equal collections can be stored differently.
+            let has_same_value = match self.collection(own) {
+                Some(collection) => other.collection(theirs) == Some(collection),
+                None => own.kind() == theirs.kind() && own.value() == theirs.value(),
+            };
+            has_same_value && own.expires() == theirs.expires()
+        };
+        self.len() == other.len() && self.large == other.large && self.iter().all(is_in_other)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{Call, Done, copy};
 use crate::command::{Refused, integer, number};
 use crate::effect::Effect;
+use crate::events::Classes;
 use crate::reply::{self, Sink as _};
 
 const OFFSET: Refused = Refused::Other("ERR bit offset is not an integer or out of range");
@@ -84,17 +85,18 @@ impl Field {
         self.fit(around >> behind, Overflow::Wrap).unwrap_or(0)
     }
 
-    /// Changes nothing if the string has that number there already.
-    fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Done {
+    /// Writes a number, unless the string already has it. Returns true if the string has changed.
+    fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Result<bool, Refused> {
         let string = call.string(Call::find, key)?.0.unwrap_or_default();
         let (old, behind) = self.around(string);
         let mask = ((1 << self.bits) - 1) << behind;
         let (new, offset) = (old & !mask | number << behind & mask, self.first / 8);
-        if new != old || string.len() < self.end() {
+        let changes = new != old || string.len() < self.end();
+        if changes {
             let bytes = copy(&new.to_be_bytes()[16 - (self.end() - offset)..]);
             call.apply(key, Effect::Overwrite { key: copy(key), offset, bytes });
         }
-        Ok(())
+        Ok(changes)
     }
 }
 
@@ -109,7 +111,9 @@ pub(crate) fn setbit(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         return Err(Refused::Other("ERR bit is not an integer or out of range"));
     };
     let old = field.read(call.string(Call::find, key)?.0);
-    field.write(call, key, (digit - b'0').into())?;
+    if field.write(call, key, (digit - b'0').into())? {
+        call.notify(Classes::STRING, "setbit", key);
+    }
     call.integer(old)
 }
 
@@ -143,10 +147,19 @@ fn actions(call: &Call<'_, '_>, mut words: &[&[u8]]) -> Result<Vec<(Field, Actio
     Ok(actions)
 }
 
+pub(crate) fn bitfield_ro(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    if actions(call, &arguments[1..])?.iter().any(|(_, action, _)| !matches!(action, Action::Get)) {
+        return Err(Refused::Other("ERR BITFIELD_RO only supports the GET subcommand"));
+    }
+    bitfield(call, arguments)
+}
+
 pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, actions) = (arguments[0], actions(call, &arguments[1..])?);
     call.string(Call::find, key)?;
     reply::list(call.out().out, actions.len());
+    // A write that fails with an overflow can still extend the string, but causes no event on its own.
+    let (mut has_changed, mut has_succeeded) = (false, false);
     for (field, action, overflow) in actions {
         let old = field.read(call.string(Call::find, key)?.0);
         let (new, answer) = match action {
@@ -165,11 +178,15 @@ pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
                 (new, new)
             }
         };
-        field.write(call, key, new.unwrap_or(old))?;
+        has_succeeded |= new.is_some();
+        has_changed |= field.write(call, key, new.unwrap_or(old))?;
         match answer {
             Some(answer) => call.integer(answer)?,
             None => call.out().nil(),
         }
+    }
+    if has_changed && has_succeeded {
+        call.notify(Classes::STRING, "setbit", key);
     }
     Ok(())
 }

@@ -10,7 +10,6 @@ use crate::command::options::{self, Scan};
 use crate::command::{Refused, integer};
 use crate::effect::{Effect, Journal as _};
 use crate::store::DATABASES;
-use crate::store::entries::Entry;
 use crate::{pattern, reply, request};
 
 /// The database with this number.
@@ -96,7 +95,7 @@ pub(crate) fn randomkey(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn keys(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let keys = of_parts(call, &mut 0, usize::MAX, |entry| pattern::matches(arguments[0], entry.key()));
+    let keys = of_parts(call, &mut 0, usize::MAX, |key, _| pattern::matches(arguments[0], key));
     reply::list(call.out().out, keys.len());
     keys.iter().try_for_each(|key| call.text(Some(key)))
 }
@@ -104,10 +103,9 @@ pub(crate) fn keys(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (mut cursor, Scan { pattern, count, kind }) =
         (options::cursor(arguments[0])?, options::of_scan(&arguments[1..], true)?);
-    let is_of_kind =
-        |entry: Entry<'_>| kind.is_none_or(|kind| kind.eq_ignore_ascii_case(entry.kind().name().as_bytes()));
-    let keys = of_parts(call, &mut cursor, count, |entry| {
-        is_of_kind(entry) && pattern::matches(pattern, entry.key())
+    let keys = of_parts(call, &mut cursor, count, |key, type_name| {
+        kind.is_none_or(|kind| kind.eq_ignore_ascii_case(type_name.as_bytes()))
+            && pattern::matches(pattern, key)
     });
     reply::cursor(call.out().out, cursor);
     reply::texts(call.out().out, &keys);
@@ -120,14 +118,14 @@ fn of_parts(
     call: &mut Call<'_, '_>,
     cursor: &mut usize,
     count: usize,
-    is_wanted: impl Fn(Entry<'_>) -> bool,
+    is_wanted: impl Fn(&[u8], &str) -> bool,
 ) -> Vec<Vec<u8>> {
-    let (table, mut keys, mut seen) = (call.table(), Vec::new(), 0);
+    let (table, mut keys, mut seen) = (&*call.table(), Vec::new(), 0);
     while let Some(entries) = table.entries_of(*cursor).filter(|_| seen < count) {
         keys.extend(
             entries
                 .inspect(|_| seen += 1)
-                .filter(|entry| is_wanted(*entry))
+                .filter(|entry| is_wanted(entry.key(), table.type_name(*entry)))
                 .map(|entry| entry.key().to_vec()),
         );
         *cursor += 1;

@@ -4,6 +4,7 @@ use super::{Call, Done, copy};
 use crate::command::options::{self, Clock};
 use crate::command::{Unit, When};
 use crate::effect::Effect;
+use crate::events::Classes;
 use crate::store::Millis;
 
 pub(crate) fn expire(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
@@ -42,9 +43,10 @@ fn allows(when: When, expires: Option<Millis>, at: Millis) -> bool {
 /// Sets the expiry time of a key that exists. A time that has passed removes the key.
 pub(super) fn set(call: &mut Call<'_, '_>, key: &[u8], at: Millis) {
     if at <= call.context.now {
-        call.remove(key);
+        call.delete(key);
     } else {
         call.apply(key, Effect::Expires { key: copy(key), at: Some(at) });
+        call.notify(Classes::GENERIC, "expire", key);
     }
 }
 
@@ -53,6 +55,7 @@ pub(super) fn remove(call: &mut Call<'_, '_>, key: &[u8]) -> bool {
     let had = call.find(key).is_some_and(|place| call.entry(place).expires().is_some());
     if had {
         call.apply(key, Effect::Expires { key: copy(key), at: None });
+        call.notify(Classes::GENERIC, "persist", key);
     }
     had
 }

@@ -1,20 +1,18 @@
 //! Commands for hashes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::numbers::{Float, NO_FLOAT, OVERFLOW};
+use super::sampling::Sample;
 use super::{Call, Done, WRONG_TYPE, copy, pairs};
 use crate::command::options::{self, Scan};
 use crate::command::{Refused, integer, number};
 use crate::effect::Effect;
+use crate::events::Classes;
 use crate::pattern;
 use crate::reply::{self, Counted, Sink as _};
 use crate::store::entries::Place;
-use crate::store::eviction::random;
 use crate::store::fields::Fields;
-
-/// How many fields `HRANDFIELD` returns at most if they may repeat. No other client is served meanwhile.
-const MOST_REPEATED: usize = 1 << 20;
 
 impl<'b> Call<'_, 'b> {
     /// The fields of a hash that this function finds, and the replies. A missing key has no fields.
@@ -28,7 +26,12 @@ impl<'b> Call<'_, 'b> {
     }
 
     /// Sets fields, and returns how many are new.
-    fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Refused> {
+    fn set_fields(
+        &mut self,
+        key: &[u8],
+        pairs: &[[&[u8]; 2]],
+        event: &'static str,
+    ) -> Result<usize, Refused> {
         let packing = self.context.packing;
         let (old, _) = self.hash(Call::find, key)?;
         let free = packing.fields.saturating_sub(old.len());
@@ -36,8 +39,11 @@ impl<'b> Call<'_, 'b> {
         let is_large = matches!(old, Fields::Large(_))
             || pairs.as_flattened().iter().any(|text| text.len() > packing.length.min(u8::MAX.into()))
             || pairs.len() > free && new().collect::<BTreeSet<_>>().len() > free;
-        Ok(pairs.len()
-            - self.change_fields(key, pairs.iter().map(|[field, value]| (*field, Some(*value))), is_large))
+        self.notify_if_new(key);
+        let had =
+            self.change_fields(key, pairs.iter().map(|[field, value]| (*field, Some(*value))), is_large);
+        self.notify(Classes::HASH, event, key);
+        Ok(pairs.len() - had)
     }
 
     fn change_fields<'a>(
@@ -54,11 +60,11 @@ impl<'b> Call<'_, 'b> {
 }
 
 pub(crate) fn hset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    call.set_fields(arguments[0], pairs("hset", &arguments[1..])?).and_then(|new| call.integer(new))
+    call.set_fields(arguments[0], pairs("hset", &arguments[1..])?, "hset").and_then(|new| call.integer(new))
 }
 
 pub(crate) fn hmset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    call.set_fields(arguments[0], pairs("hmset", &arguments[1..])?).and_then(|_| call.status("OK"))
+    call.set_fields(arguments[0], pairs("hmset", &arguments[1..])?, "hset").and_then(|_| call.status("OK"))
 }
 
 pub(crate) fn hsetnx(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
@@ -70,7 +76,12 @@ pub(crate) fn hdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (fields, _) = call.hash(Call::find, arguments[0])?;
     let changes = arguments[1..].iter().map(|field| (*field, None));
     let has_any = arguments[1..].iter().any(|field| fields.get(field).is_some());
-    let removed = if has_any { call.change_fields(arguments[0], changes, false) } else { 0 };
+    if !has_any {
+        return call.integer(0);
+    }
+    let removed = call.change_fields(arguments[0], changes, false);
+    call.notify(Classes::HASH, "hdel", arguments[0]);
+    call.notify_if_gone(arguments[0]);
     call.integer(removed)
 }
 
@@ -79,7 +90,7 @@ pub(crate) fn hincrby(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let old = call.hash(Call::find, key)?.0.get(field).map_or(Some(0), integer);
     let sum =
         old.ok_or(Refused::Other("ERR hash value is not an integer"))?.checked_add(by).ok_or(OVERFLOW)?;
-    call.set_fields(key, &[[field, sum.to_string().as_bytes()]])?;
+    call.set_fields(key, &[[field, sum.to_string().as_bytes()]], "hincrby")?;
     call.integer(sum)
 }
 
@@ -90,7 +101,7 @@ pub(crate) fn hincrbyfloat(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done
     }
     let old = Float::parse(call.hash(Call::find, key)?.0.get(field).unwrap_or(b"0"));
     let sum = old.ok_or(Refused::Other("ERR hash value is not a float"))?.plus(by)?;
-    call.set_fields(key, &[[field, sum.as_bytes()]])?;
+    call.set_fields(key, &[[field, sum.as_bytes()]], "hincrbyfloat")?;
     call.text(Some(sum.as_bytes()))
 }
 
@@ -156,45 +167,30 @@ pub(crate) fn hscan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 /// With a negative count, a field may be returned more than once.
 pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    const TOO_MANY: Refused = Refused::Other("ERR value is out of range");
-    let (mut state, longest) = (call.store.eviction.number(), call.longest);
-    let mut below = |end: usize| usize::try_from(random(&mut state) % end.max(1) as u64).unwrap_or(0);
-    let Some(count) = arguments.get(1).map(|count| number(count)).transpose()? else {
+    let Some(count) = arguments.get(1) else {
+        let sample = Sample::distinct(call, 1);
         let (fields, out) = call.hash(Call::read, arguments[0])?;
-        out.text_or_nil(fields.at(below(fields.len())).map(|(field, _)| field));
+        out.text_or_nil(sample.positions(fields.len()).find_map(|index| Some(fields.at(index)?.0)));
         return Ok(());
     };
+    let sample = Sample::parse(call, count)?;
     let with_values = match &arguments[2..] {
         [] => false,
         [option] if option.eq_ignore_ascii_case(b"withvalues") => true,
         _ => return Err(Refused::Syntax),
     };
-    let wanted = usize::try_from(count.unsigned_abs())
-        .ok()
-        .filter(|wanted| count >= 0 || *wanted <= MOST_REPEATED)
-        .ok_or(TOO_MANY)?;
     let (fields, out) = call.hash(Call::read, arguments[0])?;
-    let (all, from, is_nested) = (fields.len(), out.out.len(), with_values && out.speaks_resp3);
-    let wanted = if count < 0 && all > 0 { wanted } else { wanted.min(all) };
-    reply::list(out.out, if with_values && !is_nested { 2 * wanted } else { wanted });
-    // The shuffle of Fisher and Yates, on only the places that it has changed.
-    let mut swapped = BTreeMap::new();
-    for next in 0..wanted {
-        let index = if count < 0 {
-            below(all)
-        } else {
-            let place = next + below(all - next);
-            swapped.insert(place, swapped.get(&next).copied().unwrap_or(next)).unwrap_or(place)
-        };
+    let texts =
+        |index| fields.at(index).into_iter().flat_map(<[_; 2]>::from).take(1 + usize::from(with_values));
+    let size = |index| texts(index).map(<[u8]>::len).sum();
+    let positions = sample.check_size(fields.len(), size)?.positions(fields.len());
+    let is_nested = with_values && out.speaks_resp3;
+    reply::list(out.out, if with_values && !is_nested { 2 * positions.len() } else { positions.len() });
+    for index in positions {
         if is_nested {
             reply::list(out.out, 2);
         }
-        let texts = fields.at(index).into_iter().flat_map(<[_; 2]>::from);
-        texts.take(1 + usize::from(with_values)).for_each(|text| reply::text(out.out, text));
-        if count < 0 && out.out.len() - from > longest {
-            out.out.truncate(from);
-            return Err(TOO_MANY);
-        }
+        texts(index).for_each(|text| reply::text(out.out, text));
     }
     Ok(())
 }

@@ -4,13 +4,15 @@ use super::databases::database;
 use super::{Call, Done};
 use crate::command::{Refused, integer, number, shown, table};
 use crate::effect::Effect;
+use crate::events::Classes;
 use crate::reply::Sink as _;
-use crate::store::entries::{Kind, Use};
+use crate::store::collections::Type;
+use crate::store::entries::{Kind, Place, Use};
 
 const SAME: Refused = Refused::Other("ERR source and destination objects are the same");
 
 pub(crate) fn del(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let removed = arguments.iter().filter(|key| call.remove(key)).count();
+    let removed = arguments.iter().filter(|key| call.delete(key)).count();
     call.integer(removed)
 }
 
@@ -25,7 +27,18 @@ pub(crate) fn peek(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn kind(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let name = call.read(arguments[0]).map_or("none", |place| call.entry(place).kind().name());
+    let place = call.read(arguments[0]);
+    reply_with_type(call, place)
+}
+
+pub(crate) fn peek_type(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let place = call.peek(arguments[0]);
+    reply_with_type(call, place)
+}
+
+fn reply_with_type(call: &mut Call<'_, '_>, place: Option<Place>) -> Done {
+    let table = call.table();
+    let name = place.map_or("none", |place| table.type_name(table.get(place)));
     call.status(name)
 }
 
@@ -45,15 +58,24 @@ fn copy_to(
     let may = replaces || call.find(to).is_none();
     if may {
         call.remove(to);
+        call.notify(Classes::NEW, "new", to);
         call.select(own);
         let place = call.peek(from).expect("it is not the key that was removed");
         let content = call.table().content(place, moves);
+        let is_rename = database == own;
         if moves {
             call.context.watches.touch(own, from);
+            call.notify(Classes::GENERIC, if is_rename { "rename_from" } else { "move_from" }, from);
         }
         call.select(database);
         call.table().insert(to, content);
         call.changed(to, || Effect::Copied { key: super::copy(to), from: super::copy(from), moves });
+        let event = match (moves, is_rename) {
+            (true, true) => "rename_to",
+            (true, false) => "move_to",
+            (false, _) => "copy_to",
+        };
+        call.notify(Classes::GENERIC, event, to);
     }
     call.select(own);
     may
@@ -107,10 +129,17 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let found = call.peek(key);
     call.out().looked_up(found.is_some());
     let Some(place) = found else { return call.text(None) };
-    let (now, entry) = (call.table().now, call.entry(place));
+    let table = call.table();
+    let (now, entry) = (table.now, table.get(place));
     let idleness = u64::from(now.idleness(entry.accessed()));
     // The names that Redis gives to values of this form.
     let encoding = match entry.kind() {
+        Kind::Collection => match table.collection(entry).map(|view| (view.kind, view.has_index())) {
+            Some((Type::Set, true)) => "hashtable",
+            Some((Type::SortedSet, true)) => "skiplist",
+            Some((Type::List, _)) => "quicklist",
+            _ => "listpack",
+        },
         Kind::PackedHash => "listpack",
         Kind::LargeHash => "hashtable",
         Kind::String if entry.value().len() > 44 => "raw",

@@ -3,12 +3,15 @@
 //! Each gets the arguments behind the name, as many as the table allows. It either returns an error, and has changed
 //! nothing, or writes one reply. It changes keys only through its [`Call`], which tells replicas and watchers.
 
+pub(crate) mod bitmaps;
 pub(crate) mod bits;
+pub(crate) mod collections;
 pub(crate) mod databases;
 pub(crate) mod expiry;
 pub(crate) mod hashes;
 pub(crate) mod keys;
 pub(crate) mod numbers;
+mod sampling;
 pub(crate) mod strings;
 pub(crate) mod subsequence;
 
@@ -21,6 +24,8 @@ use super::{FULL, Millis, Store};
 use crate::command::table::{self, Runner, Spec};
 use crate::command::{Expires, Refused};
 use crate::effect::{Effect, Journal as _};
+use crate::events::Classes;
+use crate::mutation::{Log, Mutation};
 use crate::reply::{self, Counted, Counts, Sink};
 use crate::watches::Watches;
 
@@ -72,21 +77,22 @@ impl Context<'_> {
 pub(crate) struct Call<'a, 'b> {
     store: &'a mut Store,
     context: &'a mut Context<'b>,
-    effects: Option<&'a mut Vec<Effect>>,
+    effects: Log<'a>,
+    spec: &'a Spec,
     /// The longest value.
     longest: usize,
 }
 
 impl Store {
-    /// Executes a command that [`table::find`] has accepted, and writes its reply. If `effects` are wanted, adds its own.
-    pub fn call(
+    /// Executes a command that [`table::find`] has accepted, and writes its reply. Appends its changes to `mutations`, if given.
+    pub fn run(
         &mut self,
         spec: &Spec,
         words: &[&[u8]],
         context: &mut Context<'_>,
-        effects: Option<&mut Vec<Effect>>,
+        mutations: Option<&mut Vec<Mutation>>,
     ) {
-        self.call_within(crate::request::LONGEST, spec, words, context, effects);
+        self.call_within(crate::request::LONGEST, spec, words, context, mutations);
     }
 
     pub(crate) fn call_within(
@@ -95,10 +101,12 @@ impl Store {
         spec: &Spec,
         words: &[&[u8]],
         context: &mut Context<'_>,
-        mut effects: Option<&mut Vec<Effect>>,
+        mutations: Option<&mut Vec<Mutation>>,
     ) {
-        let has_room = context.has_room.unwrap_or_else(|| self.make_room(context.now, &mut effects));
-        let mut call = Call { store: self, context, effects, longest };
+        let mut effects = Log(mutations);
+        let has_room =
+            context.has_room.unwrap_or_else(|| !self.is_over() || self.make_room(context.now, &mut effects));
+        let mut call = Call { store: self, context, effects, spec, longest };
         call.select(call.context.database);
         let done = match spec.runner {
             _ if !has_room && spec.has(table::GROWS) => Err(Refused::Other(FULL)),
@@ -142,6 +150,7 @@ impl<'b> Call<'_, 'b> {
         if table.get(place).has_expired(now) {
             table.remove(place);
             self.effects.note(|| Effect::Expired(copy(key)));
+            self.notify(Classes::EXPIRED, "expired", key);
             return None;
         }
         Some(place)
@@ -156,6 +165,9 @@ impl<'b> Call<'_, 'b> {
     fn read(&mut self, key: &[u8]) -> Option<Place> {
         let found = self.find(key);
         self.out().looked_up(found.is_some());
+        if found.is_none() {
+            self.notify(Classes::MISS, "keymiss", key);
+        }
         found
     }
 
@@ -178,13 +190,34 @@ impl<'b> Call<'_, 'b> {
         self.effects.note(effect);
     }
 
+    /// Records a keyspace event, if its class is wanted.
+    fn notify(&mut self, class: Classes, event: &'static str, key: &[u8]) {
+        self.store.recorder.record(class, event, self.context.database, key);
+    }
+
+    /// Records the event `new` for a key that is about to be written, unless the key exists.
+    fn notify_if_new(&mut self, key: &[u8]) {
+        if self.store.recorder.wanted.contains(Classes::NEW) && self.peek(key).is_none() {
+            self.notify(Classes::NEW, "new", key);
+        }
+    }
+
+    /// Records the event `del` if a key has disappeared with its last member.
+    fn notify_if_gone(&mut self, key: &[u8]) {
+        if self.store.recorder.wanted.contains(Classes::GENERIC) && self.table().find(key).is_none() {
+            self.notify(Classes::GENERIC, "del", key);
+        }
+    }
+
     /// Makes a change, as a replica will.
     fn apply(&mut self, key: &[u8], effect: Effect) {
+        self.notify_if_new(key);
         self.table().apply(&effect);
         self.changed(key, || effect);
     }
 
     fn put(&mut self, key: &[u8], value: &[u8], expires: Expires) {
+        self.notify_if_new(key);
         let expires = self.table().put(key, value, expires);
         self.changed(key, || Effect::Put { key: copy(key), value: copy(value), expires });
     }
@@ -195,6 +228,15 @@ impl<'b> Call<'_, 'b> {
         self.table().remove(place);
         self.changed(key, || Effect::Removed(copy(key)));
         true
+    }
+
+    /// Removes a key like [`remove`](Call::remove), and records the event `del`.
+    fn delete(&mut self, key: &[u8]) -> bool {
+        let existed = self.remove(key);
+        if existed {
+            self.notify(Classes::GENERIC, "del", key);
+        }
+        existed
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "it is the last step of a command")]

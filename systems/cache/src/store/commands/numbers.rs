@@ -2,6 +2,7 @@
 
 use super::{Call, Done};
 use crate::command::{Expires, Refused, number};
+use crate::events::Classes;
 
 pub(super) const OVERFLOW: Refused = Refused::Other("ERR increment or decrement would overflow");
 pub(super) const NO_FLOAT: Refused = Refused::Other("ERR value is not a valid float");
@@ -21,6 +22,7 @@ pub(crate) fn decr(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 fn add(call: &mut Call<'_, '_>, key: &[u8], by: i64) -> Done {
     let sum = call.string(Call::find, key)?.0.map_or(Ok(0), number)?.checked_add(by).ok_or(OVERFLOW)?;
     call.put(key, sum.to_string().as_bytes(), Expires::Keep);
+    call.notify(Classes::STRING, "incrby", key);
     call.integer(sum)
 }
 
@@ -28,6 +30,7 @@ pub(crate) fn incrbyfloat(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done 
     let old = Float::parse(call.string(Call::find, arguments[0])?.0.unwrap_or(b"0")).ok_or(NO_FLOAT)?;
     let sum = old.plus(Float::parse(arguments[1]).ok_or(NO_FLOAT)?)?;
     call.put(arguments[0], sum.as_bytes(), Expires::Keep);
+    call.notify(Classes::STRING, "incrbyfloat", arguments[0]);
     call.text(Some(sum.as_bytes()))
 }
 

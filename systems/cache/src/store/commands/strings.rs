@@ -4,9 +4,20 @@ use super::{Call, Done, copy, expiry, pairs};
 use crate::command::options::{self, Clock};
 use crate::command::{Condition, Expires, Refused, Unit, number};
 use crate::effect::Effect;
+use crate::events::Classes;
 use crate::reply::{self, Sink as _};
 
 const TOO_LONG: Refused = Refused::Other("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+
+/// Sets a key as `SET` does, including its events.
+#[inline]
+fn set_value(call: &mut Call<'_, '_>, key: &[u8], value: &[u8], expires: Expires) {
+    call.put(key, value, expires);
+    call.notify(Classes::STRING, "set", key);
+    if let Expires::At(_) = expires {
+        call.notify(Classes::GENERIC, "expire", key);
+    }
+}
 
 pub(crate) fn get(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.string(Call::read, arguments[0]).map(|(value, out)| out.text_or_nil(value))
@@ -25,7 +36,7 @@ pub(crate) fn strlen(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 pub(crate) fn set(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, value) = (arguments[0], arguments[1]);
     if arguments.len() == 2 {
-        call.put(key, value, Expires::Never);
+        set_value(call, key, value, Expires::Never);
         return call.status("OK");
     }
     let options = options::of_set(&arguments[2..])?;
@@ -43,7 +54,7 @@ pub(crate) fn set(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         (false, false) => call.text(None)?,
     }
     if holds {
-        call.put(key, value, expires);
+        set_value(call, key, value, expires);
     }
     Ok(())
 }
@@ -58,13 +69,13 @@ pub(crate) fn psetex(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 fn set_for(call: &mut Call<'_, '_>, arguments: &[&[u8]], name: &str, unit: Unit) -> Done {
     let at = Clock { name, unit, from: call.context.now }.positive(arguments[1])?;
-    call.put(arguments[0], arguments[2], Expires::At(at));
+    set_value(call, arguments[0], arguments[2], Expires::At(at));
     call.status("OK")
 }
 
 pub(crate) fn mset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     for [key, value] in pairs("mset", arguments)? {
-        call.put(key, value, Expires::Never);
+        set_value(call, key, value, Expires::Never);
     }
     call.status("OK")
 }
@@ -73,17 +84,17 @@ pub(crate) fn msetnx(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let pairs = pairs("msetnx", arguments)?;
     let are_free = pairs.iter().all(|[key, _]| call.find(key).is_none());
     for [key, value] in pairs.iter().filter(|_| are_free) {
-        call.put(key, value, Expires::Never);
+        set_value(call, key, value, Expires::Never);
     }
     call.integer(are_free)
 }
 
 pub(crate) fn getset(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    get(call, arguments).map(|()| call.put(arguments[0], arguments[1], Expires::Never))
+    get(call, arguments).map(|()| set_value(call, arguments[0], arguments[1], Expires::Never))
 }
 
 pub(crate) fn getdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    get(call, arguments).map(|()| _ = call.remove(arguments[0]))
+    get(call, arguments).map(|()| _ = call.delete(arguments[0]))
 }
 
 pub(crate) fn getex(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
@@ -108,6 +119,7 @@ pub(crate) fn append(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         Some(_) => call.apply(key, Effect::Append { key: copy(key), more: copy(more) }),
         None => call.put(key, more, Expires::Never),
     }
+    call.notify(Classes::STRING, "append", key);
     call.integer(length)
 }
 
@@ -134,5 +146,6 @@ pub(crate) fn setrange(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     }
     let end = offset.checked_add(bytes.len()).filter(|end| *end <= call.longest).ok_or(TOO_LONG)?;
     call.apply(key, Effect::Overwrite { key: copy(key), offset, bytes: copy(bytes) });
+    call.notify(Classes::STRING, "setrange", key);
     call.integer(length.max(end))
 }

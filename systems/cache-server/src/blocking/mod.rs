@@ -1,0 +1,208 @@
+//! Blocking pops and moves, such as `BLPOP` and `BLMOVE`.
+//!
+//! The store executes these commands without blocking, and replies with null if there is nothing to pop. The server
+//! then withholds that reply and remembers the command. After each request that changes one of its keys, the server
+//! executes the command again, for the longest-waiting client first. No other request runs in between, so the push and
+//! the pop are replicated in the same record.
+//!
+//! Waiting is not replicated. The reply to a woken client is held until the replicas acknowledge, like any other reply,
+//! and so is the null reply after a timeout. A client whose shard moves gets `MOVED`, and has popped nothing.
+
+mod waiters;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cache::command::table::{self, Spec};
+use cache::replication::Refusal;
+use cache::slots::slot;
+
+use self::waiters::Waiter;
+pub(crate) use self::waiters::{Ticket, Waiters};
+use crate::commands::Turn;
+use crate::connection::Blocked;
+use crate::server::Server;
+
+/// How long a timeout is postponed while its shard is being handed over.
+const HANDOVER_RETRY: Duration = Duration::from_millis(10);
+
+fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}
+
+fn is_move(spec: &Spec) -> bool {
+    matches!(spec.name, "blmove" | "brpoplpush")
+}
+
+/// Rewrites a blocking command so that it pops only from `key`. Its other keys may have a wrong type by now.
+fn restricted_to<'a>(key: &'a [u8], spec: &Spec, words: &'a [Bytes]) -> Vec<&'a [u8]> {
+    let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
+    match spec.name {
+        _ if is_move(spec) => words,
+        "blmpop" | "bzmpop" => {
+            let options = &words[3 + spec.keys(&words).count()..];
+            [&[words[0], words[1], b"1", key], options].concat()
+        }
+        _ => vec![words[0], key, words[words.len() - 1]],
+    }
+}
+
+impl Turn<'_> {
+    /// Executes a blocking command outside of transactions and scripts.
+    pub(crate) fn blocking_command(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), Refusal> {
+        let earlier_wait = self.wait.clone();
+        if self.try_pop(spec, words)? {
+            return Ok(());
+        }
+        // The client gets no reply yet, so there is nothing to hold for the replicas.
+        self.wait = earlier_wait;
+        let sources = spec.keys(words).take(if is_move(spec) { 1 } else { usize::MAX });
+        let keys: Vec<Bytes> = sources.map(Bytes::copy_from_slice).collect();
+        let waiter = Waiter {
+            place: self.place,
+            spec,
+            words: words.iter().copied().map(Bytes::copy_from_slice).collect(),
+            database: self.connection.database,
+            deadline: spec.timeout(words).map(|timeout| self.server.monotonic_time() + timeout),
+            term: self.term(&keys[0]),
+            keys,
+        };
+        self.connection.blocked = Some(Blocked::Keys(self.server.waiters.add(waiter)));
+        self.server.select_events();
+        Ok(())
+    }
+
+    /// Executes a blocking command once. Returns false, and writes no reply, if there is nothing to pop.
+    fn try_pop(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<bool, Refusal> {
+        let start = self.connection.replies.len();
+        self.store_command(spec, words)?;
+        let has_replied = !is_null(&self.connection.replies[start..]);
+        if !has_replied {
+            self.connection.replies.truncate(start);
+        }
+        Ok(has_replied)
+    }
+}
+
+impl Server {
+    /// Gives a blocked client a turn. If `attempt` returns true or an error, the client gets its reply and is unblocked.
+    fn resume(&mut self, ticket: Ticket, attempt: impl FnOnce(&mut Turn<'_>) -> Result<bool, Refusal>) {
+        let Some(place) = self.waiters.get_mut(ticket).map(|waiter| waiter.place) else { return };
+        let Some(mut connection) = self.connections[place].take() else { return };
+        let start = connection.replies.len();
+        let now = self.now();
+        let mut turn = Turn::new(self, &mut connection, place, now);
+        let has_replied = match attempt(&mut turn) {
+            Ok(has_replied) => has_replied,
+            Err(Refusal::Later) => false,
+            Err(refusal) => {
+                turn.refuse(&refusal);
+                true
+            }
+        };
+        if has_replied {
+            if let Some((wait, cluster)) = turn.wait.take().zip(self.engine.cluster()) {
+                connection.hold(start, wait, cluster.now());
+                self.holding.insert(place);
+            }
+            connection.blocked = None;
+            self.waiters.remove(ticket);
+            self.woken.push(place);
+        }
+        self.connections[place] = Some(connection);
+    }
+
+    /// Serves the clients that wait for a key, in the order in which they blocked, until the key is empty.
+    pub(crate) fn wake(&mut self, database: usize, key: &Bytes) {
+        let mut previous = Ticket::default();
+        let mut exists = true;
+        while exists && let Some(ticket) = self.waiters.next_for(database, key, previous) {
+            previous = ticket;
+            let Some(waiter) = self.waiters.get_mut(ticket) else { continue };
+            let (spec, words) = (waiter.spec, waiter.words.clone());
+            self.resume(ticket, |turn| {
+                // An element that is popped for a client that has disconnected would be lost.
+                if turn.connection.hung_up {
+                    return Ok(false);
+                }
+                // A key of another type doesn't end the wait.
+                let found = turn.peek(table::PEEK_TYPE, database, key)?;
+                exists = found != b"+none\r\n";
+                let wanted = if spec.name.starts_with("bz") { b"+zset\r\n" } else { b"+list\r\n" };
+                Ok(found == wanted && turn.try_pop(spec, &restricted_to(key, spec, &words))?)
+            });
+        }
+    }
+
+    /// Serves every client whose keys have an element, after a change that caused no events.
+    pub(crate) fn wake_all(&mut self) {
+        for ticket in self.waiters.tickets() {
+            self.wake_keys_of(ticket);
+        }
+    }
+
+    fn wake_keys_of(&mut self, ticket: Ticket) {
+        let Some(waiter) = self.waiters.get_mut(ticket) else { return };
+        let database = waiter.database;
+        for key in waiter.keys.clone() {
+            self.wake(database, &key);
+        }
+    }
+
+    /// Ends the waits for shards that this node no longer serves.
+    pub(crate) fn redirect_waiters(&mut self) {
+        for ticket in self.waiters.tickets() {
+            let Some((waiter, cluster)) = self.waiters.get_mut(ticket).zip(self.engine.cluster()) else {
+                continue;
+            };
+            let key = &waiter.keys[0];
+            let term = cluster.node.term(cluster.node.shard_of(key));
+            match cluster.node.admit(slot(key), true) {
+                Err(refusal) => self.resume(ticket, |_| Err(refusal)),
+                // Another node was the primary in between, and may have added elements.
+                Ok(()) if term != waiter.term => {
+                    waiter.term = term;
+                    self.wake_keys_of(ticket);
+                }
+                Ok(()) => {}
+            }
+        }
+    }
+
+    /// Ends a wait with the null reply, or with an error. Returns false if that isn't possible during a handover.
+    pub(crate) fn unblock(&mut self, ticket: Ticket, error: Option<Refusal>) -> bool {
+        let Some(waiter) = self.waiters.get_mut(ticket) else { return false };
+        let (database, key) = (waiter.database, waiter.keys[0].clone());
+        self.resume(ticket, |turn| {
+            error.map_or(Ok(()), Err)?;
+            // The null reply claims that the keys are empty. A deposed primary must not say that, so it counts as a read.
+            turn.peek(table::PEEK, database, &key)?;
+            turn.connection.write_null_array();
+            Ok(true)
+        });
+        self.waiters.get_mut(ticket).is_none()
+    }
+
+    /// Ends the waits whose timeout has passed.
+    pub(crate) fn time_out_waiters(&mut self) {
+        while let Some((deadline, ticket)) = self.waiters.next_deadline() {
+            let now = self.monotonic_time();
+            if deadline > now {
+                return;
+            }
+            if !self.unblock(ticket, None) {
+                self.waiters.postpone(ticket, now + HANDOVER_RETRY);
+            }
+        }
+    }
+
+    /// Returns how long the event loop may sleep before the next timeout.
+    pub(crate) fn until_next_timeout(&self) -> Option<Duration> {
+        let (deadline, _) = self.waiters.next_deadline()?;
+        Some(self.clock.true_wait(deadline.saturating_sub(self.monotonic_time())))
+    }
+
+    fn monotonic_time(&self) -> Duration {
+        Duration::from_nanos(self.clock.now().mono.0)
+    }
+}

@@ -1,0 +1,117 @@
+//! The commands that subscribe, unsubscribe and publish, and `PUBSUB`.
+
+use bytes::Bytes;
+use cache::command::table::{self, Spec};
+use cache::command::{Refused, shown};
+use cache::{Command, Millis, pattern, reply};
+
+use super::{Done, Turn, error};
+use crate::pubsub::{Kind, Publication, confirm};
+
+impl Turn<'_> {
+    pub(super) fn pubsub_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        let kind = Kind::from_command(spec.name);
+        match spec.name {
+            "pubsub" => return self.describe_subscriptions(words[1], &words[2..]),
+            "unsubscribe" | "punsubscribe" | "sunsubscribe" => self.unsubscribe(spec.name, &words[1..]),
+            "publish" | "spublish" => {
+                self.route_shard_channels(spec, words)?;
+                self.publish(kind, words[1], words[2]);
+            }
+            _ => {
+                self.route_shard_channels(spec, words)?;
+                for name in &words[1..] {
+                    self.server.subscriptions.add(self.connection.number, kind, name);
+                    confirm(self.connection, &self.server.subscriptions, spec.name, Some(name));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Treats shard channels like a read of keys. That redirects the client to the shard's primary, and keeps a
+    /// deposed primary from replying.
+    fn route_shard_channels(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        if let Some(channel) = spec.keys(words).next()
+            && self.server.engine.cluster().is_some()
+        {
+            self.unit_for(spec.keys(words), false)?;
+            self.peek(table::PEEK, 0, channel)?;
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, kind: Kind, channel: &[u8], message: &[u8]) {
+        let receivers = self.server.subscriptions.receivers(kind, channel).count();
+        if receivers > 0 || self.server.engine.cluster().is_some() {
+            let (channel, message) = (Bytes::copy_from_slice(channel), Bytes::copy_from_slice(message));
+            self.server.published.push(Publication { kind, channel, message });
+            self.server.needs_dispatch = true;
+        }
+        reply::integer(&mut self.connection.replies, receivers.try_into().unwrap_or(i64::MAX));
+    }
+
+    /// Ends these subscriptions, or all subscriptions of the command's kind if there are no names.
+    fn unsubscribe(&mut self, command: &str, names: &[&[u8]]) {
+        let (client, kind) = (self.connection.number, Kind::from_command(command));
+        let subscriptions = &mut self.server.subscriptions;
+        let names = match names {
+            [] => subscriptions.names_of(client, kind),
+            _ => names.iter().copied().map(Bytes::copy_from_slice).collect(),
+        };
+        if names.is_empty() {
+            confirm(self.connection, subscriptions, command, None);
+        }
+        for name in names {
+            subscriptions.remove(client, kind, &name);
+            confirm(self.connection, subscriptions, command, Some(&name));
+        }
+    }
+
+    /// Executes `PUBSUB`.
+    fn describe_subscriptions(&mut self, subcommand: &[u8], arguments: &[&[u8]]) -> Done {
+        let (subscriptions, out) = (&self.server.subscriptions, &mut self.connection.replies);
+        let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+        let name = shown(subcommand).to_ascii_lowercase();
+        let kind = if name.starts_with("shard") { Kind::Shard } else { Kind::Channel };
+        match (name.as_str(), arguments) {
+            ("channels" | "shardchannels", [] | [_]) => {
+                let matches = |channel: &&Bytes| arguments.iter().all(|glob| pattern::matches(glob, channel));
+                reply::texts(out, &subscriptions.names(kind).filter(matches).collect::<Vec<_>>());
+            }
+            ("numsub" | "shardnumsub", channels) => {
+                reply::list(out, 2 * channels.len());
+                for channel in channels {
+                    reply::text(out, channel);
+                    reply::integer(out, count(subscriptions.subscribers(kind, channel).count()));
+                }
+            }
+            ("numpat", []) => reply::integer(out, count(subscriptions.names(Kind::Pattern).len())),
+            ("help", []) => table::help(b"pubsub").into_iter().for_each(|help| help.write(out)),
+            ("channels" | "shardchannels" | "numpat" | "help", _) => {
+                return Err(error(Refused::Count(format!("pubsub|{name}"))));
+            }
+            _ => return Err(error(Refused::Subcommand(shown(subcommand), "PUBSUB"))),
+        }
+        Ok(())
+    }
+}
+
+/// Why a client that has subscribed may not send this command, if it may not: in RESP2, the messages of the channel could not
+/// be told from its reply. As in Redis, a command that does not exist gets another error.
+#[cold]
+pub(super) fn forbidden_for_subscriber(spec: &Spec, words: &[&[u8]]) -> Option<String> {
+    if spec.name.ends_with("subscribe") || ["ping", "quit", "reset"].contains(&spec.name) {
+        return None;
+    }
+    let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
+    if let Err(refused @ (Refused::Count(_) | Refused::Subcommand(..))) = Command::parse(&owned, Millis(0)) {
+        return Some(refused.to_string());
+    }
+    let name = match (table::help(words[0]), words.get(1)) {
+        (Some(_), Some(subcommand)) => format!("{}|{}", spec.name, shown(subcommand).to_ascii_lowercase()),
+        _ => spec.name.to_owned(),
+    };
+    let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+    Some(format!("ERR Can't execute '{name}': {allowed}"))
+}

@@ -1,0 +1,80 @@
+//! Turns the store's keyspace events into notifications, and wakes the clients that are blocked on their keys.
+
+use std::mem;
+use std::time::Duration;
+
+use cache::events::{Classes, Event};
+use cache::replication::Wait;
+
+use crate::commands::Turn;
+use crate::engine::Engine;
+use crate::pubsub::{Kind, Publication};
+use crate::server::Server;
+
+impl Server {
+    /// Makes the store record only the events that someone needs, because recording slows writes down.
+    pub(crate) fn select_events(&mut self) {
+        let mut classes = self.settings.notifications;
+        if self.waiters.len() > 0 {
+            classes = classes.union(Classes::UNBLOCKING);
+        }
+        self.needs_dispatch = classes != Classes::default() || !self.published.is_empty();
+        match &mut self.engine {
+            Engine::Alone(store) => store.record_events(classes),
+            Engine::Cluster(cluster) => cluster.node.record_events(classes),
+        }
+    }
+
+    /// Handles all recorded events, including the events of the blocked commands that they wake.
+    pub(crate) fn dispatch_events(&mut self) {
+        if mem::take(&mut self.has_swapped_databases) {
+            self.wake_all();
+        }
+        loop {
+            let events: Vec<(Event, Option<Wait>)> = match &mut self.engine {
+                Engine::Alone(store) => store.take_events().into_iter().map(|event| (event, None)).collect(),
+                Engine::Cluster(cluster) => {
+                    cluster.node.take_events().into_iter().map(|(event, wait)| (event, Some(wait))).collect()
+                }
+            };
+            if events.is_empty() {
+                return;
+            }
+            for (event, wait) in events {
+                for (channel, message) in event.notifications(self.settings.notifications) {
+                    self.post(Publication { kind: Kind::Channel, channel, message }, wait.clone());
+                }
+                self.wake(event.database, &event.key);
+            }
+        }
+    }
+
+    fn post(&mut self, publication: Publication, wait: Option<Wait>) {
+        let now = self.engine.cluster().map_or(Duration::ZERO, |cluster| cluster.now());
+        self.outbox.push(publication, wait, now);
+    }
+}
+
+impl Turn<'_> {
+    /// Handles the events and the published messages of a request. A transaction or a script is a single request, so
+    /// blocked clients never see its intermediate states.
+    #[cold]
+    pub(crate) fn dispatch(&mut self) {
+        // This request has run in the middle of a slow script, whose events aren't complete.
+        if self.server.busy_script.is_some() {
+            return;
+        }
+        self.server.dispatch_events();
+
+        // A message may announce any earlier write of its publisher, so it waits for all of them.
+        if !self.server.published.is_empty() {
+            let mut wait = self.connection.held_wait();
+            Wait::add(&mut wait, self.wait.as_ref().map(Wait::for_another));
+            for publication in mem::take(&mut self.server.published) {
+                self.server.post(publication, wait.clone());
+            }
+        }
+        self.server.release_messages(Some(self.connection));
+        self.server.select_events();
+    }
+}

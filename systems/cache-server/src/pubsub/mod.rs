@@ -1,0 +1,132 @@
+//! Pub/sub: channels, patterns, shard channels and keyspace notifications.
+//!
+//! A message is delivered at most once, to the clients that are subscribed at that moment. In a cluster, it first waits
+//! in the [`Outbox`] until the writes before it are replicated, so a subscriber never hears of a write that a failover
+//! could still lose. The node then delivers the message to its own subscribers and forwards it to the other nodes.
+//! Messages for shard channels aren't forwarded, because their publishers and subscribers all use the shard's primary.
+
+mod outbox;
+mod subscriptions;
+
+use bytes::Bytes;
+use cache::reply;
+
+pub(crate) use self::outbox::Outbox;
+pub(crate) use self::subscriptions::{Kind, Subscriptions};
+use crate::connection::Connection;
+use crate::engine::Engine;
+use crate::server::Server;
+
+/// A published message.
+#[derive(Clone, Debug)]
+pub(crate) struct Publication {
+    /// Either [`Kind::Channel`] or [`Kind::Shard`].
+    pub(crate) kind: Kind,
+    pub(crate) channel: Bytes,
+    pub(crate) message: Bytes,
+}
+
+/// Begins a message with `count` elements. In RESP3, it is a push.
+fn begin_push(connection: &mut Connection, count: usize) {
+    let start = connection.replies.len();
+    reply::list(&mut connection.replies, count);
+    if connection.speaks_resp3 {
+        connection.replies[start] = b'>';
+    }
+}
+
+/// Tells a client that it has subscribed or unsubscribed. `command` is the name of the corresponding command.
+pub(crate) fn confirm(
+    connection: &mut Connection,
+    subscriptions: &Subscriptions,
+    command: &str,
+    name: Option<&[u8]>,
+) {
+    let count = |kind| subscriptions.count_of(connection.number, kind);
+    let (unsharded, sharded) = (count(Kind::Channel) + count(Kind::Pattern), count(Kind::Shard));
+    connection.is_subscribed = unsharded + sharded > 0;
+    begin_push(connection, 3);
+    reply::text(&mut connection.replies, command.as_bytes());
+    connection.sink(|out| out.text_or_nil(name));
+    let remaining = if Kind::from_command(command) == Kind::Shard { sharded } else { unsharded };
+    reply::integer(&mut connection.replies, remaining.try_into().unwrap_or(i64::MAX));
+}
+
+impl Server {
+    /// Delivers the messages that no longer have to wait. `current` is the connection whose turn it is, if any.
+    pub(crate) fn release_messages(&mut self, mut current: Option<&mut Connection>) {
+        while let Some(publication) = self.outbox.pop(self.engine.cluster()) {
+            self.deliver(&publication, current.as_deref_mut());
+            if let Engine::Cluster(cluster) = &mut self.engine
+                && publication.kind == Kind::Channel
+            {
+                cluster.forward(&publication);
+            }
+        }
+    }
+
+    /// Delivers the messages that other nodes have forwarded.
+    pub(crate) fn deliver_forwarded(&mut self) {
+        let Engine::Cluster(cluster) = &mut self.engine else { return };
+        for (channel, message) in cluster.node.take_published() {
+            self.deliver(&Publication { kind: Kind::Channel, channel, message }, None);
+        }
+    }
+
+    /// Writes a message to every subscriber on this node.
+    fn deliver(&mut self, publication: &Publication, mut current: Option<&mut Connection>) {
+        let Publication { kind, channel, message } = publication;
+        let limit = self.settings.pubsub_buffer_limit();
+        for (client, pattern) in self.subscriptions.receivers(*kind, channel) {
+            let place = self.places[&client];
+            // During its turn, a connection is not in its place.
+            let Some(connection) = self.connections[place].as_mut().or(current.as_deref_mut()) else {
+                continue;
+            };
+            if connection.has_overflowed {
+                continue;
+            }
+            if !std::mem::replace(&mut connection.is_woken, true) {
+                self.woken.push(place);
+            }
+            if connection.unsent() + message.len() > limit {
+                tracing::warn!(
+                    client,
+                    limit,
+                    "closing a subscriber that doesn't keep up with its messages; raise --pubsub-buffer-limit to \
+                     allow larger bursts"
+                );
+                connection.has_overflowed = true;
+                continue;
+            }
+            let header: &[&[u8]] = match pattern {
+                Some(pattern) => &[b"pmessage", pattern],
+                None if *kind == Kind::Shard => &[b"smessage"],
+                None => &[b"message"],
+            };
+            begin_push(connection, header.len() + 2);
+            for text in header.iter().copied().chain([&channel[..], message]) {
+                reply::text(&mut connection.replies, text);
+            }
+        }
+    }
+
+    /// Unsubscribes all clients from the channels of shards that have moved, as Redis does. Clients then subscribe
+    /// again at the new primary.
+    pub(crate) fn close_shard_channels(&mut self, moved: &[usize]) {
+        let Engine::Cluster(cluster) = &self.engine else { return };
+        let has_moved = |channel: &&Bytes| moved.contains(&cluster.node.shard_of(channel));
+        let channels: Vec<Bytes> = self.subscriptions.names(Kind::Shard).filter(has_moved).cloned().collect();
+        for channel in channels {
+            let clients: Vec<_> = self.subscriptions.subscribers(Kind::Shard, &channel).collect();
+            for client in clients {
+                self.subscriptions.remove(client, Kind::Shard, &channel);
+                let place = self.places[&client];
+                if let Some(connection) = &mut self.connections[place] {
+                    confirm(connection, &self.subscriptions, "sunsubscribe", Some(&channel));
+                    self.woken.push(place);
+                }
+            }
+        }
+    }
+}

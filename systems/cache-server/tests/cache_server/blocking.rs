@@ -1,0 +1,81 @@
+//! Blocking pops on a single node.
+
+use crate::client::Client;
+use crate::running::{Running, until};
+
+/// Waits until this many clients are blocked.
+pub(crate) fn until_blocked(client: &mut Client, count: usize) {
+    let expected = format!("blocked_clients:{count}\\r");
+    until("the clients are blocked", || client.ask("INFO clients").contains(&expected).then_some(()));
+}
+
+/// Connects a client for each command, and lets them block one after the other.
+fn block<const N: usize>(server: &Running, commands: [&str; N]) -> [Client; N] {
+    let mut observer = Client::of(server.address);
+    let mut count = 0;
+    commands.map(|command| {
+        let mut client = Client::of(server.address);
+        client.send(command);
+        count += 1;
+        until_blocked(&mut observer, count);
+        client
+    })
+}
+
+#[test]
+fn waiters_are_served_in_the_order_in_which_they_blocked() {
+    let server = Running::start();
+    let waiters =
+        block(&server, ["BLPOP jobs 0", "BLMPOP 0 2 other jobs LEFT COUNT 2", "BLPOP other jobs 0"]);
+    assert_eq!(Client::of(server.address).ask("RPUSH jobs a b c d e; LRANGE jobs 0 -1"), "*1 e");
+    assert_eq!(
+        waiters.map(|mut client| client.receive().line()),
+        ["*2 jobs a", "*2 jobs *2 b c", "*2 jobs d"]
+    );
+}
+
+#[test]
+fn blocking_move_wakes_the_waiters_of_its_destination() {
+    let server = Running::start();
+    let waiters = block(&server, ["BLPOP second 0", "BLMOVE first second LEFT RIGHT 0"]);
+    assert_eq!(Client::of(server.address).ask("RPUSH first a; EXISTS first second"), ":0");
+    assert_eq!(waiters.map(|mut client| client.receive().line()), ["*2 second a", "a"]);
+}
+
+#[test]
+fn waiter_sees_only_the_result_of_a_transaction() {
+    let server = Running::start();
+    let [mut waiter] = block(&server, ["BZPOPMIN jobs 0"]);
+    let mut client = Client::of(server.address);
+    client.ask("MULTI; ZADD jobs 1 removed; DEL jobs; RPUSH jobs wrong-type; EXEC");
+    client.ask("MULTI; DEL jobs; ZADD jobs 2 late; ZADD jobs 1 early; EXEC");
+    assert_eq!(waiter.receive().line(), "*3 jobs early 1");
+}
+
+#[test]
+fn timeout_ends_the_wait_and_the_pipeline_continues() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    assert_eq!(client.send("BRPOP jobs 0.01\r\nPING").receive().line(), "*-1");
+    assert_eq!(client.receive().line(), "+PONG");
+}
+
+#[test]
+fn disconnected_waiter_pops_nothing() {
+    let server = Running::start();
+    drop(block(&server, ["BLPOP jobs 0"]));
+    let mut client = Client::of(server.address);
+    until_blocked(&mut client, 0);
+    assert_eq!(client.ask("RPUSH jobs a; LLEN jobs"), ":1");
+}
+
+#[test]
+fn waiter_can_be_unblocked() {
+    let server = Running::start();
+    let (mut waiter, mut client) = (Client::of(server.address), Client::of(server.address));
+    let id = waiter.ask("CLIENT ID");
+    waiter.send("BLPOP jobs 0");
+    until_blocked(&mut client, 1);
+    assert_eq!(client.ask(&format!("CLIENT UNBLOCK {} ERROR", &id[1..])), ":1");
+    assert_eq!(waiter.receive().line(), "-UNBLOCKED client unblocked via CLIENT UNBLOCK");
+}

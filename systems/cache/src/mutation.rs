@@ -1,0 +1,205 @@
+//! The changes that a primary sends to its replicas.
+//!
+//! A mutation describes the result of a command, so applying it involves no choice. For example, `SPOP` sends the
+//! members that it removed. A change to a collection contains only the affected members, not the whole collection.
+//!
+//! A [`Mutation::Key`] is encoded exactly like its [`Effect`], so nodes at feature level 0 can decode it.
+
+use std::fmt;
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::de::value::{EnumAccessDeserializer, U32Deserializer};
+use serde::de::{DeserializeSeed, EnumAccess, VariantAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::effect::{Changes, Effect, Journal};
+
+/// The variant number of [`Mutation::Collection`] on the wire. The variants of [`Effect`] have the lower numbers.
+const COLLECTION_TAG: u32 = 10;
+
+/// One change to a store.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum Mutation {
+    /// A change to a string, to a hash, or to a key as a whole.
+    Key(Effect),
+    /// A change to the members of a list, a set or a sorted set.
+    Collection(CollectionEffect),
+}
+
+/// A change to the members of a list, a set or a sorted set.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct CollectionEffect {
+    pub(crate) key: Bytes,
+    pub(crate) edit: Edit,
+}
+
+/// How a collection changes. New variants must go at the end, and need a new feature level.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub(crate) enum Edit {
+    /// Adds members to a set.
+    AddMembers(Strings),
+    /// Removes members from a set.
+    RemoveMembers(Strings),
+    /// Adds members to a sorted set, or changes their scores.
+    SetScores(Strings),
+    /// Removes members from a sorted set.
+    RemoveScored(Strings),
+    /// Removes the members with these ranks from a sorted set.
+    RemoveRanks(Range<usize>),
+    /// Replaces a range of a list with other elements.
+    Splice(Range<usize>, Strings),
+    /// Removes every occurrence of an element from a range of a list.
+    RemoveEqual(Range<usize>, Bytes),
+}
+
+/// Byte strings in one allocation, each preceded by its length as four bytes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Strings(Bytes);
+
+impl Strings {
+    /// Stores each member with its score in front.
+    pub(crate) fn from_scored<'a>(pairs: impl Iterator<Item = (&'a [u8], f64)>) -> Strings {
+        let mut bytes = Vec::new();
+        pairs.for_each(|(member, score)| push(&mut bytes, &score.to_le_bytes(), member));
+        Strings(bytes.into())
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let length = u32::from_le_bytes(*rest.split_off(..4)?.first_chunk()?);
+            rest.split_off(..length as usize)
+        })
+    }
+
+    /// Iterates over the pairs that were passed to [`from_scored`](Strings::from_scored).
+    pub(crate) fn scored(&self) -> impl Iterator<Item = (&[u8], f64)> {
+        let pairs = self.iter().filter_map(<[u8]>::split_first_chunk);
+        // NaN has no place in the order of a sorted set, so a corrupt message must not insert it.
+        pairs.map(|(score, member)| (member, f64::from_le_bytes(*score))).filter(|(_, score)| !score.is_nan())
+    }
+}
+
+impl<'a> FromIterator<&'a [u8]> for Strings {
+    fn from_iter<I: IntoIterator<Item = &'a [u8]>>(strings: I) -> Strings {
+        let mut bytes = Vec::new();
+        strings.into_iter().for_each(|string| push(&mut bytes, &[], string));
+        Strings(bytes.into())
+    }
+}
+
+fn push(bytes: &mut Vec<u8>, prefix: &[u8], string: &[u8]) {
+    let length = u32::try_from(prefix.len() + string.len()).expect("a request has no longer string");
+    bytes.reserve(4 + length as usize);
+    bytes.extend_from_slice(&length.to_le_bytes());
+    bytes.extend_from_slice(prefix);
+    bytes.extend_from_slice(string);
+}
+
+impl Mutation {
+    pub(crate) fn collection(key: &[u8], edit: Edit) -> Mutation {
+        Mutation::Collection(CollectionEffect { key: Bytes::copy_from_slice(key), edit })
+    }
+
+    /// Returns the key that changes, or `None` if all keys are removed.
+    pub fn key(&self) -> Option<&Bytes> {
+        match self {
+            Mutation::Key(effect) => effect.key(),
+            Mutation::Collection(effect) => Some(&effect.key),
+        }
+    }
+
+    /// Returns the size of the keys and values that this mutation carries, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Mutation::Key(effect) => effect.size(),
+            Mutation::Collection(CollectionEffect { key, edit }) => match edit {
+                Edit::AddMembers(Strings(bytes))
+                | Edit::RemoveMembers(Strings(bytes))
+                | Edit::SetScores(Strings(bytes))
+                | Edit::RemoveScored(Strings(bytes))
+                | Edit::Splice(_, Strings(bytes))
+                | Edit::RemoveEqual(_, bytes) => key.len() + bytes.len(),
+                Edit::RemoveRanks(_) => key.len(),
+            },
+        }
+    }
+}
+
+impl Changes {
+    /// Adds the keys that these mutations change.
+    pub fn add_all(&mut self, mutations: &[Mutation]) {
+        for mutation in mutations {
+            match mutation {
+                Mutation::Key(effect) => self.add(effect),
+                Mutation::Collection(effect) => self.keys.push(effect.key.clone()),
+            }
+        }
+    }
+}
+
+/// Collects mutations, if anyone needs them.
+pub(crate) struct Log<'a>(pub(crate) Option<&'a mut Vec<Mutation>>);
+
+impl Journal for Log<'_> {
+    const LONGEST: usize = crate::request::LONGEST;
+
+    fn note(&mut self, effect: impl FnOnce() -> Effect) {
+        if let Some(mutations) = &mut self.0 {
+            mutations.push(Mutation::Key(effect()));
+        }
+    }
+}
+
+impl Serialize for Mutation {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Mutation::Key(effect) => effect.serialize(serializer),
+            Mutation::Collection(effect) => {
+                serializer.serialize_newtype_variant("Mutation", COLLECTION_TAG, "Collection", effect)
+            }
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Mutation {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Mutation, D::Error> {
+        deserializer.deserialize_enum("Mutation", &[], MutationVisitor)
+    }
+}
+
+struct MutationVisitor;
+
+impl<'de> Visitor<'de> for MutationVisitor {
+    type Value = Mutation;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a mutation")
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Mutation, A::Error> {
+        match data.variant()? {
+            (COLLECTION_TAG, fields) => fields.newtype_variant().map(Mutation::Collection),
+            (tag, fields) => {
+                Effect::deserialize(EnumAccessDeserializer::new(Tagged { tag, fields })).map(Mutation::Key)
+            }
+        }
+    }
+}
+
+/// An enum whose variant number has already been read.
+struct Tagged<V> {
+    tag: u32,
+    fields: V,
+}
+
+impl<'de, V: VariantAccess<'de>> EnumAccess<'de> for Tagged<V> {
+    type Error = V::Error;
+    type Variant = V;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
+        Ok((seed.deserialize(U32Deserializer::new(self.tag))?, self.fields))
+    }
+}

@@ -1,0 +1,181 @@
+//! Lists, sets and sorted sets, which are all stored as [trees](tree) of byte strings.
+//!
+//! | Type | Items, in order | Index of a large collection |
+//! |---|---|---|
+//! | list | the elements | none |
+//! | set | the members, by length and then by value; none once there is an index | hash, member |
+//! | sorted set | score, member | hash, member, score |
+//!
+//! A collection that fits into one [block] is *small*. It has no index, and is [stored](storage) inside its key's entry.
+//!
+//! The index is sorted by the members' hashes, so a hash can serve as a scan cursor. Every process uses the same hash
+//! function, which keeps a cursor valid after a failover. Clients can't slow lookups down with colliding members,
+//! because the index is a tree and not a hash table.
+
+mod block;
+mod storage;
+mod tree;
+mod view;
+
+use std::mem;
+use std::ops::Range;
+
+pub(super) use self::storage::LargeCollections;
+use self::tree::Tree;
+pub(super) use self::view::View;
+use self::view::hash;
+use crate::mutation::Edit;
+
+/// The type of a collection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Type {
+    List,
+    Set,
+    SortedSet,
+}
+
+impl Type {
+    /// Returns the reply to `TYPE`.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Type::List => "list",
+            Type::Set => "set",
+            Type::SortedSet => "zset",
+        }
+    }
+}
+
+/// A collection that can be changed. Use its [`View`] to read it.
+#[derive(Clone)]
+pub(super) struct Collection {
+    kind: Type,
+    items: Tree,
+    index: Option<Tree>,
+}
+
+impl Collection {
+    pub(super) fn new(kind: Type) -> Collection {
+        Collection { kind, items: Tree::default(), index: None }
+    }
+
+    pub(super) fn view(&self) -> View<'_> {
+        View { kind: self.kind, items: self.items.items(), index: self.index.as_ref().map(Tree::items) }
+    }
+
+    /// Estimates the memory in bytes.
+    pub(super) fn memory(&self) -> usize {
+        size_of::<Collection>() + self.items.memory() + self.index.as_ref().map_or(0, Tree::memory)
+    }
+
+    /// Applies a change that the primary has made. Positions are clamped, so that no message can cause a panic.
+    fn apply(&mut self, edit: &Edit) {
+        let len = self.view().len();
+        let clamp = |range: &Range<usize>| range.start.min(len)..range.end.min(len);
+        match edit {
+            Edit::AddMembers(members) => members.iter().for_each(|member| _ = self.add(member)),
+            Edit::RemoveMembers(members) | Edit::RemoveScored(members) => {
+                members.iter().for_each(|member| _ = self.remove(member));
+            }
+            Edit::SetScores(pairs) => {
+                pairs.scored().for_each(|(member, score)| self.set_score(member, score));
+            }
+            Edit::RemoveRanks(ranks) => self.remove_ranks(clamp(ranks)),
+            Edit::Splice(range, elements) => self.splice(clamp(range), elements.iter()),
+            Edit::RemoveEqual(range, element) => _ = self.remove_equal(clamp(range), element),
+        }
+    }
+
+    /// Replaces a range of a list with other elements.
+    pub(super) fn splice<'a>(&mut self, range: Range<usize>, elements: impl Iterator<Item = &'a [u8]>) {
+        self.items.remove(range.clone());
+        for (index, element) in (range.start..).zip(elements) {
+            self.items.insert(index, [element, &[], &[]]);
+        }
+    }
+
+    /// Removes the elements that equal `element` from a range of a list. Returns their number.
+    pub(super) fn remove_equal(&mut self, range: Range<usize>, element: &[u8]) -> usize {
+        let elements = range.clone().zip(self.view().members(range));
+        let found: Vec<usize> =
+            elements.filter(|(_, other)| *other == element).map(|(index, _)| index).collect();
+        // Start at the back, so that the remaining positions stay valid.
+        for run in found.chunk_by(|left, right| left + 1 == *right).rev() {
+            self.items.remove(run[0]..run[0] + run.len());
+        }
+        found.len()
+    }
+
+    /// Adds a member to a set. Returns true if it is new.
+    pub(super) fn add(&mut self, member: &[u8]) -> bool {
+        let Err(position) = self.view().search(member) else { return false };
+        match &mut self.index {
+            Some(index) => index.insert(position, [&hash(member).to_be_bytes(), member, &[]]),
+            None => self.items.insert(position, [member, &[], &[]]),
+        }
+        self.index_if_large();
+        true
+    }
+
+    /// Removes a member of a set or a sorted set. Returns true if it existed.
+    pub(super) fn remove(&mut self, member: &[u8]) -> bool {
+        let Ok((position, score)) = self.view().search(member) else { return false };
+        if self.kind == Type::SortedSet && self.index.is_some() {
+            let rank = self.view().rank(member, score);
+            self.items.remove(rank..rank + 1);
+        }
+        self.index.as_mut().unwrap_or(&mut self.items).remove(position..position + 1);
+        true
+    }
+
+    /// Adds a member to a sorted set, or changes its score.
+    pub(super) fn set_score(&mut self, member: &[u8], score: f64) {
+        let position = self.view().search(member).map_or_else(
+            |position| position,
+            |(position, _)| {
+                self.remove(member);
+                position
+            },
+        );
+        let encoded = score.to_le_bytes();
+        if let Some(index) = &mut self.index {
+            index.insert(position, [&hash(member).to_be_bytes(), member, &encoded]);
+        }
+        let rank = self.view().rank(member, score);
+        self.items.insert(rank, [&encoded, member, &[]]);
+        self.index_if_large();
+    }
+
+    /// Removes the members of a sorted set that have these ranks.
+    pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
+        if ranks.len() == self.view().len() {
+            *self = Collection::new(self.kind);
+            return;
+        }
+        if let Some(index) = &mut self.index {
+            let sorted = View { kind: self.kind, items: self.items.items(), index: None };
+            for member in sorted.members(ranks.clone()) {
+                let found = View { index: Some(index.items()), ..sorted }.search(member);
+                let (position, _) = found.expect("the index has every member");
+                index.remove(position..position + 1);
+            }
+        }
+        self.items.remove(ranks);
+    }
+
+    /// Builds the index of a set or a sorted set that is no longer small.
+    fn index_if_large(&mut self) {
+        if self.index.is_some() || self.items.is_small() {
+            return;
+        }
+        let items = mem::take(&mut self.items);
+        self.index = Some(Tree::default());
+        let small = View { kind: self.kind, items: items.items(), index: None };
+        for (member, score) in small.scored(0..small.len()) {
+            if self.kind == Type::Set {
+                self.add(member);
+            } else {
+                self.set_score(member, score);
+            }
+        }
+    }
+}

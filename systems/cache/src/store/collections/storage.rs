@@ -1,0 +1,154 @@
+//! Stores collections in a table.
+//!
+//! The value of a collection's entry ends with two bytes: the number of items, and the type. For a small collection,
+//! its block comes before them. For a large collection, the number of items is 0, and the value starts with the
+//! collection's slot in [`LargeCollections`]. An empty collection is never stored.
+
+use super::block::Block;
+use super::tree::{Items, Tree};
+use super::{Collection, Type, View};
+use crate::command::Expires;
+use crate::mutation::Edit;
+use crate::store::entries::{Entry, Kind, Place};
+use crate::store::table::Table;
+
+/// The collections of a table that are too large for their entries.
+#[derive(Clone, Default)]
+pub(in crate::store) struct LargeCollections {
+    slots: Vec<Option<Collection>>,
+    free: Vec<usize>,
+    /// The estimated memory of all collections, in bytes.
+    pub(in crate::store) bytes: usize,
+}
+
+/// The decoded value of an entry.
+enum Stored<'a> {
+    Small { kind: Type, block: &'a [u8], len: usize },
+    Large { slot: usize },
+}
+
+/// Decodes the value of an entry, if it is a collection.
+fn decode(entry: Entry<'_>) -> Option<Stored<'_>> {
+    if entry.kind() != Kind::Collection {
+        return None;
+    }
+    let (body, &[len, kind]) = entry.value().split_last_chunk()?;
+    if len == 0 {
+        return Some(Stored::Large { slot: usize::from_le_bytes(*body.first_chunk()?) });
+    }
+    let kind = [Type::List, Type::Set, Type::SortedSet][usize::from(kind)];
+    Some(Stored::Small { kind, block: body, len: len.into() })
+}
+
+impl LargeCollections {
+    fn get(&self, slot: usize) -> &Collection {
+        self.slots[slot].as_ref().expect("an entry refers to an occupied slot")
+    }
+
+    /// Returns the memory that an entry uses here.
+    pub(in crate::store) fn bytes_of(&self, entry: Entry<'_>) -> usize {
+        if let Some(Stored::Large { slot }) = decode(entry) { self.get(slot).memory() } else { 0 }
+    }
+
+    /// Removes the large collection of an entry, if it has one. The caller must remove or overwrite the entry.
+    pub(in crate::store) fn release(&mut self, entry: Entry<'_>) -> Option<Collection> {
+        let Stored::Large { slot } = decode(entry)? else { return None };
+        // `RENAME` has already taken the collection when it removes the entry.
+        let collection = self.slots.get_mut(slot)?.take()?;
+        self.bytes -= collection.memory();
+        self.free.push(slot);
+        if self.free.len() == self.slots.len() {
+            *self = LargeCollections::default();
+        }
+        Some(collection)
+    }
+
+    /// Returns a copy of an entry's large collection, if it has one.
+    pub(in crate::store) fn copy(&self, entry: Entry<'_>) -> Option<Collection> {
+        if let Stored::Large { slot } = decode(entry)? { Some(self.get(slot).clone()) } else { None }
+    }
+
+    /// Returns the value for a collection's entry. A large collection moves into a slot.
+    pub(in crate::store) fn encode(&mut self, collection: Collection) -> Vec<u8> {
+        let kind = collection.kind as u8;
+        if collection.index.is_none() && collection.items.is_small() {
+            let len = u8::try_from(collection.view().len()).expect("a block has fewer items");
+            let mut value = collection.items.into_block();
+            value.extend([len, kind]);
+            return value;
+        }
+        let slot = self.free.pop().unwrap_or(self.slots.len());
+        if slot == self.slots.len() {
+            self.slots.push(None);
+        }
+        self.bytes += collection.memory();
+        self.slots[slot] = Some(collection);
+        [&slot.to_le_bytes()[..], &[0, kind]].concat()
+    }
+}
+
+impl Table {
+    /// Returns the collection in an entry, or `None` if the entry has another type.
+    pub(in crate::store) fn collection<'a>(&'a self, entry: Entry<'a>) -> Option<View<'a>> {
+        Some(match decode(entry)? {
+            Stored::Small { kind, block, len } => {
+                View { kind, items: Items::Leaf(Block::new(block, len)), index: None }
+            }
+            Stored::Large { slot } => self.collections.get(slot).view(),
+        })
+    }
+
+    /// Changes the collection of a key. `place` is its entry, or `None` if the key doesn't exist. The key is created
+    /// with its first member, and removed with its last member.
+    pub(in crate::store) fn edit<T>(
+        &mut self,
+        key: &[u8],
+        place: Option<Place>,
+        kind: Type,
+        change: impl FnOnce(&mut Collection) -> T,
+    ) -> T {
+        let mut collection = Collection::new(kind);
+        match place.and_then(|place| Some((place, decode(self.get(place))?))) {
+            Some((place, Stored::Large { slot })) => {
+                let LargeCollections { slots, bytes, .. } = &mut self.collections;
+                let large = slots[slot].as_mut().expect("an entry refers to an occupied slot");
+                *bytes -= large.memory();
+                let result = change(large);
+                *bytes += large.memory();
+                if large.view().len() == 0 {
+                    self.remove(place);
+                }
+                return result;
+            }
+            Some((_, Stored::Small { block, len, .. })) => {
+                // Leave room for a typical new item, to avoid a second allocation.
+                let mut copy = Vec::with_capacity(block.len() + 64);
+                copy.extend_from_slice(block);
+                collection.items = Tree::from_block(copy, len);
+            }
+            None => {}
+        }
+        let result = change(&mut collection);
+        if collection.view().len() > 0 {
+            let value = self.collections.encode(collection);
+            self.put_as(Kind::Collection, key, &value, Expires::Keep);
+        } else if let Some(place) = place {
+            self.remove(place);
+        }
+        result
+    }
+
+    /// Applies a change that the primary has made to a collection.
+    pub(in crate::store) fn apply_edit(&mut self, key: &[u8], edit: &Edit) {
+        let kind = match edit {
+            Edit::AddMembers(_) | Edit::RemoveMembers(_) => Type::Set,
+            Edit::SetScores(_) | Edit::RemoveScored(_) | Edit::RemoveRanks(_) => Type::SortedSet,
+            Edit::Splice(..) | Edit::RemoveEqual(..) => Type::List,
+        };
+        let place = self.find(key);
+        let has_type = |place| self.collection(self.get(place)).is_some_and(|view| view.kind == kind);
+        if place.is_none_or(has_type) {
+            self.edit(key, place, kind, |collection| collection.apply(edit));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Reads a collection, whether it is small or large.
+
+use std::ops::Range;
+
+use super::Type;
+use super::block::Block;
+use super::tree::Items;
+use crate::mutation::{Edit, Strings};
+use crate::store::changes::PIECE;
+use crate::store::mix;
+
+/// The size of the hash at the start of an index item.
+const HASH: usize = 4;
+/// The size of a score.
+const SCORE: usize = 8;
+
+/// A read-only view of a collection. Outside of sorted sets, every member has the score 1.
+#[derive(Clone, Copy)]
+pub(in crate::store) struct View<'a> {
+    pub(in crate::store) kind: Type,
+    pub(super) items: Items<'a>,
+    pub(super) index: Option<Items<'a>>,
+}
+
+/// Hashes a member for the index. Changing this function would invalidate scan cursors during an upgrade.
+pub(super) fn hash(member: &[u8]) -> u32 {
+    (mix(0, member) >> 32) as u32
+}
+
+/// Splits an item of a sorted set into the score and the member.
+fn split_score(item: &[u8]) -> (f64, &[u8]) {
+    let (score, member) = item.split_first_chunk().expect("the item starts with a score");
+    (f64::from_le_bytes(*score), member)
+}
+
+fn hash_in(item: &[u8]) -> u32 {
+    u32::from_be_bytes(*item.first_chunk().expect("an index item starts with a hash"))
+}
+
+impl<'a> View<'a> {
+    /// Returns the view of a key that doesn't exist.
+    pub(in crate::store) fn empty(kind: Type) -> View<'a> {
+        View { kind, items: Items::Leaf(Block::default()), index: None }
+    }
+
+    pub(in crate::store) fn len(self) -> usize {
+        self.index.unwrap_or(self.items).len()
+    }
+
+    pub(in crate::store) fn has_index(self) -> bool {
+        self.index.is_some()
+    }
+
+    /// Returns the member and the score in an index item.
+    fn decode_index(self, item: &'a [u8]) -> (&'a [u8], f64) {
+        if self.kind == Type::Set {
+            return (&item[HASH..], 1.0);
+        }
+        let (member, score) = item[HASH..].split_at(item.len() - HASH - SCORE);
+        (member, split_score(score).0)
+    }
+
+    /// Iterates over the members at these positions, with their scores. In a sorted set, a position is a rank.
+    pub(in crate::store) fn scored(
+        self,
+        range: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> + Clone {
+        let (items, skipped) = match (self.kind, self.index) {
+            (Type::Set, Some(index)) => (index, HASH),
+            (Type::SortedSet, _) => (self.items, SCORE),
+            _ => (self.items, 0),
+        };
+        items.range(range).map(move |item| {
+            let score = if skipped == SCORE { split_score(item).0 } else { 1.0 };
+            (&item[skipped..], score)
+        })
+    }
+
+    /// Iterates over the members or list elements at these positions.
+    pub(in crate::store) fn members(
+        self,
+        range: Range<usize>,
+    ) -> impl DoubleEndedIterator<Item = &'a [u8]> + Clone {
+        self.scored(range).map(|(member, _)| member)
+    }
+
+    /// Returns the member at a position, with its score.
+    pub(in crate::store) fn get(self, position: usize) -> Option<(&'a [u8], f64)> {
+        self.scored(position..self.len()).next()
+    }
+
+    /// Returns the score of a member of a set or a sorted set.
+    pub(in crate::store) fn score(self, member: &[u8]) -> Option<f64> {
+        self.search(member).ok().map(|(_, score)| score)
+    }
+
+    /// Finds a member's position and score, or else the position at which it belongs. The position refers to the index
+    /// if there is one, and to the items otherwise.
+    pub(super) fn search(self, member: &[u8]) -> Result<(usize, f64), usize> {
+        let (position, found) = if let Some(index) = self.index {
+            let wanted = hash(member);
+            let position = index.partition_point(|item| {
+                let own = hash_in(item);
+                own < wanted || own == wanted && self.decode_index(item).0 < member
+            });
+            (position, index.get(position).map(|item| self.decode_index(item)))
+        } else if self.kind == Type::Set {
+            let position = self.items.partition_point(|item| (item.len(), item) < (member.len(), member));
+            (position, self.get(position))
+        } else {
+            let position = self.members(0..self.len()).take_while(|other| *other != member).count();
+            (position, self.get(position))
+        };
+        found.filter(|(other, _)| *other == member).map(|(_, score)| (position, score)).ok_or(position)
+    }
+
+    /// Counts the members of a sorted set that come before this member with this score.
+    pub(in crate::store) fn rank(self, member: &[u8], score: f64) -> usize {
+        self.count_before(|other, other_score| (other_score, other) < (score, member))
+    }
+
+    /// Counts the members of a sorted set that satisfy `is_before`, which must all come before the other members.
+    pub(in crate::store) fn count_before(self, is_before: impl Fn(&[u8], f64) -> bool) -> usize {
+        self.items.partition_point(|item| {
+            let (score, member) = split_score(item);
+            is_before(member, score)
+        })
+    }
+
+    /// Returns about `count` members from the cursor on, and the next cursor, which is 0 after the last member.
+    pub(in crate::store) fn scan(self, cursor: usize, count: usize) -> (usize, Vec<(&'a [u8], f64)>) {
+        let Some(index) = self.index else { return (0, self.scored(0..self.len()).collect()) };
+        let start = index.partition_point(|item| (hash_in(item) as usize) < cursor);
+        let mut found = Vec::new();
+        let mut previous = 0;
+        for item in index.range(start..index.len()) {
+            // A cursor can't point between two members with the same hash.
+            if found.len() >= count && hash_in(item) != previous {
+                return (hash_in(item) as usize, found);
+            }
+            previous = hash_in(item);
+            found.push(self.decode_index(item));
+        }
+        (0, found)
+    }
+
+    /// Returns the edits that build this collection. Each has a limited size, so that a copy can be sent in pieces.
+    pub(in crate::store) fn edits(self) -> impl Iterator<Item = Edit> {
+        let mut rest = self.scored(0..self.len()).enumerate().peekable();
+        std::iter::from_fn(move || {
+            let (start, _) = *rest.peek()?;
+            let mut size = 0;
+            let piece = std::iter::from_fn(|| {
+                let (_, (member, score)) = rest.next_if(|_| size < PIECE)?;
+                size += member.len() + SCORE;
+                Some((member, score))
+            });
+            Some(match self.kind {
+                Type::List => Edit::Splice(start..start, piece.map(|(element, _)| element).collect()),
+                Type::Set => Edit::AddMembers(piece.map(|(member, _)| member).collect()),
+                Type::SortedSet => Edit::SetScores(Strings::from_scored(piece)),
+            })
+        })
+    }
+
+    /// Returns a digest that doesn't depend on whether the collection is stored as a small or a large one.
+    pub(in crate::store) fn digest(self, seed: u64) -> u64 {
+        let seed = mix(seed, self.kind.name().as_bytes());
+        let members = (0_u64..).zip(self.scored(0..self.len())).map(|(position, (member, score))| {
+            let detail = if self.kind == Type::List { position } else { score.to_bits() };
+            mix(mix(seed, member), &detail.to_le_bytes())
+        });
+        members.fold(0, u64::wrapping_add)
+    }
+}
+
+impl PartialEq for View<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        let all = 0..self.len();
+        match self.kind {
+            _ if self.kind != other.kind || self.len() != other.len() => false,
+            // Small and large sets have different orders.
+            Type::Set => self.members(all).all(|member| other.score(member).is_some()),
+            Type::List | Type::SortedSet => self.scored(all.clone()).eq(other.scored(all)),
+        }
+    }
+}
