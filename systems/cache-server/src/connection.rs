@@ -250,11 +250,9 @@ impl Connection {
         if let Some(Blocked::Keys(ticket)) = self.blocked { Some(ticket) } else { None }
     }
 
-    /// Returns a wait that is over once all held replies may be sent.
-    pub(crate) fn held_wait(&self) -> Option<Wait> {
-        let mut all = None;
-        self.held.iter().for_each(|held| Wait::add(&mut all, Some(held.wait.for_another())));
-        all
+    /// Returns what the held replies wait for.
+    pub(crate) fn held_waits(&self) -> impl Iterator<Item = &Wait> {
+        self.held.iter().map(|held| &held.wait)
     }
 
     /// Holds back the replies from position `from` on until `wait` is over.

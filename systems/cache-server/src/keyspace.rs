@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use cache::events::{Classes, Event};
-use cache::replication::Wait;
+use cache::replication::{Progress, Wait};
 
 use crate::commands::Turn;
 use crate::engine::Engine;
@@ -66,15 +66,29 @@ impl Turn<'_> {
         }
         self.server.dispatch_events();
 
-        // A message may announce any earlier write of its publisher, so it waits for all of them.
         if !self.server.published.is_empty() {
-            let mut wait = self.connection.held_wait();
-            Wait::add(&mut wait, self.wait.as_ref().map(Wait::for_another));
-            for publication in mem::take(&mut self.server.published) {
-                self.server.post(publication, wait.clone());
-            }
+            self.post_published();
         }
         self.server.release_messages(Some(self.connection));
         self.server.select_events();
+    }
+
+    /// Moves the request's messages to the outbox. A message may announce any earlier write of its publisher, so it
+    /// waits for all of them.
+    fn post_published(&mut self) {
+        let published = mem::take(&mut self.server.published);
+        let mut wait = None;
+        if let Engine::Cluster(cluster) = &self.server.engine {
+            for earlier in self.connection.held_waits().chain(&self.wait) {
+                // Joining this wait with a later one would hide that its write may be lost.
+                if cluster.node.progress(earlier) == Progress::Void {
+                    return;
+                }
+                Wait::add(&mut wait, Some(earlier.for_another()));
+            }
+        }
+        for publication in published {
+            self.server.post(publication, wait.clone());
+        }
     }
 }

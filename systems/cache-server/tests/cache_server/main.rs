@@ -16,4 +16,5 @@ mod random_commands;
 mod replicated_collections;
 mod ring;
 mod running;
+mod store_commands;
 mod transactions;

@@ -18,6 +18,10 @@ use crate::store::{self, Millis};
 /// A new piece of a copy waits while more than this many bytes of copies are not acknowledged.
 const COPYING: usize = 2 << 20;
 
+/// The maximum size of a piece that contains members of a collection. The receiver inserts them one by one, and must
+/// not be busy for so long that it looks unresponsive.
+const MEMBERS_PIECE: usize = 256 << 10;
+
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
@@ -438,12 +442,15 @@ impl Joining {
     }
 
     /// The next piece of the copy, and whether it is the last one.
-    fn next_piece(&mut self, size: usize) -> (Vec<Mutation>, bool) {
+    fn next_piece(&mut self, mut size: usize) -> (Vec<Mutation>, bool) {
         let mut content = Vec::new();
         self.size = 0;
         let rest = self.rest.get_or_insert_default();
         while let Some(effect) = rest.pop_front() {
             self.size += effect.size();
+            if let Mutation::Collection(_) = effect {
+                size = size.min(MEMBERS_PIECE);
+            }
             content.push(effect);
             if self.size >= size {
                 return (content, false);

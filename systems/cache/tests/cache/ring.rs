@@ -150,7 +150,7 @@ fn only_selecting_the_ring_needs_level_1() {
     assert_eq!(cluster.0.level_of(&registration), 0);
 
     let empty = Machine::new(8, Bugs::none());
-    assert_eq!((empty.level(), empty.level_of(&Machine::select_ring())), (1, 1));
+    assert_eq!(empty.level_of(&Machine::select_ring()), 1);
     assert_eq!(empty.level_of(&empty.map().encode(&register(4, 3))), 0);
 }
 

@@ -35,6 +35,7 @@ impl<'a> Block<'a> {
     }
 
     /// Returns the position of an item in `data`.
+    #[inline]
     fn offset(self, index: usize) -> usize {
         let (before, after) = self.lengths.split_at(index);
         let offset = if before.len() <= after.len() {
@@ -42,14 +43,18 @@ impl<'a> Block<'a> {
         } else {
             total_length(after).map(|total| self.data.len() - total)
         };
-        offset.unwrap_or_else(|| {
-            let mut rest = self;
-            (0..index).for_each(|_| _ = rest.pop_front());
-            self.data.len() - rest.data.len()
-        })
+        offset.unwrap_or_else(|| self.offset_among_long_items(index))
+    }
+
+    #[inline(never)]
+    fn offset_among_long_items(self, index: usize) -> usize {
+        let mut rest = self;
+        (0..index).for_each(|_| _ = rest.pop_front());
+        self.data.len() - rest.data.len()
     }
 
     /// Splits the block into the items before `index` and the remaining items.
+    #[inline]
     pub(super) fn split_at(self, index: usize) -> (Block<'a>, Block<'a>) {
         let lengths = self.lengths.split_at(index);
         let data = self.data.split_at(self.offset(index));
@@ -70,19 +75,22 @@ impl<'a> Block<'a> {
         last.pop_front()
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items.
-    pub(super) fn partition_point(mut self, is_before: &impl Fn(&[u8]) -> bool) -> usize {
-        let mut skipped = 0;
+    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns the last
+    /// item that satisfies it.
+    pub(super) fn partition_point(mut self, is_before: &impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
+        let (mut count, mut last) = (0, None);
         while self.len() > 0 {
             let (left, mut right) = self.split_at(self.len() / 2);
-            if right.pop_front().is_some_and(is_before) {
-                skipped += left.len() + 1;
+            let middle = right.pop_front();
+            if middle.is_some_and(is_before) {
+                count += left.len() + 1;
+                last = middle;
                 self = right;
             } else {
                 self = left;
             }
         }
-        skipped
+        (count, last)
     }
 }
 

@@ -118,24 +118,32 @@ impl Collection {
 
     /// Removes a member of a set or a sorted set. Returns true if it existed.
     pub(super) fn remove(&mut self, member: &[u8]) -> bool {
-        let Ok((position, score)) = self.view().search(member) else { return false };
+        let found = self.view().search(member);
+        found.map(|(position, score)| self.remove_found(member, position, score)).is_ok()
+    }
+
+    /// Removes a member that [`View::search`] has found.
+    fn remove_found(&mut self, member: &[u8], position: usize, score: f64) {
         if self.kind == Type::SortedSet && self.index.is_some() {
             let rank = self.view().rank(member, score);
             self.items.remove(rank..rank + 1);
         }
         self.index.as_mut().unwrap_or(&mut self.items).remove(position..position + 1);
-        true
     }
 
     /// Adds a member to a sorted set, or changes its score.
     pub(super) fn set_score(&mut self, member: &[u8], score: f64) {
-        let position = self.view().search(member).map_or_else(
-            |position| position,
-            |(position, _)| {
-                self.remove(member);
-                position
-            },
-        );
+        self.update_score(member, |_| Some(score));
+    }
+
+    /// Calls `update` with a member's score, if it has one. If that returns a score, the member gets it.
+    pub(super) fn update_score(&mut self, member: &[u8], update: impl FnOnce(Option<f64>) -> Option<f64>) {
+        let found = self.view().search(member);
+        let Some(score) = update(found.ok().map(|(_, score)| score)) else { return };
+        let (Ok((position, _)) | Err(position)) = found;
+        if let Ok((_, old)) = found {
+            self.remove_found(member, position, old);
+        }
         let encoded = score.to_le_bytes();
         if let Some(index) = &mut self.index {
             index.insert(position, [&hash(member).to_be_bytes(), member, &encoded]);

@@ -131,7 +131,9 @@ impl Table {
         let result = change(&mut collection);
         if collection.view().len() > 0 {
             let value = self.collections.encode(collection);
-            self.put_as(Kind::Collection, key, &value, Expires::Keep);
+            if place.is_none_or(|place| self.get(place).value() != value) {
+                self.put_as(Kind::Collection, key, &value, Expires::Keep);
+            }
         } else if let Some(place) = place {
             self.remove(place);
         }

@@ -240,21 +240,21 @@ impl<'a> Items<'a> {
         }
     }
 
-    pub(super) fn get(self, index: usize) -> Option<&'a [u8]> {
-        self.range(index..self.len()).next()
-    }
-
     /// Iterates over the items at these positions, which must exist.
     pub(super) fn range(self, range: Range<usize>) -> Iter<'a> {
         Iter { items: self, range, front: Block::default(), back: Block::default() }
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items.
-    pub(super) fn partition_point(mut self, is_before: impl Fn(&[u8]) -> bool) -> usize {
+    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns the last
+    /// item that satisfies it.
+    pub(super) fn partition_point(mut self, is_before: impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let mut skipped = 0;
         loop {
             match self {
-                Items::Leaf(block) => return skipped + block.partition_point(&is_before),
+                Items::Leaf(block) => {
+                    let (count, last) = block.partition_point(&is_before);
+                    return (skipped + count, last);
+                }
                 Items::Branch { children, .. } => {
                     let child = children[1..].partition_point(|child| is_before(child.first()));
                     skipped += children[..child].iter().map(|child| child.len).sum::<usize>();

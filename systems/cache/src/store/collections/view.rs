@@ -95,23 +95,28 @@ impl<'a> View<'a> {
     }
 
     /// Finds a member's position and score, or else the position at which it belongs. The position refers to the index
-    /// if there is one, and to the items otherwise.
+    /// if there is one, and to the items otherwise. In a small sorted set, a missing member has no position.
     pub(super) fn search(self, member: &[u8]) -> Result<(usize, f64), usize> {
-        let (position, found) = if let Some(index) = self.index {
+        // Count up to and including the member. If the member exists, it is the last one counted.
+        let (count, last) = if let Some(index) = self.index {
             let wanted = hash(member);
-            let position = index.partition_point(|item| {
+            let (count, last) = index.partition_point(|item| {
                 let own = hash_in(item);
-                own < wanted || own == wanted && self.decode_index(item).0 < member
+                own < wanted || own == wanted && self.decode_index(item).0 <= member
             });
-            (position, index.get(position).map(|item| self.decode_index(item)))
+            (count, last.map(|item| self.decode_index(item)))
         } else if self.kind == Type::Set {
-            let position = self.items.partition_point(|item| (item.len(), item) < (member.len(), member));
-            (position, self.get(position))
+            let (count, last) =
+                self.items.partition_point(|item| (item.len(), item) <= (member.len(), member));
+            (count, last.map(|item| (item, 1.0)))
         } else {
-            let position = self.members(0..self.len()).take_while(|other| *other != member).count();
-            (position, self.get(position))
+            let mut pairs = self.scored(0..self.len()).enumerate();
+            return pairs
+                .find(|(_, (other, _))| *other == member)
+                .map(|(rank, (_, score))| (rank, score))
+                .ok_or(0);
         };
-        found.filter(|(other, _)| *other == member).map(|(_, score)| (position, score)).ok_or(position)
+        last.filter(|(other, _)| *other == member).map(|(_, score)| (count - 1, score)).ok_or(count)
     }
 
     /// Counts the members of a sorted set that come before this member with this score.
@@ -121,16 +126,17 @@ impl<'a> View<'a> {
 
     /// Counts the members of a sorted set that satisfy `is_before`, which must all come before the other members.
     pub(in crate::store) fn count_before(self, is_before: impl Fn(&[u8], f64) -> bool) -> usize {
-        self.items.partition_point(|item| {
+        let (count, _) = self.items.partition_point(|item| {
             let (score, member) = split_score(item);
             is_before(member, score)
-        })
+        });
+        count
     }
 
     /// Returns about `count` members from the cursor on, and the next cursor, which is 0 after the last member.
     pub(in crate::store) fn scan(self, cursor: usize, count: usize) -> (usize, Vec<(&'a [u8], f64)>) {
         let Some(index) = self.index else { return (0, self.scored(0..self.len()).collect()) };
-        let start = index.partition_point(|item| (hash_in(item) as usize) < cursor);
+        let (start, _) = index.partition_point(|item| (hash_in(item) as usize) < cursor);
         let mut found = Vec::new();
         let mut previous = 0;
         for item in index.range(start..index.len()) {

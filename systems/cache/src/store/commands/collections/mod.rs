@@ -87,7 +87,7 @@ impl<'b> Call<'_, 'b> {
         if kind == Type::SortedSet && !result.view().has_index() {
             let computed = std::mem::replace(&mut result, Collection::new(kind));
             for (member, score) in computed.view().scored(0..len) {
-                result.set_score(member, stored_score(computed.view(), score));
+                result.set_score(member, stored_score(false, score));
             }
         }
         self.notify_if_new(key);
@@ -174,8 +174,8 @@ impl<'b> Call<'_, 'b> {
 }
 
 /// Returns the score that a sorted set stores. As in Redis, only a large one keeps the sign of -0.
-fn stored_score(set: View<'_>, score: f64) -> f64 {
-    if set.has_index() { score } else { score + 0.0 }
+fn stored_score(is_large: bool, score: f64) -> f64 {
+    if is_large { score } else { score + 0.0 }
 }
 
 fn event_class(kind: Type) -> Classes {

@@ -11,6 +11,11 @@ use crate::store::commands::{Call, Done};
 
 fn add(call: &mut Call<'_, '_>, key: &[u8], members: &[&[u8]]) -> Result<usize, Refused> {
     let target = call.target(key, Type::Set)?;
+    // Editing a small set copies it. Tags are added again and again, so first check whether anything is new.
+    let (set, _) = call.view(target)?;
+    if !set.has_index() && members.iter().all(|member| set.score(member).is_some()) {
+        return Ok(0);
+    }
     let added = call.edit(target, |set| members.iter().filter(|member| set.add(member)).count());
     if added > 0 {
         call.commit(target, "sadd", || Edit::AddMembers(members.iter().copied().collect()));

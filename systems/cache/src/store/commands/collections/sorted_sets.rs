@@ -26,7 +26,8 @@ struct Options {
 impl Options {
     /// Parses the options at the start of `words`. Returns the pairs of score and member that follow.
     fn parse<'a, 'b>(&mut self, mut words: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
-        while let [word, rest @ ..] = words {
+        // Most scores start with a digit, which saves the comparisons.
+        while let [word @ [b'A'..=b'z', ..], rest @ ..] = words {
             *match word {
                 _ if is(word, "nx") => &mut self.only_new,
                 _ if is(word, "xx") => &mut self.only_existing,
@@ -78,23 +79,23 @@ pub(crate) fn zadd(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let target = call.target(arguments[0], Type::SortedSet)?;
     let mut changed = SmallVec::<[(&[u8], f64); 4]>::new();
     let mut added = 0;
-    let mut new_score = None;
-    // Only `INCR` can fail here, and it has just one pair, so an error leaves the set unchanged.
+    let mut new_score = Ok(None);
     call.edit(target, |set| {
         for (member, given) in pairs {
-            let old = set.view().score(member);
-            new_score = options.new_score(old, given)?;
-            if let Some(score) = new_score
-                && new_score != old
-            {
-                let score = stored_score(set.view(), score);
-                set.set_score(member, score);
-                changed.push((member, score));
-                added += usize::from(old.is_none());
-            }
+            let has_index = set.view().has_index();
+            set.update_score(member, |old| {
+                new_score = options.new_score(old, given);
+                let score = stored_score(has_index, new_score.clone().ok()??);
+                (Some(score) != old).then(|| {
+                    changed.push((member, score));
+                    added += usize::from(old.is_none());
+                    score
+                })
+            });
         }
-        Ok(())
-    })?;
+    });
+    // Only `INCR` can fail, and it has just one pair, so an error leaves the set unchanged.
+    let new_score = new_score?;
     if !changed.is_empty() {
         let event = if options.increments { "zincr" } else { "zadd" };
         call.commit(target, event, || Edit::SetScores(Strings::from_scored(changed.iter().copied())));

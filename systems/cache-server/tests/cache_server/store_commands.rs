@@ -1,5 +1,4 @@
-//! Commands and their replies.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+//! Commands and their replies, on a store with a simulated clock.
 
 use bytes::Bytes;
 use cache::{Command, Millis, Store};
