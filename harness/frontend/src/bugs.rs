@@ -3,7 +3,7 @@
 //! `run` passes their names to the system's program. The simulator and the model checker enable them in the linked code,
 //! and so need the type: [`of_raft`].
 
-use known_bugs::{cache, event_store, event_store_added, kv, kv_added, raft};
+use known_bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
 
 use crate::exit::Refusal;
 use crate::flags::unknown;
@@ -49,7 +49,11 @@ pub fn of(system: &str) -> Vec<KnownBug> {
         "raft" => of_protocol().into_iter().chain(of_store()).collect(),
         // The event store uses the same Raft.
         "event-store" => of_events().chain(of_protocol()).collect(),
-        "cache" => cache::Bug::ALL.map(|bug| *bug.known()).into(),
+        "cache" => cache::Bug::ALL
+            .iter()
+            .map(|bug| *bug.known())
+            .chain(cache_added::Bug::ALL.iter().map(|bug| *bug.known()))
+            .collect(),
         _ => Vec::new(),
     }
 }

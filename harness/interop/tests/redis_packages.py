@@ -46,9 +46,9 @@ def use_flask_session():
     assert [client.ttl(key) > 0 for key in client.keys("session:*")] == [True]
     assert browser.get("/out").status_code == 200 and client.keys("session:*") == []
 
-def use_flask_limiter():
+def use_flask_limiter(strategy):
     app, storage = flask.Flask("limiter"), f"redis+cluster://{addresses}" if is_cluster else f"{url}/4"
-    limiter = flask_limiter.Limiter(lambda: "ada", app=app, storage_uri=storage, strategy="fixed-window", headers_enabled=True)
+    limiter = flask_limiter.Limiter(lambda: "ada", app=app, storage_uri=storage, strategy=strategy, headers_enabled=True)
     app.get("/")(limiter.limit("2/hour")(lambda: "hello"))
     browser = app.test_client()
     assert [browser.get("/").status_code for _ in range(3)] == [200, 200, 429]
@@ -81,7 +81,8 @@ def use_requests_cache():
 
 connect(0).set("unrelated", 1)
 use_flask_caching()
-use_flask_limiter()
+for strategy in ["fixed-window", "moving-window"]:
+    use_flask_limiter(strategy)
 use_lock()
 # These packages do not support clusters.
 if not is_cluster:

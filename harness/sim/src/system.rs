@@ -267,8 +267,8 @@ impl System {
             System::EventStore => Ok(events::Bugs::named(names.iter().map(String::as_str))?.0),
             System::Cache => {
                 let bit = |name: &String| {
-                    let bug: cache::Bug = name.parse().map_err(|_| UnknownBug::new(name))?;
-                    Ok(1_u64 << (bug as u32))
+                    let position = cache_bug_names().position(|known| known.eq_ignore_ascii_case(name));
+                    position.map(|position| 1_u64 << position).ok_or_else(|| UnknownBug::new(name))
                 };
                 let bits = names.iter().map(bit).collect::<Result<Vec<u64>, UnknownBug>>()?;
                 Ok(machine_bugs(bits.into_iter().fold(0, |all, bit| all | bit)))
@@ -281,7 +281,7 @@ impl System {
         match self {
             System::Raft => kv::bug::names(bugs).collect(),
             System::EventStore => events::Bugs(bugs).names().collect(),
-            System::Cache => known_cache_bugs(bugs).map(cache::Bug::name).collect(),
+            System::Cache => enabled_cache_bugs(bugs).collect(),
         }
     }
 }
@@ -296,14 +296,24 @@ fn machine_bugs(_: u64) -> Bugs {
     Bugs::none()
 }
 
-fn known_cache_bugs(bugs: Bugs) -> impl Iterator<Item = cache::Bug> {
-    cache::Bug::ALL.into_iter().filter(move |bug| bugs.machine_bugs() >> (*bug as u32) & 1 == 1)
+/// Returns the names of all bugs of the cache, in the order of their bits.
+fn cache_bug_names() -> impl Iterator<Item = &'static str> {
+    let added = cache::bug::AddedBug::ALL.iter().map(|bug| bug.name());
+    cache::Bug::ALL.into_iter().map(cache::Bug::name).chain(added)
+}
+
+fn enabled_cache_bugs(bugs: Bugs) -> impl Iterator<Item = &'static str> {
+    (0..)
+        .zip(cache_bug_names())
+        .filter(move |(bit, _)| bugs.machine_bugs() >> bit & 1 == 1)
+        .map(|(_, name)| name)
 }
 
 /// The bugs of the cache among these.
 pub(crate) fn cache_bugs(bugs: Bugs) -> cache::Bugs {
     #[cfg(feature = "bugs")]
-    return cache::Bugs::of(known_cache_bugs(bugs));
+    return cache::Bugs::of(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()))
+        .with_added(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()));
     #[cfg(not(feature = "bugs"))]
     return {
         let _ = bugs;
@@ -331,14 +341,20 @@ pub(crate) fn simulate(
 ) -> ObservedRun {
     let deletes = config.settings.event_store.is_some_and(|own| own.deletes);
     let run = Simulation { config, ops, options, placement };
-    let AnyName::Listed(name) = name else { return run.of(OnGroup(workload::queue())) };
+    let name = match name {
+        AnyName::Listed(name) => name,
+        AnyName::Queue => return run.of(OnGroup(workload::queue())),
+        AnyName::PopQueue { is_ordered } => {
+            return run.of(CacheWorkload::<_, true>(workload::redis::pop_queue(is_ordered)));
+        }
+    };
     match (system, name) {
-        (System::Cache, Name::Register) => run.of(CacheWorkload(Registers::register())),
-        (System::Cache, Name::CasRegister) => run.of(CacheWorkload(Registers::cas_register())),
-        (System::Cache, Name::Set) => run.of(CacheWorkload(Sets::default())),
-        (System::Cache, Name::AsyncSet) => run.of(CacheWorkload(AsyncSets::default())),
-        (System::Cache, Name::Counter) => run.of(CacheWorkload(Counters::default())),
-        (System::Cache, Name::UniqueIds) => run.of(CacheWorkload(UniqueIds)),
+        (System::Cache, Name::Register) => run.of(CacheWorkload::<_>(Registers::register())),
+        (System::Cache, Name::CasRegister) => run.of(CacheWorkload::<_>(Registers::cas_register())),
+        (System::Cache, Name::Set) => run.of(CacheWorkload::<_>(Sets::default())),
+        (System::Cache, Name::AsyncSet) => run.of(CacheWorkload::<_>(AsyncSets::default())),
+        (System::Cache, Name::Counter) => run.of(CacheWorkload::<_>(Counters::default())),
+        (System::Cache, Name::UniqueIds) => run.of(CacheWorkload::<_>(UniqueIds)),
         (_, Name::Register | Name::CachedReads) => run.of(StoreWorkload(Registers::register())),
         (_, Name::CasRegister) => run.of(StoreWorkload(Registers::cas_register())),
         (_, Name::Set | Name::AsyncSet) => run.of(StoreWorkload(Sets::default())),

@@ -19,14 +19,19 @@ const CONTROL: u32 = 5;
 /// The first seed of the control.
 const FIRST: u64 = 1_000_000;
 
-/// Bugs of the cache that the simulator cannot find or has not found, and why. Other tests find them.
-const NOT_SIMULATED: [(&str, &str); 6] = [
+/// Bugs of the cache that this suite cannot find or has not found, and why. Other tests find them.
+const NOT_SIMULATED: [(&str, &str); 8] = [
     ("ignore-since", "it needs a record that arrives after two changes of the primary"),
     ("skip-takeover", "it needs a primary that is replaced and returns before it reads a map"),
     ("reuse-copy", "it needs a new member that becomes the primary right after a failed proposal"),
     ("report-again", "it needs a second failover with losses before the first primary has counted its own"),
     ("split-transaction", "it needs transactions, which only real runs of cache-transactions have"),
     ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),
+    ("repeat-spop", "it is found by `harness sim --system cache --workload set-queue --bug repeat-spop`"),
+    (
+        "unblock-early",
+        "it is found by `harness sim --system cache --workload list-queue --bug unblock-early`",
+    ),
 ];
 
 /// The plans of a suite can only name the workloads of a closed list.

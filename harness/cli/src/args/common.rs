@@ -120,7 +120,7 @@ impl Common {
             "lease" => "lock",
             name => name,
         };
-        if name != "queue" && name.parse::<workload::Name>().is_err() {
+        if !matches!(name, "queue" | "list-queue" | "set-queue") && name.parse::<workload::Name>().is_err() {
             return Err(Refusal::wrong(format_args!("--workload: {name} cannot be simulated")));
         }
         Ok(name)

@@ -199,7 +199,7 @@ impl CacheModel {
         let mut messages = Vec::new();
         let done = panics::caught(|| {
             let done = what(&mut process);
-            process.node.flush(beats, &mut messages);
+            process.node.flush_frames(std::time::Duration::ZERO, beats, &mut messages);
             (done, &mut process)
         });
         match done {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cache::Millis;
 use cache::map::{Incarnation, Map, Proposal};
-use cache::replication::{Message, Node, Wait};
+use cache::replication::{Frame, Node, Wait};
 use raft::NodeId;
 
 use super::Failure;
@@ -104,7 +104,7 @@ pub(super) struct Answer {
 pub(super) struct Stream {
     pub(super) from: (NodeId, Incarnation),
     pub(super) to: (NodeId, Incarnation),
-    pub(super) messages: VecDeque<Shared<Message>>,
+    pub(super) messages: VecDeque<Shared<Frame>>,
 }
 
 impl State {
@@ -127,7 +127,7 @@ impl State {
     }
 
     /// Puts a message in flight.
-    pub(super) fn send(&mut self, from: (NodeId, Incarnation), to: (NodeId, Incarnation), message: Message) {
+    pub(super) fn send(&mut self, from: (NodeId, Incarnation), to: (NodeId, Incarnation), message: Frame) {
         let ends = (from, to);
         let place = self.streams.partition_point(|stream| (stream.from, stream.to) < ends);
         if self.streams.get(place).is_none_or(|stream| (stream.from, stream.to) != ends) {
@@ -143,7 +143,7 @@ impl State {
         self.streams.iter().position(|stream| {
             stream.from.0 == from
                 && stream.to == (to, receiver.incarnation())
-                && stream.messages.front().is_some_and(|message| !receiver.holds(message))
+                && stream.messages.front().is_some_and(|message| !receiver.must_hold(message))
         })
     }
 }

@@ -291,7 +291,7 @@ impl CacheModel {
             state.streams.remove(place);
         }
         let Some(message) = message else { return };
-        self.with(state, to, |process| match process.node.receive(from, sender, (*message).clone()) {
+        self.with(state, to, |process| match process.node.receive_frame(from, sender, (*message).clone()) {
             Ok(()) => Ok(()),
             Err(Refused::Fault(fault)) => Err(fault),
             // The real server would reconnect, which is not modelled. Without this bug it does not happen.

@@ -16,6 +16,7 @@ use crate::system::{OpSource, System, simulate};
 pub(crate) enum AnyName {
     Listed(Name),
     Queue,
+    PopQueue { is_ordered: bool },
 }
 
 impl AnyName {
@@ -23,13 +24,21 @@ impl AnyName {
         match self {
             AnyName::Listed(name) => name.as_str(),
             AnyName::Queue => "queue",
+            AnyName::PopQueue { is_ordered: true } => "list-queue",
+            AnyName::PopQueue { is_ordered: false } => "set-queue",
         }
     }
 
     /// The workloads that a system can be simulated with.
     pub(crate) fn of(system: System) -> impl Iterator<Item = AnyName> {
-        let queue = (system == System::EventStore).then_some(AnyName::Queue);
-        system.workloads().iter().copied().map(AnyName::Listed).chain(queue)
+        let queues: &[AnyName] = match system {
+            System::Raft => &[],
+            System::EventStore => &[AnyName::Queue],
+            System::Cache => {
+                &[AnyName::PopQueue { is_ordered: true }, AnyName::PopQueue { is_ordered: false }]
+            }
+        };
+        system.workloads().iter().copied().map(AnyName::Listed).chain(queues.iter().copied())
     }
 
     /// The workload of this name, if the system can be simulated with it.

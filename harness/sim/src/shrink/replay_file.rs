@@ -192,7 +192,7 @@ impl ReplayFile {
     fn check_ops(&self) -> Result<(), ReplayError> {
         let read = match self.name()?.1 {
             AnyName::Listed(name) => name.visit(Reader),
-            AnyName::Queue => reader(&workload::queue()),
+            AnyName::Queue | AnyName::PopQueue { .. } => reader(&workload::queue()),
         };
         let of = self.ops.len();
         for (op, index) in self.ops.iter().zip(1..) {

@@ -28,6 +28,7 @@ const ABANDON_INTERVAL: Range<u64> = 500_000_000..1_500_000_000;
 pub(super) struct Clients {
     rng: ChaCha8Rng,
     last_message: i64,
+    has_acks: bool,
     /// How many messages were enqueued and not delivered, roughly.
     backlog: u64,
     /// What each consumer has to do next with the messages that it has taken, from the end.
@@ -49,6 +50,7 @@ impl Clients {
         Clients {
             rng,
             last_message: 0,
+            has_acks: true,
             backlog: 0,
             due,
             abandons_from: abandons.then_some(0),
@@ -59,8 +61,17 @@ impl Clients {
         }
     }
 
+    /// Generates no acks, and as many dequeues as enqueues. The queue then runs empty at times, so that a blocking
+    /// dequeue has to wait.
+    pub(super) fn without_acks(self) -> Clients {
+        Clients { has_acks: false, ..self }
+    }
+
     /// What the consumer does next, in reverse.
     fn after_delivery(&mut self, batch: &Batch, now: u64) -> Vec<Op> {
+        if !self.has_acks {
+            return Vec::new();
+        }
         if self.abandons_from.is_some_and(|from| from <= now) {
             self.abandons_from = Some(now + self.rng.random_range(ABANDON_INTERVAL));
             return vec![Op::Close];
@@ -103,7 +114,9 @@ impl Generator for Clients {
         }
         let Some(&process) = now.free.choose(&mut self.rng) else { return Next::Wait { until: None } };
         let thirds = if self.backlog < MAX_BACKLOG { 2 } else { 1 };
-        if !self.rng.random_ratio(thirds, 3) {
+        let enqueues =
+            if self.has_acks { self.rng.random_ratio(thirds, 3) } else { self.rng.random_ratio(1, 2) };
+        if !enqueues {
             return invoke(process, Op::Dequeue(Wanted::Any));
         }
         self.last_message += 1;

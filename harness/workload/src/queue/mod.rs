@@ -10,6 +10,7 @@ mod check;
 mod drain;
 mod generator;
 mod op;
+pub(crate) mod pops;
 mod returns;
 #[cfg(test)]
 mod tests;
@@ -60,7 +61,14 @@ pub(crate) fn definition() -> Definition<Queue> {
 /// The workload `queue` with its default settings. Its ops can be read and answered in the form that histories have.
 pub fn queue() -> impl Workload + Clone {
     let redelivery = Duration::from_secs(DEFAULT_REDELIVERY.into());
-    Queue { is_fifo: false, is_exactly_once: false, flags_repeats: false, redelivery, abandons: true }
+    Queue {
+        is_fifo: false,
+        is_exactly_once: false,
+        flags_repeats: false,
+        redelivery,
+        abandons: true,
+        is_at_most_once: false,
+    }
 }
 
 /// The workload, and its checker.
@@ -73,6 +81,8 @@ pub(crate) struct Queue {
     redelivery: Duration,
     /// Whether some consumers end without an ack.
     abandons: bool,
+    /// True if the queue may lose a message with each dequeue whose response is missing.
+    is_at_most_once: bool,
 }
 
 impl Queue {
@@ -84,6 +94,7 @@ impl Queue {
             redelivery: choice.duration(REDELIVERY),
             // A queue may keep its promise of exactly one delivery by never repeating one.
             abandons: !choice.has(ALWAYS_ACK) && !choice.has(EXACTLY_ONCE),
+            is_at_most_once: false,
         }
     }
 

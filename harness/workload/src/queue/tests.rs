@@ -15,6 +15,7 @@ const AT_LEAST_ONCE: Queue = Queue {
     flags_repeats: false,
     redelivery: Duration::from_secs(3),
     abandons: true,
+    is_at_most_once: false,
 };
 const STRICT: Queue = Queue { is_fifo: true, flags_repeats: true, ..AT_LEAST_ONCE };
 
@@ -385,6 +386,17 @@ fn close_of_an_idle_consumer_keeps_the_proof_of_a_loss() {
     let closes = ["1 close null -> ok null", "9 close null -> ok null"];
     let ops = [&acked[..], &["9 dequeue null -> ok null"; 5], &closes].concat();
     assert_eq!(verdict(AT_LEAST_ONCE, &script(&ops).unwrap()), "lost");
+}
+
+#[test]
+fn destructive_pop_without_a_response_explains_one_missing_message() {
+    let at_most_once = Queue { is_at_most_once: true, ..AT_LEAST_ONCE };
+    let after = |enqueues: &[&str]| {
+        let ops = [enqueues, &["1 dequeue null -> info null"], &["9 dequeue null -> ok null"; 5]].concat();
+        verdict(at_most_once, &script(&ops).unwrap())
+    };
+    assert_eq!(after(&["0 enqueue 1 -> ok 1"]), "valid");
+    assert_eq!(after(&["0 enqueue 1 -> ok 1", "0 enqueue 2 -> ok 2"]), "lost");
 }
 
 #[test]

@@ -30,6 +30,10 @@ pub const DEFINITE: [&str; 13] = [
     "TRYAGAIN",
 ];
 
+/// The errors with which `cache-server` rejects lists and sets during an upgrade: on an old node, and on a new one.
+const NOT_UPGRADED: [&str; 2] =
+    ["cache-server has strings and hashes, and no", "lists, sets, sorted sets and pub/sub are not enabled"];
+
 /// How many nodes are asked for one op at most, if each redirects the client to another one.
 pub const REDIRECTIONS: usize = 5;
 
@@ -50,6 +54,7 @@ pub struct NotAnAnswer(String);
 /// Whether a command certainly did nothing if it was answered with this error.
 pub fn is_definite(error: &str) -> bool {
     error.split(' ').next().is_some_and(|code| DEFINITE.contains(&code))
+        || NOT_UPGRADED.iter().any(|text| error.contains(text))
 }
 
 /// The address in `MOVED 3999 127.0.0.1:6381`: the node that serves the key.

@@ -12,12 +12,8 @@ use crate::store::object;
 use crate::{Counters, Sets, UniqueIds};
 
 impl Commands for Sets {
-    fn command(&self, op: &set::Op, key: Option<&Key>, dialect: Dialect) -> Command {
+    fn command(&self, op: &set::Op, key: Option<&Key>, _: Dialect) -> Command {
         match op {
-            set::Op::Add(element) if dialect == Dialect::Cache => {
-                Command::changing(["APPEND", object(key), &format!("{element} ")])
-            }
-            set::Op::Read if dialect == Dialect::Cache => Command::reading(["GET", object(key)]),
             set::Op::Add(element) => Command::changing(["SADD", object(key), &element.to_string()]),
             set::Op::Read => Command::reading(["SMEMBERS", object(key)]),
         }
@@ -27,7 +23,6 @@ impl Commands for Sets {
     /// each element once, and Redis executes a command once.
     fn replied(&self, op: &set::Op, reply: Reply) -> Result<set::Ret, InvalidResponse> {
         Ok(match op {
-            // The number of new elements, or with `APPEND` the length of the text.
             set::Op::Add(_) => reply.integer().map(|_| set::Ret::Added)?,
             set::Op::Read => {
                 let elements: BTreeSet<u64> =

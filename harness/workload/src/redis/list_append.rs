@@ -15,13 +15,16 @@ end
 return read";
 
 impl Commands for ListAppend {
-    fn command(&self, op: &Txn, _: Option<&Key>, _: Dialect) -> Command {
+    fn command(&self, op: &Txn, _: Option<&Key>, dialect: Dialect) -> Command {
+        // In a cluster, all keys of a script must be in one slot.
+        let tag = if dialect == Dialect::Cache { "{lists}" } else { "" };
         let steps = op.0.iter().map(|step| match step {
-            MicroOp::Append(key, element) => (key.as_str(), element.to_string()),
-            MicroOp::Read(key) => (key.as_str(), String::new()),
+            MicroOp::Append(key, element) => (format!("{tag}{}", key.as_str()), element.to_string()),
+            MicroOp::Read(key) => (format!("{tag}{}", key.as_str()), String::new()),
             MicroOp::Write(..) => unreachable!("lists are appended to, and never written"),
         });
-        let (keys, arguments): (Vec<&str>, Vec<String>) = steps.unzip();
+        let (keys, arguments): (Vec<String>, Vec<String>) = steps.unzip();
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
         let changes = op.0.iter().any(|step| matches!(step, MicroOp::Append(..)));
         Command { changes, ..Command::script(TRANSACTION, &keys, arguments) }
     }

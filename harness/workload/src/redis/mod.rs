@@ -12,9 +12,11 @@
 //! | bank | a hash, with a field for each account | a script | `HGETALL` |
 //! | cache-transactions | a string for each account | `WATCH` and `MULTI`; a script | `MGET` |
 //! | list-append | a list for each key | a script | the same |
+//! | list-queue | a list | `RPUSH`, `BLPOP` | – |
+//! | set-queue | a set | `SADD`, `SPOP` | – |
 //! | lock | a string that expires | `SET … NX PX`; scripts that compare, or count holders | – |
 //!
-//! `cache-server` speaks the same protocol. It has neither sets nor lists, but `SET … IFEQ`: see [`Dialect`].
+//! `cache-server` speaks the same protocol. [`Dialect`] lists the differences.
 
 mod answer;
 mod banks;
@@ -31,6 +33,7 @@ use history::Key;
 
 use crate::Name;
 use crate::generator::Workload;
+pub use crate::queue::pops::pop_queue;
 use crate::registry::{Entry, Via};
 use crate::store::InvalidResponse;
 
@@ -41,8 +44,7 @@ pub use answer::{Answer, DEFINITE, LONGEST, NotAnAnswer, REDIRECTIONS, is_defini
 pub enum Dialect {
     /// Those of Redis 7.
     Redis,
-    /// Those of `cache-server`. A compare-and-set is `SET … IFEQ`, and a set is a text to which
-    /// elements are appended.
+    /// Those of `cache-server`. A compare-and-set is `SET … IFEQ`, and the keys of a transaction share a hash tag.
     Cache,
 }
 
@@ -50,8 +52,8 @@ impl Dialect {
     /// Whether a server with these commands can carry out this workload.
     pub fn supports(self, workload: &Entry) -> bool {
         let unsupported: &[&str] = match self {
-            Dialect::Redis => &["async-set"],
-            Dialect::Cache => &["bank", "list-append"],
+            Dialect::Redis => &["async-set", "list-queue", "set-queue"],
+            Dialect::Cache => &["bank"],
         };
         workload.offers(Via::Redis) && !unsupported.contains(&workload.name())
     }
@@ -77,6 +79,7 @@ impl Dialect {
                 Name::Set,
                 Name::Counter,
                 Name::UniqueIds,
+                Name::ListAppend,
                 Name::Lock,
                 Name::CachedReads,
                 Name::AsyncSet,

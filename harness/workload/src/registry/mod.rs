@@ -41,6 +41,8 @@ fn register_all(registry: &mut impl Registry) {
     registry.add(watch::definition());
     registry.add(lease::definition());
     registry.add(queue::definition());
+    registry.add(queue::pops::list_definition());
+    registry.add(queue::pops::set_definition());
     registry.add(topic::definition());
     registry.add(eventual::set());
     registry.add(eventual::counter());

@@ -14,7 +14,7 @@ use workload::registry::Entry;
 use super::{harness, refused, words};
 
 /// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of its answer.
-const SAMPLES: [(&str, &str); 21] = [
+const SAMPLES: [(&str, &str); 23] = [
     (
         "register",
         r#"[[0,"write","k",1,{}],[1,"read","k",null,{"value":1}],[0,"write","k",2,{}],[1,"read","k",null,{"value":2}],[1,"read","j",null,{}]]"#,
@@ -90,7 +90,11 @@ const SAMPLES: [(&str, &str); 21] = [
         "topic",
         r#"[[0,"send",null,[["send",1,1]],{"value":[["send",1,[0,1]]]}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[[0,1]]}]]}],[1,"assign",null,[1],{"seek-to-beginning?":true}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[[0,1]]}]]}]]"#,
     ),
+    ("list-queue", POPS),
+    ("set-queue", POPS),
 ];
+
+const POPS: &str = r#"[[0,"enqueue",null,1,{}],[0,"enqueue",null,2,{}],[1,"dequeue",null,null,{"value":1}],[1,"dequeue",null,null,{"value":2}],[0,"dequeue",null,null,{}]]"#;
 
 /// The two lines of each op of a sample. The node is only in the answer, and a modifier in both lines.
 fn ops_of(sample: &str) -> Vec<[Value; 2]> {

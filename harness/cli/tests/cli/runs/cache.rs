@@ -24,6 +24,19 @@ fn transfers_survive_faults() {
 
 #[test]
 #[ignore = "night: real run"]
+fn lists_and_sets_survive_faults() {
+    let faults = "--nemesis partition,kill --interval 1,1 --time-limit 10 --rate 150 --seed 1";
+    for workload in ["set", "list-append", "list-queue", "set-queue"] {
+        survives(
+            &folder(&[]),
+            &format!("--system cache --workload {workload} {faults}"),
+            &["partition", "kill"],
+        );
+    }
+}
+
+#[test]
+#[ignore = "night: real run"]
 fn lock_with_fencing_survives_pauses() {
     let faults = "--nemesis pause --interval 1,1 --time-limit 5 --seed 1";
     survives(&folder(&[]), &format!("--system cache --workload lock --fencing {faults}"), &["pause"]);

@@ -40,6 +40,35 @@ fn cache_is_valid_under_all_faults() {
     assert_eq!(untested, []);
 }
 
+fn queue_plan(workload: &str, bugs: &[String]) -> AnyPlan {
+    let plan = Plan { bugs: System::Cache.bugs(bugs).unwrap(), ..plan(Name::Register, 3) };
+    AnyPlan::new(System::Cache, workload, plan).expect("the cache has this workload")
+}
+
+#[test]
+fn lists_and_sets_are_valid_under_all_faults() {
+    let seeds = crate::simulator::seeds(4);
+    for workload in ["list-queue", "set-queue"] {
+        let plan = queue_plan(workload, &[]);
+        let mut swept = sim::SweepResult::default();
+        let _ =
+            (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
+        if let Some((seed, run)) = &swept.failed {
+            panic!("{workload}, seed {seed}: {}", run.outcome);
+        }
+        assert!(swept.without_verdict == 0, "{:?}", swept.no_verdicts);
+        assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
+    }
+}
+
+#[test]
+fn bugs_of_lists_and_sets_are_detected() {
+    for (workload, bug) in [("list-queue", "unblock-early"), ("set-queue", "repeat-spop")] {
+        let outcome = queue_plan(workload, &[bug.to_owned()]).run_until(0, &AtomicBool::new(false)).outcome;
+        assert!(outcome.is_failure(), "{bug}: {outcome}");
+    }
+}
+
 fn with_ring(plan: Plan) -> AnyPlan {
     let mut plan = AnyPlan::from(plan);
     plan.set_option("placement", "ring").expect("the cache has this option");

@@ -4,6 +4,7 @@
 //! data is not in the replicated log, but in the [second core](process) of each process. The log has only the map of the
 //! cluster.
 
+mod collections;
 mod keeper;
 mod machine;
 mod observer;
@@ -38,11 +39,11 @@ pub(crate) struct Asked {
     changes: bool,
 }
 
-/// A workload on the cache.
+/// A workload on the cache. `DRAINS` is true for a queue, which must be emptied at the end.
 #[derive(Clone)]
-pub(crate) struct CacheWorkload<W>(pub(crate) W);
+pub(crate) struct CacheWorkload<W, const DRAINS: bool = false>(pub(crate) W);
 
-impl<W: Commands> Workload for CacheWorkload<W> {
+impl<W: Commands, const DRAINS: bool> Workload for CacheWorkload<W, DRAINS> {
     type Op = W::Op;
     type Ret = W::Ret;
 
@@ -55,7 +56,7 @@ impl<W: Commands> Workload for CacheWorkload<W> {
     }
 }
 
-impl<W: Commands + Clone> CacheWorkload<W> {
+impl<W: Commands + Clone, const DRAINS: bool> CacheWorkload<W, DRAINS> {
     fn call(&self, op: &W::Op, key: Option<&Key>) -> Call<Query> {
         let command = self.0.command(op, key, Dialect::Cache);
         if command.words.first().is_some_and(|name| *name == "CACHE") {
@@ -65,10 +66,11 @@ impl<W: Commands + Clone> CacheWorkload<W> {
     }
 }
 
-impl<W: Commands + Clone> Simulated for CacheWorkload<W> {
+impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRAINS> {
     type Machine = Cluster;
     /// How many nodes were asked.
     type Open = usize;
+    const ENDS_WITH_DRAIN: bool = DRAINS;
 
     fn begin(&self, op: &W::Op, key: Option<&Key>, _: raft::Bugs) -> (Call<Query>, usize) {
         (self.call(op, key), 1)

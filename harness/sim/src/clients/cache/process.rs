@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cache::events::Classes;
 use cache::map::{Incarnation, Machine, Map, Shard};
 use cache::placement::Strategy;
 use cache::policy::Policy;
@@ -19,6 +20,7 @@ use litemap::LiteMap;
 use raft::{Index, NodeId, Now};
 use replica::{Call, CallId};
 
+use super::collections::{self, Blocked};
 use super::keeper::Keeper;
 use super::machine::{Cluster, Query, Reply};
 use super::observer::{self, Observer};
@@ -33,7 +35,7 @@ use crate::cluster::second_core::{Input, Output, Process, SecondCore};
 const PARKED: Duration = Duration::from_secs(5);
 /// A client's connection is closed when its answer has waited for this long.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause between two proposals to select the ring.
+/// The pause between two proposals to select the ring, or to enable collections.
 const SELECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A process of the cache.
@@ -43,12 +45,16 @@ pub(crate) struct CacheProcess {
     timers: Timers,
     /// When this process next proposes the ring, if it was started with `--placement ring`.
     selects_ring_at: Option<Duration>,
+    /// When this process may next propose to enable collections.
+    enables_collections_at: Duration,
     outgoing: LiteMap<NodeId, Outgoing>,
     incoming: Incoming,
     /// The number of the last connection that it opened, counted over all processes of the node.
     connections: u64,
     held: Vec<Held>,
     parked: Vec<(CallId, Command, Duration)>,
+    /// The blocking commands that wait for an element, oldest first.
+    blocked: Vec<Blocked>,
     /// The answers that were sent in the last pass.
     pub(super) answered: Vec<Answered>,
     pass: u64,
@@ -87,14 +93,14 @@ impl CacheProcess {
         for from in self.incoming.nodes() {
             while let Some(stream) = self.incoming.stream(from) {
                 let Some(message) = stream.waiting.pop_front() else { break };
-                if self.node.holds(&message) {
+                if self.node.must_hold(&message) {
                     stream.waiting.push_front(message);
                     break;
                 }
                 self.situations.received(from, &message);
                 let incarnation = stream.from;
                 let is_over = self.node.map().incarnation(from) != Some(incarnation)
-                    || match self.node.receive(from, incarnation, message) {
+                    || match self.node.receive_frame(from, incarnation, message) {
                         Ok(()) => false,
                         Err(Refused::Missing(_)) => true,
                         Err(Refused::Fault(fault)) => return Err(fault.to_string()),
@@ -131,11 +137,37 @@ impl CacheProcess {
         (now, time): (Duration, Millis),
         out: &mut Output<Cluster>,
     ) {
+        if collections::are_written(&command) && !self.node.map().has_collections() {
+            if now >= self.enables_collections_at {
+                self.enables_collections_at = now + SELECT_INTERVAL;
+                out.calls.push(Call::Write { request: None, command: Machine::enable_collections() });
+            }
+            return self.parked.push((call, command, now));
+        }
+        let deadline = collections::timeout(&command).map(|timeout| now.saturating_add(timeout));
+        self.execute_until(call, command, deadline, (now, time), out);
+    }
+
+    /// Executes a command. If it has a deadline and finds nothing to pop before that, it blocks.
+    fn execute_until(
+        &mut self,
+        call: CallId,
+        command: Command,
+        deadline: Option<Duration>,
+        (now, time): (Duration, Millis),
+        out: &mut Output<Cluster>,
+    ) {
+        let blocked = deadline.filter(|deadline| now < *deadline).map(|deadline| Blocked {
+            call,
+            command: command.clone(),
+            deadline,
+        });
         let key = command.keys().first().cloned();
         let shard = key.as_ref().map_or(0, |key| self.node.shard_of(key));
         let since = self.node.term(shard);
         let mut answer = Vec::new();
         match self.node.execute(command, time, &mut answer) {
+            Outcome::Replied(_) if blocked.is_some() && answer == b"*-1\r\n" => self.blocked.extend(blocked),
             Outcome::Replied(wait) => {
                 let of = Answered { shard, since: since.unwrap_or_default(), record: 0, pass: self.pass };
                 let answer = Bytes::from(answer);
@@ -163,6 +195,18 @@ impl CacheProcess {
             self.execute(call, command, now, out);
             if let Some(parked) = self.parked.get_mut(before) {
                 parked.2 = since;
+            }
+        }
+    }
+
+    /// Executes blocking commands again if a list or the map has changed, or if their time is up.
+    fn wake(&mut self, has_new_map: bool, now: (Duration, Millis), out: &mut Output<Cluster>) {
+        let has_changed = !self.node.take_events().is_empty() || has_new_map;
+        for blocked in mem::take(&mut self.blocked) {
+            if has_changed || blocked.deadline <= now.0 {
+                self.execute_until(blocked.call, blocked.command, Some(blocked.deadline), now, out);
+            } else {
+                self.blocked.push(blocked);
             }
         }
     }
@@ -265,6 +309,7 @@ impl CacheProcess {
         if is_new || self.timers.has_ticked() {
             self.retry(now, out);
         }
+        self.wake(is_new, now, out);
         for (call, asked) in commands {
             let (Call::Read(Query::Command(Asked { words, .. }))
             | Call::Stale(Query::Command(Asked { words, .. }))) = asked
@@ -278,6 +323,7 @@ impl CacheProcess {
                         .zip(command.keys().first())
                         .for_each(|(keeper, key)| keeper.knows(key));
                     self.execute(call, command, now, out);
+                    self.wake(false, now, out);
                 }
                 Err(refused) => {
                     let answer = format!("-{refused}\r\n").into();
@@ -288,7 +334,7 @@ impl CacheProcess {
         if let Some(keeper) = &mut self.keeper {
             keeper.read(&mut self.node, now);
         }
-        let mut sent = self.timers.end_pass(&mut self.node, &mut self.policy, now.0, now.1);
+        let mut sent = self.timers.finish_pass(&mut self.node, &mut self.policy, now.0, now.1);
         // Now the records of this pass have numbers.
         for held in self.held.iter_mut().filter(|held| held.of.pass == self.pass) {
             held.of.record = self.node.held(held.of.shard).unwrap_or_default();
@@ -337,6 +383,9 @@ fn changes(before: &Map, now: &Map) -> impl Iterator<Item = String> {
     if before.strategy() != now.strategy() {
         changed.push(format!("the placement is {}", now.strategy().name()));
     }
+    if before.has_collections() != now.has_collections() {
+        changed.push("collections are enabled".to_owned());
+    }
     if (before.copies, before.min_in_sync) != (now.copies, now.min_in_sync) {
         changed.push(format!("{} copies, at least {}", now.copies, now.min_in_sync));
     }
@@ -361,6 +410,7 @@ impl SecondCore<Cluster> for CacheProcess {
         let window = window.map(|window| Duration::from_nanos(window.0));
         let mut node = replication::Node::new(id, Incarnation(random), SHARDS, bugs).with_pieces_of(piece);
         node.watch(keeps_values);
+        node.record_events(Classes::UNBLOCKING);
         // Only the founders name the placement. Nodes that join later learn it from the map.
         let strategy = (id.0 <= nodes).then_some(placement);
         CacheProcess {
@@ -368,11 +418,13 @@ impl SecondCore<Cluster> for CacheProcess {
             policy: Policy::new(id.0.to_string(), nodes.into()).with_window(window).with_strategy(strategy),
             timers: Timers::default(),
             selects_ring_at: (strategy == Some(Strategy::Ring)).then_some(Duration::ZERO),
+            enables_collections_at: Duration::ZERO,
             outgoing: LiteMap::default(),
             incoming: Incoming::default(),
             connections: u64::from(boot) << 32,
             held: Vec::new(),
             parked: Vec::new(),
+            blocked: Vec::new(),
             answered: Vec::new(),
             pass: 0,
             proposals: RandomProposals::of(random, late_proposals, window.is_some()).filter(|_| !is_calm),

@@ -1,7 +1,7 @@
 //! Situations in which the cache would lose data if a rule were broken, and that need several events in a row.
 
 use cache::map::{Change, Map, Proposal};
-use cache::replication::{Batch, Message, Part, What};
+use cache::replication::{Action, Frame, Parcel, Update};
 use litemap::LiteMap;
 use raft::NodeId;
 
@@ -45,17 +45,17 @@ struct Copy {
 
 impl Situations {
     /// This process has received a message.
-    pub(super) fn received(&mut self, from: NodeId, message: &Message) {
-        let Message::Batch(Batch { number, confirmed, parts, .. }) = message else { return };
-        for Part { shard, what, .. } in parts {
+    pub(super) fn received(&mut self, from: NodeId, message: &Frame) {
+        let Frame::Batch(Parcel { number, confirmed, parts, .. }) = message else { return };
+        for Update { shard, what, .. } in parts {
             let shard = usize::from(*shard);
             match (what, self.copies.get_mut(&shard)) {
-                (What::Copy { piece: 0, .. }, _) => {
+                (Action::Copy { piece: 0, .. }, _) => {
                     let copy = Copy { from, record: None, is_record_confirmed: false, during_writes: false };
                     self.copies.insert(shard, copy);
                 }
-                (What::Copy { .. }, Some(copy)) => copy.during_writes |= copy.is_record_confirmed,
-                (What::Record { .. }, Some(copy)) => _ = copy.record.get_or_insert(*number),
+                (Action::Copy { .. }, Some(copy)) => copy.during_writes |= copy.is_record_confirmed,
+                (Action::Record { .. }, Some(copy)) => _ = copy.record.get_or_insert(*number),
                 _ => {}
             }
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use cache::effect::Effect;
 use cache::map::Incarnation;
-use cache::replication::{Batch, Hello, Message, Part, What};
+use cache::mutation::Mutation;
+use cache::replication::{Action, Frame, Hello, Parcel, Update};
 use litemap::LiteMap;
 use raft::NodeId;
 
@@ -19,7 +20,7 @@ const STUCK: Duration = Duration::from_secs(2);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Said {
     Hello(Hello),
-    Message(Message),
+    Message(Frame),
 }
 
 impl fmt::Display for Said {
@@ -27,8 +28,8 @@ impl fmt::Display for Said {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Said::Hello(hello) => write!(f, "Hello map={} received={}", hello.map, hello.taken),
-            Said::Message(Message::Ack { number, map }) => write!(f, "Acked {number} map={map}"),
-            Said::Message(Message::Batch(Batch { number, map, confirmed, parts, .. })) => {
+            Said::Message(Frame::Ack { number, map }) => write!(f, "Acked {number} map={map}"),
+            Said::Message(Frame::Batch(Parcel { number, map, confirmed, parts, .. })) => {
                 let kind = if parts.is_empty() { "Heartbeat" } else { "Batch" };
                 write!(f, "{kind} {number} map={map} confirmed={confirmed}")?;
                 parts.iter().try_for_each(|part| part_of(part, f))
@@ -37,24 +38,28 @@ impl fmt::Display for Said {
     }
 }
 
-fn part_of(Part { shard, since, what }: &Part, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn part_of(Update { shard, since, what, .. }: &Update, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "; shard {shard} in term {since}: ")?;
     match what {
-        What::Record { seq, effects } => {
+        Action::Record { seq, effects } => {
             write!(f, "record {seq}")?;
             effects.iter().try_for_each(|effect| effect_of(effect, f))
         }
-        What::Shrink(share) => write!(f, "has to shrink by {share} millionths"),
-        What::Takeover { base, tail } => write!(f, "takeover after record {base}, {} more", tail.len()),
-        What::Copy { seq, piece, content, last } => {
+        Action::Shrink(share) => write!(f, "has to shrink by {share} millionths"),
+        Action::Takeover { base, tail } => write!(f, "takeover after record {base}, {} more", tail.len()),
+        Action::Copy { seq, piece, content, last } => {
             let last = if *last { ", the last" } else { "" };
             write!(f, "copy at record {seq}, piece {piece} with {} keys{last}", content.len())
         }
+        other => write!(f, "{other:?}"),
     }
 }
 
-fn effect_of(effect: &Effect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn effect_of(mutation: &Mutation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let Mutation::Key(effect) = mutation else {
+        return write!(f, " members of {} changed", text(mutation.key().map_or(&[], |key| key)));
+    };
     match effect {
         Effect::Put { key, value, .. } => write!(f, " {}={}", text(key), text(value)),
         Effect::Append { key, more } => write!(f, " {}+={}", text(key), text(more)),
@@ -72,7 +77,7 @@ fn effect_of(effect: &Effect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) incarnation: Incarnation,
-    batches: VecDeque<(u64, Message)>,
+    batches: VecDeque<(u64, Frame)>,
     /// The number of the current connection.
     connection: Option<u64>,
     dialled: Option<Duration>,
@@ -86,8 +91,8 @@ impl Outgoing {
     }
 
     /// Adds a message, and returns it with the connection over which it is sent now, if there is one.
-    pub(super) fn push(&mut self, message: Message) -> Option<(u64, Said)> {
-        if let Message::Batch(batch) = &message {
+    pub(super) fn push(&mut self, message: Frame) -> Option<(u64, Said)> {
+        if let Frame::Batch(batch) = &message {
             self.batches.push_back((batch.number, message.clone()));
         }
         // Without a connection, the next greeting acknowledges what an acknowledgement would.
@@ -137,7 +142,7 @@ pub(super) struct Stream {
     /// The sender, by its greeting.
     pub(super) from: Incarnation,
     /// Messages that were not processed yet: the first may have to wait for a newer map (D1).
-    pub(super) waiting: VecDeque<Message>,
+    pub(super) waiting: VecDeque<Frame>,
 }
 
 impl Incoming {
@@ -150,7 +155,7 @@ impl Incoming {
                     return false;
                 }
                 // The greeting acknowledges, too.
-                let ack = Message::Ack { number: hello.taken, map: hello.map };
+                let ack = Frame::Ack { number: hello.taken, map: hello.map };
                 let stream = Stream { connection, from: hello.from.1, waiting: [ack].into() };
                 self.0.insert(from, stream);
                 true

@@ -39,6 +39,9 @@ impl<'a> Analysis<'a> {
             |position: usize, entry: &Entry<'a>| entry.delivery.is_some() && !self.is_owed(position, &ending);
         let missing = self.ledger.undelivered(is_kept, findings);
         let timeouts = self.timeouts(missing.len(), taken_unseen, &ending);
+        if self.queue.is_at_most_once && timeouts.excuse == Excuse::Holds && ending.last_empty.is_some() {
+            return;
+        }
         for (position, send) in missing {
             let entry = &self.ledger.entries[position];
             let (proof, why) = match entry.delivery {
