@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod cluster_collections;
 mod local_cluster;
+mod map_versions;
 mod operators;
 mod peer_password;
 mod pubsub;

@@ -1,6 +1,7 @@
 //! Commands and their replies, on a store with a simulated clock.
 
 use bytes::Bytes;
+use cache::command::table::TABLE;
 use cache::{Command, Millis, Store};
 
 /// Runs steps, each a command and its expected reply, with `~` for a line end. The step `+500` advances the clock by
@@ -174,4 +175,10 @@ fn store_keeps_no_request_in_memory() {
         drop(words);
         assert!(request.is_unique(), "{command}");
     }
+}
+
+#[test]
+fn commands_have_different_names() {
+    let names: std::collections::BTreeSet<&str> = TABLE.iter().map(|spec| spec.name).collect();
+    assert_eq!(names.len(), TABLE.len());
 }

@@ -232,14 +232,3 @@ const fn hash(name: &[u8]) -> usize {
     let [first, second, .., last] = *name else { return 0 };
     first as usize % 32 * 67 + second as usize % 32 * 29 + last as usize % 32 * 7 + name.len()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_have_different_names() {
-        let names: std::collections::BTreeSet<&str> = TABLE.iter().map(|spec| spec.name).collect();
-        assert_eq!(names.len(), TABLE.len());
-    }
-}

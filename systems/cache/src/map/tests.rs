@@ -140,8 +140,8 @@ fn log_and_snapshot_formats_are_stable() {
         other.restore(&mut [bytes].into_iter()).unwrap();
         assert_eq!(other, machine);
     }
-    let refused = machine.restore(&mut [Bytes::from_static(&[5])].into_iter());
-    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 5, and this build reads 1 to 4");
+    let refused = machine.restore(&mut [Bytes::from_static(&[7])].into_iter());
+    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 7, and this build reads 1 to 6");
 }
 
 /// The snapshot of a cluster of three nodes with two shards, as version 1 wrote it.

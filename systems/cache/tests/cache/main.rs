@@ -1,4 +1,3 @@
 //! Tests of the cache through its public items.
 
 mod ring;
-mod versions;
