@@ -59,14 +59,14 @@ pub fn known(name: &[u8]) -> Option<&'static Known> {
     COMMANDS.iter().find(|known| known.name.as_bytes() == name)
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "it is only re-exported as a hidden item")]
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     Batch(Batch),
     Ack { number: u64, map: Index },
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "it is only re-exported as a hidden item")]
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Batch {
     pub number: u64,
@@ -76,7 +76,7 @@ pub struct Batch {
     pub parts: Vec<Part>,
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "it is only re-exported as a hidden item")]
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Part {
     pub shard: u16,
@@ -84,7 +84,7 @@ pub struct Part {
     pub what: What,
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "it is only re-exported as a hidden item")]
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum What {
     Record { seq: u64, effects: Record },
@@ -114,7 +114,7 @@ impl Message {
     }
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "it is only re-exported as a hidden item")]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Sent {
     pub proposals: Vec<Proposal>,
