@@ -77,6 +77,7 @@ impl Turn<'_> {
     /// waits for all of them.
     fn post_published(&mut self) {
         let published = mem::take(&mut self.server.published);
+        self.server.published_bytes = 0;
         let mut wait = None;
         if let Engine::Cluster(cluster) = &self.server.engine {
             for earlier in self.connection.held_waits().chain(&self.wait) {

@@ -108,6 +108,8 @@ pub struct Server {
     pub(crate) subscriptions: Subscriptions,
     /// The messages that the current request has published.
     pub(crate) published: Vec<Publication>,
+    /// The total size of `published`.
+    pub(crate) published_bytes: usize,
     pub(crate) outbox: Outbox,
     /// True if the current request may have caused keyspace events or published messages.
     pub(crate) needs_dispatch: bool,
@@ -176,6 +178,7 @@ impl Server {
             waiters: Waiters::default(),
             subscriptions: Subscriptions::default(),
             published: Vec::new(),
+            published_bytes: 0,
             outbox: Outbox::default(),
             needs_dispatch: false,
             has_swapped_databases: false,

@@ -8,6 +8,8 @@ use cache::{Command, Millis, pattern, reply};
 use super::{Done, Turn, error};
 use crate::pubsub::{Kind, Publication, confirm};
 
+const MAX_PUBLISHED_BYTES: usize = 64 << 20;
+
 impl Turn<'_> {
     pub(super) fn pubsub_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         let kind = Kind::from_command(spec.name);
@@ -16,7 +18,7 @@ impl Turn<'_> {
             "unsubscribe" | "punsubscribe" | "sunsubscribe" => self.unsubscribe(spec.name, &words[1..]),
             "publish" | "spublish" => {
                 self.route_shard_channels(spec, words)?;
-                self.publish(kind, words[1], words[2]);
+                self.publish(kind, words[1], words[2])?;
             }
             _ => {
                 self.route_shard_channels(spec, words)?;
@@ -41,14 +43,25 @@ impl Turn<'_> {
         Ok(())
     }
 
-    fn publish(&mut self, kind: Kind, channel: &[u8], message: &[u8]) {
+    fn publish(&mut self, kind: Kind, channel: &[u8], message: &[u8]) -> Done {
         let receivers = self.server.subscriptions.receivers(kind, channel).count();
         if receivers > 0 || self.server.engine.cluster().is_some() {
-            let (channel, message) = (Bytes::copy_from_slice(channel), Bytes::copy_from_slice(message));
+            // A script can publish the same argument many times, and its messages are held until it ends.
+            let bytes =
+                self.server.published_bytes + size_of::<Publication>() + channel.len() + message.len();
+            if bytes > MAX_PUBLISHED_BYTES {
+                return Err(error(Refused::Other(
+                    "ERR one command, transaction or script can publish at most 64 MiB",
+                )));
+            }
+            self.server.published_bytes = bytes;
+            let channel = Bytes::copy_from_slice(channel);
+            let message = Bytes::copy_from_slice(message);
             self.server.published.push(Publication { kind, channel, message });
             self.server.needs_dispatch = true;
         }
         reply::integer(&mut self.connection.replies, receivers.try_into().unwrap_or(i64::MAX));
+        Ok(())
     }
 
     /// Ends these subscriptions, or all subscriptions of the command's kind if there are no names.

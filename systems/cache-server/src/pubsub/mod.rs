@@ -89,7 +89,8 @@ impl Server {
             if !std::mem::replace(&mut connection.is_woken, true) {
                 self.woken.push(place);
             }
-            if connection.unsent() + message.len() > limit {
+            let size = pattern.map_or(0, |pattern| pattern.len()) + channel.len() + message.len();
+            if connection.unsent() + size > limit {
                 tracing::warn!(
                     client,
                     limit,

@@ -113,8 +113,10 @@ fn million_members_are_copied_without_a_failover() {
             .map(|number| format!(" {number} member:{number}"))
             .collect::<Vec<_>>()
             .concat();
-        assert_eq!(cluster.ask(format!("ZADD large{members}\r\n").as_bytes()), ":2000\r\n");
+        // A request that is repeated after a lost reply adds nothing, so only the total is checked.
+        cluster.ask(format!("ZADD large{members}\r\n").as_bytes());
     }
+    cluster.until_whole();
     let primary = cluster.primary("large");
     let replica = (primary + 1) % 3;
     cluster.nodes[replica].process.stop(PATIENCE).unwrap();

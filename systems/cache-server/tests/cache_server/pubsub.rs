@@ -34,6 +34,26 @@ fn slow_subscriber_is_disconnected() {
     server.until_logged("closing a subscriber");
 }
 
+#[test]
+fn script_cannot_publish_without_limit() {
+    let server = Running::start();
+    let mut subscriber = Client::of(server.address);
+    let mut publisher = Client::of(server.address);
+    subscriber.ask("SUBSCRIBE news");
+    let publish = |count| {
+        let script = format!(
+            "local m = string.rep(\"x\", 2^20) for i = 1, {count} do redis.call(\"publish\", \"news\", m) end"
+        );
+        format!("EVAL '{script} return 1' 0")
+    };
+    // The limit applies to each request, and not to their sum.
+    assert_eq!(publisher.ask(&publish(10)), ":1");
+    assert_eq!(publisher.ask(&publish(60)), ":1");
+    let mut second_subscriber = Client::of(server.address);
+    second_subscriber.ask("SUBSCRIBE news");
+    assert!(publisher.ask(&publish(70)).contains("at most 64 MiB"));
+}
+
 /// Executes commands. Returns the notifications that each of them causes.
 fn notifications(server: &Server, commands: &[String]) -> Vec<Vec<String>> {
     let [mut client, mut subscriber] = [(); 2].map(|()| Client::of(server.stream.peer_addr().unwrap()));

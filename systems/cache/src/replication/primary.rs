@@ -388,7 +388,12 @@ impl Node {
         let parcel = parcels.entry(joining.node).or_default();
         if joining.rest.is_none() {
             // The copy contains what this pass has changed.
-            (joining.rest, joining.seq) = (Some(data.store.mutations().into()), data.seq);
+            let mutations = data.store.mutations();
+            // A snapshot blocks the event loop, so a large one uses up this pass's budget even if little of it is sent.
+            let size: usize = mutations.iter().map(Mutation::size).sum();
+            *copying += size.saturating_sub(piece.min(MEMBERS_PIECE));
+            joining.rest = Some(mutations.into());
+            joining.seq = data.seq;
         } else {
             parcel.extend(parts);
             let acked = self.peers.get(&joining.node).map_or(0, |peer| peer.acked);

@@ -144,7 +144,7 @@ impl Table {
             }));
         }
         if let Some(collection) = self.collection(entry) {
-            out.extend(collection.edits().map(|edit| Mutation::collection(&key, edit)));
+            out.extend(collection.edits(&key).map(|edit| Mutation::collection(&key, edit)));
         }
         let mut left = self.fields(entry).unwrap_or(Fields::NONE).iter().peekable();
         while left.peek().is_some() {

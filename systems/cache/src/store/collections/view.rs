@@ -151,13 +151,15 @@ impl<'a> View<'a> {
     }
 
     /// Returns the edits that build this collection. Each has a limited size, so that a copy can be sent in pieces.
-    pub(in crate::store) fn edits(self) -> impl Iterator<Item = Edit> {
+    pub(in crate::store) fn edits(self, key: &[u8]) -> impl Iterator<Item = Edit> {
+        // Each edit repeats the key, so a long key needs larger pieces.
+        let max_size = PIECE.max(key.len());
         let mut rest = self.scored(0..self.len()).enumerate().peekable();
         std::iter::from_fn(move || {
             let (start, _) = *rest.peek()?;
             let mut size = 0;
             let piece = std::iter::from_fn(|| {
-                let (_, (member, score)) = rest.next_if(|_| size < PIECE)?;
+                let (_, (member, score)) = rest.next_if(|_| size < max_size)?;
                 size += member.len() + SCORE;
                 Some((member, score))
             });
