@@ -89,7 +89,7 @@ impl Server {
             if !std::mem::replace(&mut connection.is_woken, true) {
                 self.woken.push(place);
             }
-            let size = pattern.map_or(0, |pattern| pattern.len()) + channel.len() + message.len();
+            let size = pattern.map_or(0, Bytes::len) + channel.len() + message.len();
             if connection.unsent() + size > limit {
                 tracing::warn!(
                     client,

@@ -107,7 +107,7 @@ fn printed(arguments: &str) -> Value {
     let out = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
     command.args(arguments.split(' ')).arg("--json");
-    if !arguments.starts_with("check") && !arguments.starts_with("model") {
+    if arguments.starts_with("sim") {
         command.arg("--out").arg(out.path());
     }
     serde_json::from_slice(&command.output().unwrap().stdout).unwrap()
@@ -136,4 +136,51 @@ fn json_keys_of_releases_stay() {
 fn json_keys_of_the_model_checker_stay() {
     let model = printed("model --profile figure-8 --bug commit-old-term");
     assert_keys(&model, MODEL);
+}
+
+#[test]
+fn json_keys_of_listings_stay() {
+    let list = printed("list");
+    for kind in "examples faults models networks options protocols suites systems workloads".split(' ') {
+        assert_keys(&list[kind][0], "name description story");
+    }
+    if cfg!(feature = "bugs") {
+        assert_keys(&list, "bugs.name bugs.description bugs.story");
+    }
+    assert_keys(&list, "systems.installed systems.missing");
+    assert_keys(&printed("challenge"), "challenges.name challenges.runs challenges.title");
+    assert_keys(&printed("course"), "steps.flags steps.name steps.seeds steps.title");
+}
+
+#[test]
+fn json_keys_of_the_checker_benchmark_stay() {
+    let keys = "against missing quick runs threads rows.by.engine rows.by.since rows.figures.name rows.figures.unit \
+        rows.figures.value rows.histories rows.name rows.notes rows.ops rows.story rows.verdicts.valid rows.wrong";
+    assert_keys(&printed("bench checker --quick --only register-1m"), keys);
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn json_keys_of_server_benchmarks_stay() {
+    let cache = printed("bench cache --turn 0.5 --rounds 1 --pipeline 1 --keys 100");
+    assert_keys(
+        &cache,
+        "clients keys nodes rounds turn_seconds rows.command rows.pipeline rows.ratio rows.systems.system",
+    );
+    let system = &cache["rows"][0]["systems"][0];
+    for figures in [&system["medians"], &system["turns"][0]] {
+        assert_keys(
+            figures,
+            "client_cpu_per_command_us commands_per_second cpu_per_command_us p50_us p99_us",
+        );
+    }
+
+    let raft = printed("bench raft --turn 0.5 --rounds 1 --clients 1 --nodes 1");
+    let keys = "rounds turn_seconds rows.clients rows.kind rows.ratio rows.spoilt rows.turns systems.bin systems.system \
+        systems.settings.election-timeout systems.settings.heartbeat-interval rows.medians.cpu_per_op_us \
+        rows.medians.memory_bytes rows.medians.ops_per_second rows.medians.p50_us rows.medians.p99_us";
+    assert_keys(&raft, keys);
+
+    let event_store = printed("bench event-store --turn 0.5 --rounds 1");
+    assert_keys(&event_store, "nodes rows.event_store rows.load rows.ratio rows.redis");
 }

@@ -41,7 +41,7 @@ fn cache_is_valid_under_all_faults() {
 }
 
 fn queue_plan(workload: &str, bugs: &[String]) -> AnyPlan {
-    let plan = Plan { bugs: System::Cache.bugs(bugs).unwrap(), ..plan(Name::Register, 3) };
+    let plan = Plan { bugs: System::Cache.bugs(bugs).expect("the bugs exist"), ..plan(Name::Register, 3) };
     AnyPlan::new(System::Cache, workload, plan).expect("the cache has this workload")
 }
 
