@@ -115,7 +115,7 @@ fn stricter_rules_decide_only_on_request() {
 
 #[test]
 fn stall_is_reported_before_a_rare_mistake() {
-    let run = test("unique-ids tires", "--strict --node-count 1 --rate 20");
+    let run = test("unique-ids tires", "--strict --node-count 1 --rate 20 --time-limit 3");
     assert_reason(&run, "no-progress", "more ended with");
     assert_eq!(run.report["stricter"][0]["rule"], "malformed-reply", "{run}");
 }
