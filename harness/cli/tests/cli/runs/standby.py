@@ -71,4 +71,5 @@ if not IS_STANDBY:
     PRIMARY_MARKER.touch()
 threading.Thread(target=swap_roles_after_silence, daemon=True).start()
 address = (os.environ["HARNESS_HOST"], int(os.environ["HARNESS_PORT"]))
+socketserver.ThreadingTCPServer.allow_reuse_address = True
 socketserver.ThreadingTCPServer(address, Handler).serve_forever()
