@@ -30,7 +30,7 @@ pub struct Known {
     pub arity: i64,
     /// `readonly`, `write`, or `fast` if it does neither.
     pub flag: &'static str,
-    /// The position of the first key, that of the last one (counted from the end if negative), and the distance between
+    /// The positions of the first and the last key (counted from the end if negative), and the distance between
     /// keys.
     pub keys: [i64; 3],
 }

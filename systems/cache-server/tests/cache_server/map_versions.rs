@@ -1,4 +1,4 @@
-//! What the map does with entries of a later version.
+//! Tests how the cluster map handles entries from a later version.
 
 use cache::map::{Machine, Proposal};
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};

@@ -164,7 +164,7 @@ impl KeyHistory<'_> {
             });
         }
 
-        // Otherwise the read is legal by itself, and only a later read contradicts it.
+        // Otherwise this read alone is legal, and only a later read contradicts it.
         // Several writes may have the value. The one that was proven last is certain to overlap the last write.
         let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
         Some(self.disputed(&self.writes[proven_writes[rival].0], read, last.first_read_after(read.ended)?))

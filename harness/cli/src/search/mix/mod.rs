@@ -223,7 +223,7 @@ impl Mix {
         if is_listed { requested_faults(&self.settings, &self.plan) } else { BTreeSet::new() }
     }
 
-    /// What the parts of this search must have in common.
+    /// Returns the settings that all parts of a split search must share.
     pub(super) fn definition(
         &self,
         seeds: Range<u64>,

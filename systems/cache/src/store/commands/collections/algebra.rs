@@ -16,7 +16,7 @@ enum Operation {
     Difference,
 }
 
-/// What a command does with its result.
+/// The way in which a command uses its result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Output {
     Reply,
