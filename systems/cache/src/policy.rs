@@ -56,6 +56,9 @@ const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
 /// How long a peer can leave a batch unacknowledged before new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the receiver of a large copy can be silent before the copy is cancelled. Replies don't wait for that node
+/// yet, and starting over is expensive.
+const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest normal gap between ticks. A longer gap means that the node's own event loop has stalled (A4).
 const MAX_TICK_GAP: Duration = Duration::from_millis(100);
 /// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
@@ -153,6 +156,16 @@ struct Sight {
     returns: Duration,
     /// The backoff that applies the next time the peer is removed from a shard.
     penalty: Duration,
+}
+
+impl Sight {
+    /// Delays the next copy to this peer, for longer if it has failed recently (A5).
+    fn start_backoff(&mut self, now: Duration) {
+        let is_trusted = now.saturating_sub(self.returns) > BACKOFF_RESET;
+        let wait = if is_trusted { REJOIN_BACKOFF[0] } else { self.penalty };
+        self.returns = now + wait;
+        self.penalty = (wait * 2).min(REJOIN_BACKOFF[1]);
+    }
 }
 
 impl Policy {
@@ -528,9 +541,7 @@ impl Policy {
                     && sight.returns <= now
                     && node.map().nodes.get(left).is_some_and(|registered| registered.since <= *epoch)
                 {
-                    let is_trusted = now.saturating_sub(sight.returns) > BACKOFF_RESET;
-                    let wait = if is_trusted { REJOIN_BACKOFF[0] } else { sight.penalty };
-                    (sight.returns, sight.penalty) = (now + wait, (wait * 2).min(REJOIN_BACKOFF[1]));
+                    sight.start_backoff(now);
                 }
             }
             (*epoch, *members) = (known.epoch, known.members.clone());
@@ -590,7 +601,7 @@ impl Policy {
         // Finish or cancel a copy that is in progress before starting anything else.
         if let Some((joining, is_proposed)) = node.joining(shard) {
             if !is_proposed && !self.hears(joining, now) {
-                node.give_up_copy(shard);
+                self.on_silent_receiver(node, shard, joining, !silent.is_empty(), now);
             } else if known
                 .members
                 .iter()
@@ -667,6 +678,28 @@ impl Policy {
             self.hand_to_preferred(node, shard, now);
         }
         None
+    }
+
+    /// Cancels the copy to a silent node, unless the copy is large and can wait a little longer. It can't wait if a
+    /// silent member is blocking replies, because that member is only removed once the copy has ended.
+    fn on_silent_receiver(
+        &mut self,
+        node: &mut Node,
+        shard: usize,
+        receiver: NodeId,
+        blocks_replies: bool,
+        now: Duration,
+    ) {
+        if node.is_mid_copy(shard) && !blocks_replies {
+            if !self.is_silent(receiver, COPY_TIMEOUT, now) {
+                return;
+            }
+            // Each attempt takes a new snapshot of the shard, which blocks the event loop.
+            if let Some(sight) = self.peers.get_mut(&receiver).filter(|sight| sight.returns <= now) {
+                sight.start_backoff(now);
+            }
+        }
+        node.give_up_copy(shard);
     }
 
     fn hears_or_is(&self, node: &Node, peer: NodeId, now: Duration) -> bool {

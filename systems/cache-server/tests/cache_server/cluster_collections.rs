@@ -122,11 +122,27 @@ fn million_members_are_copied_without_a_failover() {
     cluster.nodes[replica].process.stop(PATIENCE).unwrap();
     cluster.restart(replica);
 
-    // A failover or a removal would interrupt the primary's replies, or make it report a node as down.
+    // Keep writing during the copy. A failover or a removal would interrupt the replies or demote the other replica.
+    let other = (primary + 2) % 3;
+    let mut size = 1_000_000;
     until("the replica has its copy", || {
-        let said = cluster.nodes[primary].ask(b"ZCARD large\r\nCACHE STATUS LOCAL\r\n");
-        assert!(said.starts_with(":1000000\r\n"), "{said}");
+        let members =
+            (size..size + 100).map(|number| format!(" {number} member:{number}")).collect::<Vec<_>>();
+        size += members.len();
+        let requests = format!("ZADD large{}\r\nZCARD large\r\nCACHE STATUS LOCAL\r\n", members.concat());
+        let said = cluster.nodes[primary].ask(requests.as_bytes());
+        assert!(said.starts_with(&format!(":100\r\n:{size}\r\n")), "{said}");
+        assert!(!said.contains("smallest_set:1\r\n"), "{said}");
         said.contains("smallest_set:3\r\n").then_some(())
     });
+
+    // Restart the other two nodes, so that the data has to survive being copied again.
+    for node in [primary, other] {
+        cluster.nodes[node].process.stop(PATIENCE).unwrap();
+        cluster.restart(node);
+        cluster.until_whole();
+    }
+    let last = format!("ZCARD large\r\nZRANK large member:{}\r\n", size - 1);
+    assert_eq!(cluster.ask(last.as_bytes()), format!(":{size}\r\n:{}\r\n", size - 1));
     assert_eq!(cluster.status(primary, "losses"), "0");
 }

@@ -55,7 +55,8 @@ pub const PEEK: &Spec = &store("exists", 2, ONE_KEY, FAST, keys::peek);
 pub const PEEK_TYPE: &Spec = &store("type", 2, ONE_KEY, FAST, keys::peek_type);
 
 /// The most common commands of the data types that are not supported.
-const LEFT_OUT: [(&str, &str); 3] = [
+const LEFT_OUT: [(&str, &str); 4] = [
+    ("sorting", "sort sort_ro"),
     ("streams", "xadd xread xreadgroup xrange xrevrange xgroup xlen xtrim"),
     ("geo commands", "geoadd geopos geodist geosearch georadius"),
     ("HyperLogLog", "pfadd pfcount pfmerge"),

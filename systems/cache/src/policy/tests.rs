@@ -212,6 +212,33 @@ fn failed_node_is_replaced_and_returns() {
     assert_eq!((cluster.leader(0), cluster.map.losses), (1, 0), "and leads again what it led");
 }
 
+#[test]
+fn large_copy_survives_a_short_stall_of_its_receiver() {
+    let mut cluster = TestCluster::new(0);
+    let (primary, receiver) = (NodeId(1), NodeId(3));
+    let process = cluster.processes.get_mut(&primary).unwrap();
+    // With one key per piece, copying shard 0 takes a hundred round trips.
+    process.node = process.node.clone().with_pieces_of(1);
+    for number in 0..100 {
+        let key = [b"{", &cluster.keys[0][..], format!("}}{number}").as_bytes()].concat();
+        process.node.execute(Command::IncrBy(key.into(), 1), Millis(0), &mut Vec::new());
+    }
+    cluster.restart(receiver);
+    cluster.run(100);
+    let is_copying = |cluster: &TestCluster| cluster.processes[&primary].node.is_mid_copy(0);
+    assert!(is_copying(&cluster));
+
+    cluster.processes.get_mut(&receiver).unwrap().is_paused = true;
+    cluster.run(1_000);
+    assert!(is_copying(&cluster), "a short stall cancelled the copy");
+    cluster.run(1_500);
+    assert!(!is_copying(&cluster), "a long stall didn't cancel the copy");
+
+    cluster.processes.get_mut(&receiver).unwrap().is_paused = false;
+    cluster.run(12_000);
+    assert_eq!(cluster.smallest(), 3);
+}
+
 /// The node cannot know that it is itself the reason for the silence of its peers. A peer that becomes silent a moment
 /// before the others must not be removed: only the node itself and one other member would be left, and they could not
 /// continue without each other.

@@ -195,6 +195,12 @@ impl Node {
         Some((joining.node, joining.is_proposed))
     }
 
+    /// True if a copy of the shard needs several pieces, and some of them have yet to be sent.
+    pub(crate) fn is_mid_copy(&self, shard: usize) -> bool {
+        let joining = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
+        joining.is_some_and(|joining| joining.pieces > 0 && !joining.is_whole)
+    }
+
     /// Cancels the copy to a node that was not proposed as a member yet.
     pub fn give_up_copy(&mut self, shard: usize) {
         if let Some(lead) = &mut self.shards[shard].lead

@@ -7,6 +7,15 @@ use raft::{Index, NodeId};
 use super::{Action, Copying, Data, Fault, Frame, Missing, Node, Parcel, Update};
 use crate::bug::Bug;
 use crate::map::Incarnation;
+use crate::mutation::Mutation;
+
+/// The number of records per shard that a batch always applies, if that many are confirmed. A batch adds at most one
+/// record to a tail, so a backlog shrinks even while writes continue.
+const MIN_RECORDS_PER_BATCH: usize = 2;
+
+/// The maximum size of the other records that a batch applies, in bytes. All writes during a long copy wait in the
+/// tail, and applying them in one pass would make this node look unresponsive.
+const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
 /// Why a message is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -130,6 +139,7 @@ impl Node {
 
     /// Applies the records that were confirmed by the primary that sent them (D2).
     fn apply_confirmed(&mut self, from: NodeId, confirmed: u64) {
+        let mut budget = MAX_BACKLOG_PER_BATCH;
         for (shard, holding) in self.shards.iter_mut().enumerate() {
             let Some(data) = &mut holding.data else { continue };
             let known = &self.map.shards[shard];
@@ -140,14 +150,30 @@ impl Node {
             if data.tail.is_empty() || !is_sender || is_incomplete && !self.bugs.has(Bug::ApplyDuringCopy) {
                 continue;
             }
-            while data.tail.front().is_some_and(|(batch, _)| *batch <= confirmed) {
-                data.apply_next();
-            }
+            data.apply_through(confirmed, &mut budget);
         }
     }
 }
 
 impl Data {
+    /// Applies records from batches up to `confirmed`, and charges `budget` for them. Leaving a confirmed record in the
+    /// tail is safe, because that is the same state as if the confirmation had been delayed.
+    fn apply_through(&mut self, confirmed: u64, budget: &mut usize) {
+        let mut applied = 0;
+        while let Some((batch, record)) = self.tail.front()
+            && *batch <= confirmed
+        {
+            if applied >= MIN_RECORDS_PER_BATCH {
+                if *budget == 0 {
+                    return;
+                }
+                *budget = budget.saturating_sub(record.iter().map(Mutation::size).sum());
+            }
+            self.apply_next();
+            applied += 1;
+        }
+    }
+
     /// Applies the oldest record of the tail. Returns whether there was one.
     pub(super) fn apply_next(&mut self) -> bool {
         let Some((_, record)) = self.tail.pop_front() else { return false };

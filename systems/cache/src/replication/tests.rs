@@ -213,6 +213,53 @@ fn returning_node_is_added_by_a_full_copy() {
     assert_eq!(cluster.answer(3, "DBSIZE"), ":4\r\n");
 }
 
+#[test]
+fn writes_during_a_copy_are_applied_over_several_batches() {
+    let mut cluster = TestCluster::new();
+    cluster.change(1, 1, &[1, 2], None);
+    (1..=3).for_each(|node| cluster.learn(node));
+    for key in ["a", "b"] {
+        cluster.answer(1, &format!("SET {key} 12345678"));
+    }
+
+    // Two megabytes of writes queue up behind the first piece.
+    cluster.nodes.get_mut(&1).unwrap().copy_to(0, NodeId(3));
+    cluster.flush(1);
+    let value = "v".repeat(100 << 10);
+    for number in 0..20 {
+        cluster.ask(1, &format!("SET key{number} {value}"));
+        cluster.deliver(1, 2);
+        cluster.deliver(2, 1);
+    }
+    cluster.settle();
+
+    let applied = |cluster: &TestCluster| cluster.nodes[&3].digest(0).unwrap().0;
+    for _ in 0..10 {
+        let before = applied(&cluster);
+        cluster.answer(1, "GET a");
+        assert!(applied(&cluster) - before <= 5);
+    }
+    assert_eq!(cluster.nodes[&3].digest(0), cluster.nodes[&1].digest(0));
+}
+
+#[test]
+fn new_primary_keeps_its_backlog() {
+    let mut cluster = TestCluster::new();
+    let value = "v".repeat(100 << 10);
+    for number in 0..20 {
+        cluster.ask(1, &format!("SET key{number} {value}"));
+    }
+    cluster.settle();
+    cluster.answer(1, "GET key0");
+    assert_ne!(cluster.nodes[&2].digest(0), cluster.nodes[&1].digest(0), "n2 has a backlog");
+
+    cluster.change(2, 2, &[2, 3], None);
+    cluster.learn(2);
+    cluster.learn(3);
+    cluster.settle();
+    assert_eq!(cluster.answer(2, "DBSIZE"), ":20\r\n");
+}
+
 /// Processes of two builds may run side by side during an upgrade.
 #[test]
 fn message_encoding_is_stable() {
