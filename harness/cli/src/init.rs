@@ -1,4 +1,5 @@
 //! `harness init`: copies a system of the catalogue or an example of the manual, so that the user can change it.
+//! For a Compose file, it drafts a system file instead.
 
 mod examples;
 
@@ -17,12 +18,13 @@ use runner::system::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
 
-/// Copy the files of a system or an example into a directory, as a starting point.
+/// Copy the files of a system or an example into a directory, or draft a system file for a Compose file.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 the harness itself failed.
-Example:   harness init patroni my-cluster")]
+Example:   harness init patroni my-cluster
+           harness init compose.yaml")]
 pub(crate) struct InitArgs {
-    /// System or example to copy [see: harness list]; `example` is a small server and its client, in Python
+    /// System or example to copy [see: harness list], or a Compose file; `example` is a small server and its client, in Python
     #[arg(value_name = "NAME", default_value = "example")]
     name: String,
 
@@ -39,6 +41,15 @@ enum Template {
 
 /// Runs `harness init`.
 pub(crate) fn init(args: InitArgs) -> Result<Exit, Refusal> {
+    if runner::system::is_compose_file(&args.name) {
+        if args.folder.is_some() {
+            return Err(Refusal::wrong(
+                "init: the draft is written next to the Compose file, so leave out DIR",
+            ));
+        }
+        render::text(&draft(Path::new(&args.name))?)?;
+        return Ok(Exit::Valid);
+    }
     let template = template_named(&args.name)?;
     let folder = args.folder.unwrap_or_else(|| args.name.into());
     let refuse = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", folder.display()));
@@ -74,6 +85,28 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
         )));
     }
     Err(unknown("init", "system or example", name, &known))
+}
+
+/// Writes `system.toml` next to a Compose file, and returns what to tell the user.
+fn draft(compose_file: &Path) -> Result<String, Refusal> {
+    let (content, is_complete) = runner::system::draft_system_file(compose_file).map_err(Refusal::wrong)?;
+    let path = compose_file.with_file_name("system.toml");
+    let written = fs::File::create_new(&path).and_then(|mut file| file.write_all(content.as_bytes()));
+    written.map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => {
+            Refusal::wrong(format_args!("{} already exists; rename it to get a new draft", path.display()))
+        }
+        _ => Refusal::wrong(format_args!("{}: {error}", path.display())),
+    })?;
+
+    let mut text = format!("created {}\n", path.display());
+    if !is_complete {
+        text.push_str("edit it: check the guesses, and add your operations and invariants\n");
+    }
+    let file = quote(&path.to_string_lossy());
+    let _ = writeln!(text, "try it:  {} run --system {file} --check", program());
+    let _ = writeln!(text, "test it: {} run --system {file} --nemesis partition,kill", program());
+    Ok(text)
 }
 
 /// Writes the files of a system, and returns what to tell the user.

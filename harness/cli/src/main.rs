@@ -60,7 +60,7 @@ fn main() -> ExitCode {
 
     // The harness starts copies of itself as helper processes. Check for those first, because entering a user
     // namespace requires a process that has no other threads yet.
-    let helpers = [private_net::helper, faulty_disk::helper, wrong_clock::helper];
+    let helpers = [private_net::helper, faulty_disk::helper, wrong_clock::helper, runner::helper];
     if let Some(code) = helpers.iter().find_map(|helper| helper(&arguments)) {
         return code;
     }

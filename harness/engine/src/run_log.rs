@@ -26,6 +26,8 @@ pub enum RunKind {
     Virtual,
     /// A cluster without a run, such as a benchmark's.
     Cluster,
+    /// A run whose nodes are containers.
+    Container,
 }
 
 /// Appends a line to the log, if there is one. `command` must not contain a password.

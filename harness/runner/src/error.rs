@@ -9,6 +9,8 @@ use nemesis::NodeId;
 use nemesis_net::process::describe;
 use nemesis_net::{LaunchError, NetworkError};
 
+use crate::containers::ContainerError;
+
 /// The exit code for wrong input.
 const WRONG: u8 = 254;
 
@@ -117,6 +119,17 @@ pub enum Error {
 impl From<engine::FolderError> for Error {
     fn from(engine::FolderError { path, source, is_user_error, .. }: engine::FolderError) -> Error {
         if is_user_error { Error::Out { path, source } } else { Error::File { path, source } }
+    }
+}
+
+impl From<ContainerError> for Error {
+    fn from(error: ContainerError) -> Error {
+        match error {
+            ContainerError::Engine { .. } => {
+                Error::Machine { what: "the container engine", source: io::Error::other(error) }
+            }
+            _ => Error::Plan(error.to_string()),
+        }
     }
 }
 

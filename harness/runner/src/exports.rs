@@ -18,12 +18,12 @@ pub mod system {
 
     pub use crate::cluster::addresses::{ClusterMap, Endpoints, Links};
     pub use crate::cluster::interface::system::{Commands, System};
-    pub use crate::paths::is_file;
+    pub use crate::paths::{is_compose_file, is_file};
     pub use crate::released::system_file as file;
     #[doc(hidden)]
     pub use crate::released::systems::{PROTOCOLS, named, systems};
     pub use crate::settings::layout::{Layout, LeaderSource, Ports};
-    pub use crate::systems::{FROM_ENVIRONMENT, catalogue, find, find_with};
+    pub use crate::systems::{FROM_ENVIRONMENT, catalogue, draft_system_file, find, find_with};
 }
 
 pub mod etcd {

@@ -114,6 +114,13 @@ impl Folder {
         Ok(path)
     }
 
+    /// Creates the directory for the output of a one-shot service.
+    pub(crate) fn one_shot(&self, name: &str) -> Result<PathBuf, Error> {
+        let path = self.file("one-shot").join(name);
+        fs::create_dir_all(&path).map_err(Error::file(&path))?;
+        Ok(path)
+    }
+
     /// The files to which a node prints, once it has been started.
     pub(crate) fn output_of(&self, node: NodeId) -> [PathBuf; 2] {
         ["stdout", "stderr"].map(|name| self.path_of(node).join(name))

@@ -1,10 +1,13 @@
 //! `harness heal`: cleans up after a run that was killed.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::Path;
+use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::cluster::cleanup::Cleanup;
+use crate::cluster::cleanup::{Cleanup, Item};
+use crate::containers::removal;
 use crate::error::Error;
 use crate::folder::Folder;
 use crate::registry;
@@ -30,4 +33,23 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
         Some(left) => Err(Error::Machine { what: "healing", source: io::Error::other(left) }),
         None => Ok(()),
     }
+}
+
+/// Does the work of a helper process if these arguments of `main` are those of one, and returns its exit code.
+///
+/// A run with containers starts this program again as a guard, which removes the containers if the run is killed.
+pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
+    let [name, socket, label, run_folder] = arguments else { return None };
+    if name != removal::GUARD {
+        return None;
+    }
+    let label = label.to_string_lossy().into_owned();
+    if removal::guard(socket.as_ref(), &label).is_err() {
+        return Some(ExitCode::FAILURE);
+    }
+    // Otherwise later runs would ask the user to clean up.
+    let cleanup =
+        Folder::open(run_folder.as_ref()).and_then(|folder| Cleanup::read(folder, registry::client));
+    let _ = cleanup.and_then(|cleanup| cleanup.remove(&Item::Containers { socket: socket.into(), label }));
+    Some(ExitCode::SUCCESS)
 }

@@ -27,7 +27,8 @@
 mod benchmarks;
 mod clients;
 pub mod cluster;
-pub mod error;
+pub mod containers;
+mod error;
 pub mod execute;
 mod execution;
 mod exports;
@@ -63,7 +64,7 @@ pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Prog
 pub use execution::progress::{Live, Phase, Progress, Silent};
 pub use execution::{ModelError, model_of, time_for_all, time_for_faults};
 pub use folder::KeptData;
-pub use heal::heal;
+pub use heal::{heal, helper};
 pub use logs::{LogReport, ReportedLine};
 pub use report::again::Commands;
 pub use report::{Report, Results};

@@ -1,6 +1,7 @@
 //! Where programs and system files are found.
 
 use std::env;
+use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
@@ -23,11 +24,17 @@ pub(crate) fn is_program(path: &Path) -> bool {
     path.metadata().is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o111 != 0)
 }
 
-/// Whether this is the path of a system file, existing or not, and not the name or the URL of a system.
+/// True if this is the path of a Compose file, existing or not.
+pub fn is_compose_file(system: &str) -> bool {
+    let is_yaml = |ending: &OsStr| ending.eq_ignore_ascii_case("yaml") || ending.eq_ignore_ascii_case("yml");
+    Path::new(system).extension().is_some_and(is_yaml) && !is_url(system)
+}
+
+/// Whether this is the path of a system file or a Compose file, existing or not, and not the name or the URL of a system.
 pub fn is_file(system: &str) -> bool {
     let is_path =
         system.contains('/') || Path::new(system).extension().is_some_and(|ending| ending == "toml");
-    is_path && !is_url(system)
+    is_compose_file(system) || (is_path && !is_url(system))
 }
 
 #[cfg(test)]

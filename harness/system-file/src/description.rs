@@ -1,6 +1,7 @@
 //! The content of a system file. `docs/testing/system-files.md` describes each key.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use nemesis::{Kind, NodeId};
 use strum::{EnumString, IntoStaticStr};
@@ -65,6 +66,8 @@ pub struct Description {
     pub needs: Vec<Need>,
     /// More folders with programs. Each may contain one `*`.
     pub path: Vec<String>,
+    /// The Compose files whose services are its nodes, if it has any.
+    pub compose: Option<ComposeSource>,
     /// The files beside it.
     pub files: Files,
     /// What is probably a mistake, with its line.
@@ -92,6 +95,32 @@ impl Description {
     /// Whether they do so for their second port.
     pub fn advertises_second_ports(&self) -> bool {
         self.roles.iter().flat_map(RoleSpec::placeholders).any(|name| name == ADVERTISED_SECOND_PORT)
+    }
+}
+
+/// The keys of a system file that say how to read a Compose project.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ComposeSource {
+    /// The Compose files. Later files override earlier ones.
+    pub files: Vec<PathBuf>,
+    /// True if only the main file is named, so that its usual override file applies too.
+    pub includes_override: bool,
+    /// The profiles to enable.
+    pub profiles: Vec<String>,
+    /// The services that run once before the clients start.
+    pub one_shot: Vec<String>,
+}
+
+impl ComposeSource {
+    /// The project with this main file.
+    pub fn from_file(file: PathBuf) -> ComposeSource {
+        ComposeSource {
+            files: vec![file],
+            includes_override: true,
+            profiles: Vec::new(),
+            one_shot: Vec::new(),
+        }
     }
 }
 
@@ -168,6 +197,8 @@ pub struct RoleSpec {
     pub only_if: Option<(String, String)>,
     /// The protocol in which its nodes are probed.
     pub protocol: Option<&'static str>,
+    /// The login at its nodes, if their Compose services define one.
+    pub login: Option<Account>,
     /// Runs on each node before its first start.
     pub prepare: Option<CommandLine>,
     /// Runs on the first node, when all accept connections.
@@ -210,6 +241,11 @@ impl RoleSpec {
         if let Runs::Already(running) = &self.runs { Some(running) } else { None }
     }
 
+    /// The Compose services that its nodes run. Empty if they are not containers.
+    pub fn services(&self) -> &[String] {
+        if let Runs::Services(services) = &self.runs { services } else { &[] }
+    }
+
     /// The command that starts a node, unless another system does that or the nodes already run.
     pub fn start(&self) -> Option<&CommandLine> {
         if let Runs::Command(start) = &self.runs { Some(start) } else { None }
@@ -247,6 +283,8 @@ pub enum Runs {
     System(String),
     /// Nothing that the harness starts.
     Already(Box<Resolved>),
+    /// The services of a Compose project. Each replica is a node.
+    Services(Vec<String>),
 }
 
 /// A table `[fault.NAME]`.

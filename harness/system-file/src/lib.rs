@@ -27,14 +27,14 @@ mod variation;
 
 pub use application::{Durability, HTTP, InvariantSpec, Listing, OpField, Rule, Scope, fill_arguments};
 pub use description::{
-    Check, DISK_FAULTS, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec, RoleSpec, Runs,
-    Speaks,
+    Check, ComposeSource, DISK_FAULTS, Description, FaultCommands, FaultSpec, Need, NetworkKind, OptionSpec,
+    RoleSpec, Runs, Speaks,
 };
 pub use error::ParseError;
 pub use files::{CommandLine, Files};
 pub use node_limits::{BadNodeCount, MAX_NODES};
 pub use output::OutputPatterns;
-pub use parse::{ParseContext, parse};
+pub use parse::{ParseContext, compose_source, parse, role_name_for};
 pub use placeholders::{Placeholders, node_number};
 pub use timeouts::Timeouts;
 pub use variation::Variation;

@@ -22,13 +22,16 @@ pub(crate) fn number(host: NodeId) -> u8 {
     u8::try_from(host.0).unwrap_or(CLIENTS)
 }
 
+/// Host names with their addresses.
+pub(crate) type Names = [(Ipv4Addr, String)];
+
 /// The content of `/etc/hosts`.
-pub(crate) fn names(hosts: &[NodeId]) -> String {
-    let mut names = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-    for host in hosts {
-        let _ = writeln!(names, "{} {host}", address(*host));
+pub(crate) fn hosts_file(names: &Names) -> String {
+    let mut file = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
+    for (address, name) in names {
+        let _ = writeln!(file, "{address} {name}");
     }
-    names
+    file
 }
 
 /// The listening sockets in a table such as `/proc/net/tcp`.

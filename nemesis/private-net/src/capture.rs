@@ -6,9 +6,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use nemesis::NodeId;
-
-use crate::addresses::address;
+use crate::addresses::Names;
 
 /// After so many bytes, only comments are recorded.
 const LIMIT: usize = 512 << 20;
@@ -28,14 +26,14 @@ pub(crate) struct Capture {
 }
 
 impl Capture {
-    pub(crate) fn new(file: File, hosts: &[NodeId]) -> Capture {
+    pub(crate) fn new(file: File, names: &Names) -> Capture {
         let mut capture = Capture { file: Ok(BufWriter::with_capacity(256 << 10, file)), bytes: 0 };
         // The mark of the byte order, version 1.0, and an unknown length.
         capture.block(SECTION, &[0x1A2B_3C4D, 1, u32::MAX, u32::MAX], &[], []);
         // Ethernet, and whole frames.
         capture.block(INTERFACE, &[1, 0], &[], []);
-        let name = |host: &NodeId| [&address(*host).octets(), format!("{host}\0").as_bytes()].concat();
-        let names: Vec<Vec<u8>> = hosts.iter().map(name).collect();
+        let names: Vec<Vec<u8>> =
+            names.iter().map(|(address, name)| [&address.octets(), name.as_bytes(), &[0]].concat()).collect();
         capture.block(NAMES, &[], &[], names.iter().map(Vec::as_slice));
         capture
     }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use nemesis::NodeId;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, ppoll};
-use socket2::Socket;
+use nix::unistd;
 
 use crate::capture::Capture;
 use crate::switch::{Output, Switch};
@@ -45,7 +45,8 @@ pub(crate) struct State {
 
 /// The ports of the switch.
 pub(crate) struct Ports {
-    sockets: Arc<BTreeMap<NodeId, Socket>>,
+    /// A packet socket or a TAP device for each host.
+    sockets: Arc<BTreeMap<NodeId, OwnedFd>>,
     pub(crate) capture: Option<Capture>,
     overflows: u64,
 }
@@ -53,7 +54,7 @@ pub(crate) struct Ports {
 impl Forwarder {
     pub(crate) fn start(
         switch: Switch,
-        sockets: BTreeMap<NodeId, Socket>,
+        sockets: BTreeMap<NodeId, OwnedFd>,
         capture: Option<Capture>,
     ) -> io::Result<Forwarder> {
         let ports = Ports { sockets: Arc::new(sockets), capture, overflows: 0 };
@@ -89,7 +90,7 @@ impl Shared {
 
     fn forward(&self, mut woken: &PipeReader) -> io::Result<()> {
         let sockets = Arc::clone(&self.lock().ports.sockets);
-        let sources = sockets.values().map(Socket::as_fd).chain([woken.as_fd()]);
+        let sources = sockets.values().map(OwnedFd::as_fd).chain([woken.as_fd()]);
         let mut sources: Vec<PollFd<'_>> = sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         let is_ready = |source: &PollFd<'_>| source.any() != Some(false);
         let (mut buffer, mut due) = ([0; LONGEST_FRAME], None::<Duration>);
@@ -103,13 +104,12 @@ impl Shared {
                 return Ok(());
             }
             let State { switch, ports, .. } = &mut *self.lock();
-            for ((host, mut socket), _) in sockets.iter().zip(&sources).filter(|(_, source)| is_ready(source))
-            {
+            for ((host, socket), _) in sockets.iter().zip(&sources).filter(|(_, source)| is_ready(source)) {
                 for _ in 0..BATCH {
-                    match socket.read(&mut buffer) {
+                    match unistd::read(socket, &mut buffer) {
                         Ok(length) => switch.receive(self.started.elapsed(), *host, &buffer[..length], ports),
-                        Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                        Err(error) => return Err(error),
+                        Err(Errno::EAGAIN) => break,
+                        Err(error) => return Err(error.into()),
                     }
                 }
             }
@@ -128,7 +128,7 @@ impl Ports {
 
 impl Output for Ports {
     fn deliver(&mut self, to: NodeId, frame: &[u8], remark: Option<&str>) {
-        self.overflows += u64::from(self.sockets[&to].send(frame).is_err());
+        self.overflows += u64::from(unistd::write(&self.sockets[&to], frame).is_err());
         if let Some(capture) = &mut self.capture {
             capture.frame(frame, remark);
         }

@@ -16,7 +16,8 @@
 //!
 //! To read the code, start with the `switch` and `wire` modules, which decide what happens to each Ethernet frame (see
 //! `frame`) and do no I/O. `forward` moves the frames, and `capture` records them. `namespaces` and `netlink` build the
-//! network, and `host` starts a program as if it had its own machine. All `unsafe` code is in `sys`.
+//! network, and `host` starts a program as if it had its own machine. `holder` connects a container instead. All
+//! `unsafe` code is in `sys`.
 //!
 //! IPv6 between hosts isn't supported, and there is no route to outside networks.
 
@@ -24,6 +25,7 @@ mod addresses;
 mod capture;
 mod forward;
 mod frame;
+mod holder;
 mod host;
 mod namespaces;
 mod netlink;
@@ -37,6 +39,7 @@ use std::io;
 use std::process::ExitCode;
 
 pub use addresses::address;
+pub use holder::{HOLDER, HeldHost};
 pub use host::{HELPER, on_host, variable_on_host};
 pub use namespaces::enter;
 pub use network::{Network, Settings};
@@ -49,6 +52,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments {
         [name] if name == namespaces::TRIAL => namespaces::trial().map(|()| ExitCode::SUCCESS),
         [name, rest @ ..] if name == HELPER => host::run(rest),
+        [name, rest @ ..] if name == HOLDER => holder::run(rest).map(|()| ExitCode::SUCCESS),
         _ => return None,
     };
     Some(done.unwrap_or_else(|error| {

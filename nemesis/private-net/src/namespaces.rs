@@ -4,6 +4,7 @@
 //! some machines let it enter and then refuse the next step. So a helper process tries all steps first.
 
 use std::fs::{self, File};
+use std::net::Ipv4Addr;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -15,7 +16,6 @@ use nemesis::NodeId;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{getegid, geteuid};
-use socket2::Socket;
 
 use crate::addresses::{address, mac, number};
 use crate::netlink::{self, LOOPBACK, Peer};
@@ -71,7 +71,8 @@ pub(crate) fn has_entered() -> bool {
 /// Takes each step that needs a permission or a part of the kernel.
 pub(crate) fn trial() -> io::Result<()> {
     leave_machine_network()?;
-    let _port = Namespace::current()?.connect(NodeId::CLIENTS, &Namespace::current()?)?;
+    let _port =
+        Namespace::current()?.connect(NodeId::CLIENTS, address(NodeId::CLIENTS), &Namespace::current()?)?;
     host::trial()
 }
 
@@ -157,7 +158,7 @@ impl Namespace {
 
     /// Gives this namespace the interface and the address of a host. Returns the port at its other end. The calling
     /// thread visits both namespaces, and stays in this one.
-    pub(crate) fn connect(&self, host: NodeId, switch: &Namespace) -> io::Result<Socket> {
+    pub(crate) fn connect(&self, host: NodeId, address: Ipv4Addr, switch: &Namespace) -> io::Result<OwnedFd> {
         let (index, name) = (ETH0 + u16::from(number(host)), c"eth0");
         setns(&switch.0, CloneFlags::CLONE_NEWNET)?;
         netlink::add_pair(index, &Peer { namespace: self.0.as_fd(), index: ETH0, name, mac: mac(host) })
@@ -166,9 +167,10 @@ impl Namespace {
         setns(&self.0, CloneFlags::CLONE_NEWNET)?;
         sys::disable_offloads(name)
             .and_then(|()| netlink::set_up(ETH0))
-            .and_then(|()| netlink::add_address(ETH0, address(host)))
+            .and_then(|()| netlink::add_address(ETH0, address))
+            .and_then(|()| netlink::route_multicasts(ETH0))
             .map_err(cannot("configure a virtual Ethernet interface"))?;
-        Ok(port)
+        Ok(port.into())
     }
 }
 

@@ -12,6 +12,7 @@ use socket2::{Domain, Socket, Type};
 pub(crate) const LOOPBACK: u16 = 1;
 
 const CREATE: i32 = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
+const IPV4: u8 = 2;
 const VETH_INFO_PEER: u16 = 1;
 
 /// The other end of a pair of virtual Ethernet interfaces.
@@ -49,26 +50,49 @@ pub(crate) fn set_up(index: u16) -> io::Result<()> {
     request(libc::RTM_NEWLINK, 0, &[interface(index, libc::IFF_UP)])
 }
 
-/// Gives an interface an address in a network of 256, and sends multicasts through it.
+/// Sets the Ethernet address of a TAP device, and brings it up.
+pub(crate) fn configure_tap(index: u16, mac: [u8; 6]) -> io::Result<()> {
+    // The kernel drops frames silently if this queue is full.
+    const QUEUE_LENGTH: u32 = 10_000;
+    let parts = [
+        interface(index, libc::IFF_UP),
+        attribute(libc::IFLA_ADDRESS, &mac),
+        attribute(libc::IFLA_TXQLEN, &QUEUE_LENGTH.to_ne_bytes()),
+    ];
+    request(libc::RTM_NEWLINK, 0, &parts)
+}
+
+/// Gives an interface an address in a network of 256.
 pub(crate) fn add_address(index: u16, address: Ipv4Addr) -> io::Result<()> {
-    const IPV4: u8 = 2;
-    let index = u32::from(index).to_ne_bytes();
     let broadcast = address | Ipv4Addr::new(0, 0, 0, 255);
     let parts = [
         // `ifaddrmsg`: family, length of the prefix, flags, scope, interface.
-        [[IPV4, 24, 0, libc::RT_SCOPE_UNIVERSE], index].concat(),
+        [[IPV4, 24, 0, libc::RT_SCOPE_UNIVERSE], u32::from(index).to_ne_bytes()].concat(),
         attribute(libc::IFA_LOCAL, &address.octets()),
         attribute(libc::IFA_BROADCAST, &broadcast.octets()),
     ];
-    request(libc::RTM_NEWADDR, CREATE, &parts)?;
+    request(libc::RTM_NEWADDR, CREATE, &parts)
+}
+
+/// Sends multicasts through an interface.
+pub(crate) fn route_multicasts(index: u16) -> io::Result<()> {
+    add_route(index, Ipv4Addr::new(224, 0, 0, 0), 4)
+}
+
+/// Treats every address as a neighbor on this interface. There is no gateway, so only other hosts can respond.
+pub(crate) fn route_everything(index: u16) -> io::Result<()> {
+    add_route(index, Ipv4Addr::UNSPECIFIED, 0)
+}
+
+fn add_route(index: u16, network: Ipv4Addr, prefix_length: u8) -> io::Result<()> {
     // `rtmsg`: family and length of the prefix; what kind of route it is; flags.
     let kind = [libc::RT_TABLE_MAIN, libc::RTPROT_BOOT, libc::RT_SCOPE_LINK, libc::RTN_UNICAST];
-    let route = [[IPV4, 4, 0, 0], kind, [0; 4]].concat();
-    request(
-        libc::RTM_NEWROUTE,
-        CREATE,
-        &[route, attribute(libc::RTA_DST, &[224, 0, 0, 0]), attribute(libc::RTA_OIF, &index)],
-    )
+    let parts = [
+        [[IPV4, prefix_length, 0, 0], kind, [0; 4]].concat(),
+        attribute(libc::RTA_DST, &network.octets()),
+        attribute(libc::RTA_OIF, &u32::from(index).to_ne_bytes()),
+    ];
+    request(libc::RTM_NEWROUTE, CREATE, &parts)
 }
 
 /// `ifinfomsg`: family and type, index, flags, and which flags are changed.

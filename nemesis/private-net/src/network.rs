@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io;
-use std::net::SocketAddr;
+use std::io::{self, Read as _, Seek as _};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,8 +13,10 @@ use std::time::Duration;
 use nemesis::{Link, LinkConditions, LinkCounts, NodeId, Nodes, Sever};
 use nix::mount::{MntFlags, umount2};
 
+use crate::addresses::{Names, address};
 use crate::capture::Capture;
 use crate::forward::Forwarder;
+use crate::holder::HeldHost;
 use crate::host::{HOSTS, bind};
 use crate::namespaces::{ETH0, Namespace, has_entered};
 use crate::switch::Switch;
@@ -34,7 +38,14 @@ pub struct Settings {
 pub struct Network {
     forwarder: Forwarder,
     hosts: BTreeMap<NodeId, Namespace>,
+    holders: BTreeMap<NodeId, Holder>,
     _own_host: OwnHost,
+}
+
+/// The holder of a host exits when this is dropped.
+struct Holder {
+    socket_tables: Vec<File>,
+    _connection: UnixStream,
 }
 
 impl Network {
@@ -44,7 +55,8 @@ impl Network {
         if let Some(node) = nodes.iter().find(|node| !(1..addresses::CLIENTS.into()).contains(&node.0)) {
             return Err(io::Error::other(format!("there is no address for {node}")));
         }
-        let names: Vec<NodeId> = nodes.iter().copied().chain([NodeId::CLIENTS]).collect();
+        let ids: Vec<NodeId> = nodes.iter().copied().chain([NodeId::CLIENTS]).collect();
+        let names: Vec<_> = ids.iter().map(|host| (address(*host), host.to_string())).collect();
         let own_host = OwnHost::claim(&names, &folder.join("hosts"))?;
         let mut hosts = BTreeMap::from([(NodeId::CLIENTS, Namespace::current()?)]);
         for node in nodes {
@@ -53,12 +65,38 @@ impl Network {
         // In the namespace of a host, the kernel would take frames for that host from all ports.
         let ports = Namespace::new()?;
         let sockets = ports.within(|| {
-            hosts.iter().map(|(name, host)| Ok((*name, host.connect(*name, &ports)?))).collect()
+            hosts.iter().map(|(id, host)| Ok((*id, host.connect(*id, address(*id), &ports)?))).collect()
         })?;
-        let capture = settings.capture.map(|file| Capture::new(file, &names));
-        let forwarder =
-            Forwarder::start(Switch::new(&names, settings.delay, settings.seed), sockets, capture)?;
-        Ok(Network { forwarder, hosts, _own_host: own_host })
+        let forwarder = start_switch(sockets, &names, settings)?;
+        Ok(Network { forwarder, hosts, holders: BTreeMap::new(), _own_host: own_host })
+    }
+
+    /// Like [`Network::open`], for hosts that belong to containers. This process gets the address `own_address`.
+    pub fn open_held(
+        held: Vec<HeldHost>,
+        own_address: Ipv4Addr,
+        folder: &Path,
+        settings: Settings,
+    ) -> io::Result<Network> {
+        let mut names = vec![(own_address, NodeId::CLIENTS.to_string())];
+        let mut sockets = BTreeMap::new();
+        let mut holders = BTreeMap::new();
+        for HeldHost { id, addresses, names: own_names, tap, socket_tables, connection } in held {
+            if let Some(address) = addresses.first() {
+                names.extend(own_names.into_iter().map(|name| (*address, name)));
+            }
+            sockets.insert(id, tap);
+            holders.insert(id, Holder { socket_tables, _connection: connection });
+        }
+        let own_host = OwnHost::claim(&names, &folder.join("hosts"))?;
+        let clients = Namespace::current()?;
+        let ports = Namespace::new()?;
+        sockets
+            .insert(NodeId::CLIENTS, ports.within(|| clients.connect(NodeId::CLIENTS, own_address, &ports))?);
+        // Static addresses can be in any subnet.
+        netlink::route_everything(ETH0).map_err(cannot("add a route"))?;
+        let forwarder = start_switch(sockets, &names, settings)?;
+        Ok(Network { forwarder, hosts: [(NodeId::CLIENTS, clients)].into(), holders, _own_host: own_host })
     }
 
     /// Does this work on a host. Its sockets, threads and processes stay there.
@@ -69,6 +107,14 @@ impl Network {
 
     /// The addresses at which a host accepts TCP connections.
     pub fn listening(&self, host: NodeId) -> io::Result<BTreeSet<SocketAddr>> {
+        if let Some(holder) = self.holders.get(&host) {
+            let mut tables = String::new();
+            for mut table in &holder.socket_tables {
+                table.rewind()?;
+                table.read_to_string(&mut tables)?;
+            }
+            return Ok(addresses::listening(&tables).collect());
+        }
         let read = |table| fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap_or_default();
         self.within(host, || addresses::listening(&["tcp", "tcp6"].map(read).concat()).collect())
     }
@@ -134,6 +180,16 @@ impl Network {
     }
 }
 
+fn start_switch(
+    ports: BTreeMap<NodeId, OwnedFd>,
+    names: &Names,
+    settings: Settings,
+) -> io::Result<Forwarder> {
+    let hosts: Vec<NodeId> = ports.keys().copied().collect();
+    let capture = settings.capture.map(|file| Capture::new(file, names));
+    Forwarder::start(Switch::new(&hosts, settings.delay, settings.seed), ports, capture)
+}
+
 /// The interface and the `/etc/hosts` of this process. Dropping it frees them for the next network.
 struct OwnHost {
     has_names: bool,
@@ -142,7 +198,7 @@ struct OwnHost {
 static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
 impl OwnHost {
-    fn claim(hosts: &[NodeId], file: &Path) -> io::Result<OwnHost> {
+    fn claim(names: &Names, file: &Path) -> io::Result<OwnHost> {
         // Root could otherwise change the network of the machine.
         if !has_entered() {
             return Err(io::Error::other("the process has not entered its namespaces"));
@@ -152,7 +208,7 @@ impl OwnHost {
         }
         let mut host = OwnHost { has_names: false };
         if Path::new(HOSTS).exists() {
-            fs::write(file, addresses::names(hosts))
+            fs::write(file, addresses::hosts_file(names))
                 .and_then(|()| bind(file, HOSTS.as_ref()))
                 .map_err(cannot("set the host names"))?;
             host.has_names = true;

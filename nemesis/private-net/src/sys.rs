@@ -2,11 +2,15 @@
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::ffi::CStr;
-use std::os::fd::AsRawFd as _;
+use std::io::IoSliceMut;
+use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::net::UnixStream;
 use std::{env, fs, io, mem};
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 use nix::unistd::ForkResult;
 use socket2::{Domain, Socket, Type};
 
@@ -83,7 +87,7 @@ pub(crate) fn packet_socket(interface: u16) -> io::Result<Socket> {
 }
 
 /// How many frames did not fit into the buffer of a packet socket since the last call.
-pub(crate) fn overflows(socket: &Socket) -> io::Result<u32> {
+pub(crate) fn overflows(socket: &OwnedFd) -> io::Result<u32> {
     let mut counts = libc::tpacket_stats { tp_packets: 0, tp_drops: 0 };
     let (fd, mut size) = (socket.as_raw_fd(), length(&counts));
     // SAFETY: the kernel writes at most `size` bytes to `counts`, for which all values are valid.
@@ -105,17 +109,51 @@ pub(crate) fn disable_offloads(interface: &CStr) -> io::Result<()> {
     const ETHTOOL_STXCSUM: u32 = 0x17;
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
     let mut command_and_value = [ETHTOOL_STXCSUM, 0];
-    // SAFETY: zeros are a valid `ifreq`.
-    let mut request: libc::ifreq = unsafe { mem::zeroed() };
-    for (to, byte) in request.ifr_name.iter_mut().zip(interface.to_bytes()) {
-        *to = libc::c_char::from_ne_bytes([*byte]);
-    }
+    let mut request = request_for(interface);
     request.ifr_ifru.ifru_data = command_and_value.as_mut_ptr().cast();
     // SAFETY: the request points to an `ethtool_value`, and both are valid during the call.
     Errno::result(unsafe {
         libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL as libc::Ioctl, &raw mut request)
     })?;
     Ok(())
+}
+
+/// Creates an interface whose frames are read from and written to the returned file, which never blocks. Also returns
+/// the interface's index.
+pub(crate) fn create_tap(name: &CStr) -> io::Result<(OwnedFd, u16)> {
+    let tap =
+        fs::File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun")?;
+    let mut request = request_for(name);
+    request.ifr_ifru.ifru_flags =
+        (libc::IFF_TAP | libc::IFF_NO_PI).try_into().expect("the flags have 16 bits");
+    // SAFETY: `request` is valid during the call.
+    Errno::result(unsafe { libc::ioctl(tap.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
+    // SAFETY: `name` ends with NUL.
+    let index = unsafe { libc::if_nametoindex(name.as_ptr()) };
+    Ok((tap.into(), index.try_into().map_err(io::Error::other)?))
+}
+
+/// Receives a message, and returns the files that were sent with it.
+pub(crate) fn receive_files(socket: &UnixStream, buffer: &mut [IoSliceMut<'_>]) -> io::Result<Vec<OwnedFd>> {
+    let mut space = nix::cmsg_space!([RawFd; 4]);
+    let message = recvmsg::<()>(socket.as_raw_fd(), buffer, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)?;
+    let mut files = Vec::new();
+    for control in message.cmsgs()? {
+        if let ControlMessageOwned::ScmRights(received) = control {
+            // SAFETY: the kernel has just created these descriptors, so nothing else owns them.
+            files.extend(received.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
+        }
+    }
+    Ok(files)
+}
+
+fn request_for(interface: &CStr) -> libc::ifreq {
+    // SAFETY: zeros are a valid `ifreq`.
+    let mut request: libc::ifreq = unsafe { mem::zeroed() };
+    for (to, byte) in request.ifr_name.iter_mut().zip(interface.to_bytes()) {
+        *to = libc::c_char::from_ne_bytes([*byte]);
+    }
+    request
 }
 
 fn length<T>(value: &T) -> libc::socklen_t {

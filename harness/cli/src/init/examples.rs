@@ -59,6 +59,17 @@ pub(super) static EXAMPLES: &[Example] = &[
         ],
     },
     Example {
+        name: "compose",
+        about: "the booking service and PostgreSQL, in a Docker Compose file",
+        files: &[
+            ("compose.yaml", include_str!("../../../../docs/examples/booking/compose.yaml")),
+            ("Dockerfile", include_str!("../../../../docs/examples/booking/Dockerfile")),
+            ("system.toml", include_str!("../../../../docs/examples/booking/containers.toml")),
+            ("service.py", include_str!("../../../../docs/examples/booking/service.py")),
+        ],
+        commands: &["{harness} run --system system.toml --nemesis partition,kill"],
+    },
+    Example {
         name: "schedules",
         about: "fault schedules",
         files: files!("docs/examples":

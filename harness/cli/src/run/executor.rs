@@ -1,5 +1,6 @@
 //! Executes a case, once or with several seeds, in this process or in a machine with virtual time.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub(crate) struct Job {
     pub(crate) is_trial: bool,
     /// True if a failed run that should repeat exactly is run a second time, to see that it does.
     pub(crate) repeats_failures: bool,
+    /// The images that the parent process has [prepared](Job::prepare_system), by service.
+    pub(crate) images: BTreeMap<String, String>,
     /// The command line that the run records.
     pub(crate) argv: Vec<String>,
 }
@@ -36,7 +39,15 @@ pub(crate) struct Job {
 impl Job {
     pub(crate) fn new(case: Case, out: PathBuf, keep: KeepArg) -> Job {
         let argv = argv_of(&case);
-        Job { case, out, keep, is_trial: false, repeats_failures: true, argv }
+        Job { case, out, keep, is_trial: false, repeats_failures: true, images: BTreeMap::new(), argv }
+    }
+
+    /// Builds the system's images, unless this process has done that before. Its children then all test the same build.
+    pub(crate) fn prepare_system(&mut self) -> Result<(), Refusal> {
+        let (plan, settings) = plan::resolve(&self.case)?;
+        let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
+        self.images = system.prepare(&plan).map_err(|error| refusal(&error))?;
+        Ok(())
     }
 }
 
@@ -64,6 +75,7 @@ impl Executor {
         let (plan, mut settings) = plan::resolve(&job.case)?;
         let mut plan = Plan { out: job.out.clone(), keep: job.keep.into(), argv: job.argv.clone(), ..plan };
         settings.overrides.password = password;
+        settings.overrides.images.clone_from(&job.images);
         if let Some(note) = plan.enter_network_with(&settings.overrides).map_err(|error| refusal(&error))? {
             let _ = writeln!(io::stderr(), "note: {note}");
         }

@@ -31,6 +31,8 @@ const FIRST_RUNS_PER_CORE: u64 = 2;
 pub(super) struct Admission {
     next_seed: AtomicU64,
     usage: Mutex<Usage>,
+    /// False if the nodes are not descendants of this process, so that their CPU time is unknown.
+    knows_cost: bool,
 }
 
 /// A run counts as running until its ticket is dropped.
@@ -60,9 +62,9 @@ struct Usage {
 }
 
 impl Admission {
-    pub(super) fn new(first_seed: u64) -> Admission {
+    pub(super) fn new(first_seed: u64, knows_cost: bool) -> Admission {
         let usage = Usage { updated: Sample::now(), ..Usage::default() };
-        Admission { next_seed: first_seed.into(), usage: Mutex::new(usage) }
+        Admission { next_seed: first_seed.into(), usage: Mutex::new(usage), knows_cost }
     }
 
     /// Waits until the run of this seed may start. Returns `None` if it `is_too_late` before that.
@@ -94,7 +96,7 @@ impl Admission {
         let usage = self.usage();
         let has_idle_time = now.idle_percent_since(&before) >= MIN_IDLE_PERCENT;
         (has_idle_time && usage.fits_another_run(now.usable_cores()))
-            || (!now.has_long_queue() && usage.fits_fair_share())
+            || (self.knows_cost && !now.has_long_queue() && usage.fits_fair_share())
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
@@ -204,7 +206,7 @@ mod tests {
 
     #[test]
     fn exclusive_run_waits_for_others_and_keeps_new_ones_out() {
-        let admission = Admission::new(0);
+        let admission = Admission::new(0, true);
         let first = admission.admit(0, &|| false).unwrap();
         admission.usage().running += 1;
         assert!(first.make_exclusive(&soon()).is_none(), "another run is in progress");

@@ -79,7 +79,16 @@ impl Launcher {
     }
 
     /// Like [`Launcher::run`], but keeps all findings.
-    pub(super) fn run_unfiltered(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Response, Refusal> {
+    pub(super) fn run_unfiltered(
+        &self,
+        mut job: Job,
+        must_stop: &dyn Fn() -> bool,
+    ) -> Result<Response, Refusal> {
+        if runner::system::is_file(job.case.flags().common.system())
+            && let Err(error) = job.prepare_system()
+        {
+            return Ok(Ended::Failure(Failure::new(error.why(), error.is_wrong())).into());
+        }
         let response = self.run_child(job, must_stop);
         response.map_err(|error| Refusal::broken(format_args!("the process of a run: {error}")))
     }

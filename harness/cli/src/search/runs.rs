@@ -72,7 +72,7 @@ impl<'a> Search<'a> {
         Search {
             mix,
             launcher,
-            admission: Admission::new(series.unfinished().start),
+            admission: Admission::new(series.unfinished().start, !mix.has_containers()),
             announcer: Announcer::default(),
             deadline: Instant::now() + series.time_left().unwrap_or(budget),
             fails_fast: args.run.flags.fail_fast && !series.is_part(),

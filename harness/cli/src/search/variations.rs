@@ -60,9 +60,9 @@ impl RunVariations {
             time_limit: plan.time_limit,
             // Runs on an external cluster would disturb each other.
             threads: if settings.layout.has_running_nodes() { 1 } else { threads },
+            admission: Admission::new(first, !settings.layout.has_containers()),
             settings,
             launcher,
-            admission: Admission::new(first),
         })
     }
 

@@ -1,4 +1,4 @@
-//! What a run must undo outside its own processes: faults of the user, and its data in a system that already runs.
+//! What a run must undo outside its own processes: faults of the user, containers, and its data in an external cluster.
 //!
 //! Each item is written to `cleanup.json` in the run's folder before it exists, and is deleted there after it has been
 //! undone. The end of a run and [`heal`](crate::heal()), which is for a run that was killed, work through the same list in the same way.
@@ -22,6 +22,7 @@ use system_url::{Password, UrlError, WrittenUrl};
 use crate::cluster::foreign_data::{ForeignData, is_prefix};
 use crate::cluster::interface::client_entry::FindClient;
 use crate::cluster::programs::Programs;
+use crate::containers::{Engine, removal};
 use crate::error::Error;
 use crate::folder::Folder;
 
@@ -59,6 +60,8 @@ pub(crate) enum Item {
         #[serde(skip)]
         password: Option<Password>,
     },
+    /// Everything that has this label in the container engine at this socket.
+    Containers { socket: PathBuf, label: String },
 }
 
 /// What could not be undone, and why.
@@ -115,6 +118,14 @@ impl Item {
                 match Programs::default().run_for_user(&launch, *timeout).await {
                     Ok(_) => Ok(format!("healed {what}")),
                     Err(why) => Err(Left::Because { what, why }),
+                }
+            }
+            Item::Containers { socket, label } => {
+                let what = format!("the containers and volumes of {label}");
+                let engine = Engine::at(socket).map_err(io::Error::other);
+                match engine.and_then(|engine| removal::remove_all(&engine, label)) {
+                    Ok(()) => Ok(format!("removed {what}")),
+                    Err(why) => Err(Left::Because { what, why: why.to_string() }),
                 }
             }
             Item::Data { url, prefix, password } => {

@@ -37,7 +37,7 @@ use faulty_disk::Disk;
 use itertools::Itertools as _;
 use nemesis::{Link, NodeId, Nodes, ProcessExit, ProcessState};
 use nemesis_net::process::describe;
-use nemesis_net::{Launch, LaunchError, Process};
+use nemesis_net::{Launch, LaunchError};
 use tokio::runtime::Handle;
 
 use crate::cluster::addresses::Endpoints;
@@ -53,7 +53,7 @@ use crate::cluster::interface::protocol::Probe;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::own_faults::OwnFault;
-use crate::cluster::places::Place;
+use crate::cluster::places::{NodeProcess, Place};
 use crate::cluster::probe::Probes;
 use crate::cluster::programs::Programs;
 use crate::cluster::upgrade::Upgrade;
@@ -127,7 +127,7 @@ struct Member {
     clock: Option<ForeignClock>,
     is_supervised: bool,
     /// None before the start, and while a fault keeps the node down.
-    process: Option<Process>,
+    process: Option<Box<dyn NodeProcess>>,
     incarnation: Incarnation,
 }
 
@@ -146,6 +146,8 @@ impl Member {
         place: &dyn Place,
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
+        // Dropping a process ends it, which must not hit a container that has started again.
+        self.process = None;
         self.incarnation = Incarnation::begin(&self.launch);
         let mut launch = self.launch.clone();
         if self.is_supervised {
@@ -155,7 +157,7 @@ impl Member {
             launch = clock.launch(launch);
         }
         let launch = disks.launch(node, launch);
-        let pid = self.process.insert(place.spawn(node, launch)?).pid();
+        let pid = self.process.insert(place.start_node(node, launch)?).pid();
         place.announce(node, pid); // before the next one is started: it may connect at once
         Ok(pid)
     }
@@ -215,6 +217,16 @@ impl Cluster {
         self.mounted.failure().or_else(|| self.place.obstacle())
     }
 
+    /// Notes on the failures that the nodes' environment can't produce.
+    pub(crate) fn limits(&self) -> Vec<String> {
+        self.place.limits()
+    }
+
+    /// What `run.json` records about the container of a node.
+    pub(crate) fn container_of(&self, node: NodeId) -> Option<serde_json::Value> {
+        self.place.record(node)
+    }
+
     /// Adds a line to the record of the traffic, if there is one.
     pub(crate) fn comment(&self, line: &str) {
         self.place.comment(line);
@@ -260,7 +272,7 @@ impl Cluster {
     pub fn table(&self) -> impl Iterator<Item = Started<'_>> {
         self.members.iter().map(|(node, member)| {
             let Member { launch, endpoints, process, .. } = member;
-            Started { node: *node, launch, endpoints, pid: process.as_ref().map(Process::pid) }
+            Started { node: *node, launch, endpoints, pid: process.as_ref().map(|process| process.pid()) }
         })
     }
 
@@ -282,7 +294,7 @@ impl Cluster {
                 let Some(process) = &mut member.process else { continue };
                 let signal = self.layout.stop_signal(*node);
                 scope.spawn(move || {
-                    if let Err(error) = process.stop_with(signal, STOP) {
+                    if let Err(error) = process.shut_down(signal, STOP) {
                         tracing::warn!("could not stop {node} (process {}): {error}", process.pid());
                     }
                 });
@@ -305,9 +317,9 @@ impl Cluster {
         Ok(self.member(node)?.endpoints.data())
     }
 
-    /// Takes the node's process out of the cluster.
-    pub(crate) fn take(&mut self, node: NodeId) -> io::Result<Option<Process>> {
-        Ok(self.member(node)?.process.take())
+    /// Takes the node's process out of the cluster, in order to end it.
+    pub(crate) fn take(&mut self, node: NodeId) -> io::Result<Option<Box<dyn NodeProcess>>> {
+        Ok(self.member(node)?.process.take_if(|process| !process.has_finished()))
     }
 
     /// Ends the process of a removed member, and deletes its data.
@@ -374,12 +386,12 @@ impl Cluster {
     fn ask(
         &mut self,
         nodes: &Nodes,
-        mut ask: impl FnMut(&mut Process) -> io::Result<Option<char>>,
+        mut ask: impl FnMut(&mut dyn NodeProcess) -> io::Result<Option<char>>,
     ) -> io::Result<Vec<ProcessState>> {
         let mut states = Vec::new();
         for node in nodes {
             if let Some(process) = &mut self.member(*node)?.process
-                && let Some(state) = ask(process)?
+                && let Some(state) = ask(&mut **process)?
             {
                 states.push(ProcessState { node: *node, pid: process.pid(), state });
             }

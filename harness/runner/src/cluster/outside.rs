@@ -24,7 +24,8 @@ pub(crate) struct Changes {
 
 /// Warnings about what other runs have left outside, which may be why this one cannot start.
 pub(crate) fn left_by_other_runs(layout: &Layout, cleanup: &Cleanup) -> Vec<String> {
-    let reaches_outside = layout.has_running_nodes() || layout.roles.own_faults().next().is_some();
+    let reaches_outside =
+        layout.has_running_nodes() || layout.has_containers() || layout.roles.own_faults().next().is_some();
     if reaches_outside { cleanup.of_other_runs() } else { Vec::new() }
 }
 
@@ -36,6 +37,9 @@ impl Cluster {
 
     /// How a run on this cluster counts in the log of runs.
     pub(super) fn run_kind(&self) -> RunKind {
+        if self.layout.has_containers() {
+            return RunKind::Container;
+        }
         let starts_nodes = self.members.keys().any(|node| self.place.controls(*node));
         if starts_nodes { RunKind::Real } else { RunKind::Attached }
     }
@@ -48,7 +52,8 @@ impl Cluster {
     /// The command that started the first node under test, if that is known.
     pub(crate) fn tested_launch(&self) -> Option<&Launch> {
         let first = self.layout.roles.default_role().nodes().first()?;
-        self.place.controls(*first).then(|| &self.members[first].launch)
+        let launch = &self.members[first].launch;
+        (launch.program != Path::new("")).then_some(launch)
     }
 
     /// Nodes that the harness does not start must serve at once, unless there is a time limit for the start.
@@ -75,7 +80,7 @@ impl Cluster {
         cleanup: &Cleanup,
         has_own_faults: bool,
     ) -> Result<Changes, Error> {
-        let mut changes = Changes::default();
+        let mut changes = Changes { announcements: self.place.announcements(), ..Changes::default() };
         if let Some(data) = &self.foreign_data {
             let addresses: Vec<_> = self.addresses().into_values().collect();
             changes.warnings = data.survey(&addresses).await?;

@@ -50,6 +50,11 @@ impl Probes {
         Probes(nodes.into_iter().map(|(node, endpoints)| (node, system.probe(node, endpoints))).collect())
     }
 
+    /// Replaces each probe.
+    pub(crate) fn map(self, wrap: impl Fn(NodeId, Arc<dyn Probe>) -> Arc<dyn Probe>) -> Probes {
+        Probes(self.0.into_iter().map(|(node, probe)| (node, wrap(node, probe))).collect())
+    }
+
     /// The probes of these nodes.
     pub(crate) fn only(&self, nodes: &Nodes) -> Probes {
         Probes(self.0.iter().filter(|(node, _)| nodes.contains(node)).cloned().collect())

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use super::{Cluster, Member, POLL, excerpt, places};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::clocks::foreign_clock::{ForeignClock, patch_scope};
 use crate::cluster::disks::cooperative::Disks;
@@ -82,7 +83,7 @@ impl Cluster {
     pub async fn start(system: Arc<dyn System>, plan: &Plan, folder: &Folder) -> Result<Cluster, Error> {
         log(RunKind::Cluster, plan)?;
         let settings = Settings::new(plan.clone(), Overrides::default(), plan.layout(&*system)?);
-        let (cluster, stages) = Cluster::open(system, &settings, folder).await?;
+        let (cluster, stages) = Cluster::open(system, &settings, folder, None).await?;
         cluster.come_up(stages, folder).await
     }
 
@@ -91,14 +92,15 @@ impl Cluster {
         system: Arc<dyn System>,
         settings: &Settings,
         folder: &Folder,
+        cleanup: &Cleanup,
     ) -> Result<Cluster, Error> {
-        let (cluster, stages) = Cluster::open(system, settings, folder).await?;
+        let (cluster, stages) = Cluster::open(system, settings, folder, Some(cleanup)).await?;
         // A run in its own machine is logged before it begins, since it must not depend on whether there is a log.
         if Capabilities::of(&settings.overrides).has_own_machine() {
             return cluster.come_up(stages, folder).await;
         }
         let kind = cluster.run_kind();
-        if matches!(kind, RunKind::Real) {
+        if !matches!(kind, RunKind::Attached) {
             log(kind, &settings.plan)?;
             return cluster.come_up(stages, folder).await;
         }
@@ -113,11 +115,13 @@ impl Cluster {
         system: Arc<dyn System>,
         settings: &Settings,
         folder: &Folder,
+        cleanup: Option<&Cleanup>,
     ) -> Result<(Cluster, Vec<Stage>), Error> {
         let Settings { plan, overrides, layout, .. } = settings;
 
         // The place gives each node its addresses, which all commands depend on.
-        let (place, map) = places::open(places::Opening { system: &*system, settings, folder }).await?;
+        let (place, map) =
+            places::open(places::Opening { system: &*system, settings, folder, cleanup }).await?;
         let Commands { stages, agree, version, invariants, own_faults, foreign_data } =
             system.commands(&map, plan)?;
         let mut members = BTreeMap::new();
@@ -131,6 +135,7 @@ impl Cluster {
 
         // Prepare what observes the nodes, and what faults need.
         let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
+        let probes = probes.map(|node, probe| place.probe(node, probe));
         let disk_settings = needs_mounts(plan, &*system, overrides).map(|_| overrides.disks);
         let upgrade =
             overrides.upgrade_to.as_ref().map(|to| Upgrade::new(&*system, plan, &map, &layout.clients, to));
@@ -170,7 +175,14 @@ impl Cluster {
         }
     }
 
-    async fn start_stages(&mut self, stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
+    async fn start_stages(&mut self, mut stages: Vec<Stage>, folder: &Folder) -> Result<(), Error> {
+        if self.place.orders_startup() {
+            for (node, member) in &mut self.members {
+                member.start(*node, &*self.place, &mut self.mounted)?;
+            }
+            // A role may not serve until another role has been set up.
+            stages.sort_by_key(|stage| stage.setup.is_none());
+        }
         for stage in stages {
             if self.controls_all(&stage.nodes) {
                 self.start_stage(stage, folder).await?;
@@ -192,7 +204,9 @@ impl Cluster {
         }
         try_join_all(prepare.iter().map(|(node, launch)| self.prepare(*node, launch.clone()))).await?;
 
-        for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
+        let unstarted =
+            self.members.iter_mut().filter(|(node, member)| nodes.contains(node) && member.process.is_none());
+        for (node, member) in unstarted {
             let opened = self.mounted.open(*node, &member.endpoints);
             opened.map_err(|source| Error::Machine { what: "the faulty disk of a node", source })?;
             member.start(*node, &*self.place, &mut self.mounted)?;
@@ -252,6 +266,10 @@ impl Cluster {
     }
 
     async fn settled(&self) -> Result<(), String> {
+        let pending = self.place.pending_startup().map_err(|error| error.to_string())?;
+        if !pending.is_empty() {
+            return Err(pending.join("; "));
+        }
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
             let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
@@ -317,11 +335,14 @@ impl Cluster {
 
     /// Fails if a node has ended.
     fn check_running(&mut self) -> Result<(), Error> {
-        let Some((node, status)) = self.ended().into_iter().next() else { return Ok(()) };
+        let ended = self.ended();
+        self.place.pending_startup()?;
+        let Some((node, status)) = ended.into_iter().next() else { return Ok(()) };
         let log = self.members[&node].log();
         let output = Some(excerpt(log)).filter(|output| !output.is_empty());
         let output =
             output.map_or_else(|| "(no output)".to_owned(), |output| self.place.explain(node, &output));
+        let output = output + &self.place.startup_hint(node);
         Err(Error::Start { node, status, stderr: log.to_owned(), output })
     }
 
@@ -337,8 +358,12 @@ impl Cluster {
             self.check_running()?;
             if began.elapsed() >= limit {
                 let why = self.why_not_ready(missing[0]).await + &self.last_answer(missing[0], "ready");
-                let missing =
-                    format!("{}; {why}; raise --start-timeout to wait longer", missing.iter().join(" "));
+                let why = self.place.pending_startup()?.into_iter().chain([why]).join("; ");
+                let hint = self.place.startup_hint(missing[0]);
+                let missing = format!(
+                    "{}; {why}; raise --start-timeout to wait longer{hint}",
+                    missing.iter().join(" ")
+                );
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             // A check that starts a program must leave processor time for the nodes. A slow start needs few checks.

@@ -4,7 +4,11 @@
 //! together with the node: after a kill, the node stays down until the fault is healed.
 
 use std::ffi::OsString;
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use engine::words::count;
@@ -33,6 +37,14 @@ pub(super) fn supervised(launch: Launch, endpoints: &Endpoints) -> Launch {
     arguments.extend([exits.into(), launch.program.into()]);
     arguments.extend(launch.arguments);
     Launch { program: "/bin/sh".into(), arguments, ..launch }
+}
+
+/// Records an exit before a restart, for a supervisor other than the shell. `directory` belongs to the node.
+pub(super) fn record_exit(directory: &Path, status: ExitStatus) {
+    let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or_default();
+    let file = File::options().append(true).create(true).open(directory.join(EXITS));
+    // The record only adds a note to the report.
+    let _ = file.and_then(|mut file| writeln!(file, "{code}"));
 }
 
 impl Cluster {

@@ -10,9 +10,9 @@ use nemesis::{
     Nodes, PacketCounts, ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot, Sever, Skew, Target,
     Trouble,
 };
-use nemesis_net::Process;
 use nemesis_net::process::{Ending, describe};
 
+use super::places::NodeProcess;
 use super::{Cluster, RESTART, STOP};
 
 /// These calls block, so they must not come from a thread of the async runtime.
@@ -42,7 +42,7 @@ impl Target for Cluster {
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
         let mut killing = Vec::new();
         for node in nodes {
-            if let Some(mut process) = self.member(*node)?.process.take() {
+            if let Some(mut process) = self.take(*node)? {
                 let may_wait_for_disk = self.mounted.get(*node).is_some();
                 let earlier = if may_wait_for_disk { process.strike_at_once()? } else { process.strike()? };
                 killing.push((*node, process, earlier));
@@ -68,12 +68,13 @@ impl Target for Cluster {
         let _passes = self.mounted.guards(nodes, Disk::pass_syncs);
         let mut asked = Vec::new();
         for node in nodes {
-            asked.extend(self.member(*node)?.process.take().map(|process| (*node, process)));
+            asked.extend(self.take(*node)?.map(|process| (*node, process)));
         }
         let endings: Vec<io::Result<Ending>> = std::thread::scope(|scope| {
             let layout = &self.layout;
-            let stop =
-                |(node, process): &mut (NodeId, Process)| process.stop_with(layout.stop_signal(*node), STOP);
+            let stop = |(node, process): &mut (NodeId, Box<dyn NodeProcess>)| {
+                process.stop_with(layout.stop_signal(*node), STOP)
+            };
             let threads: Vec<_> = asked.iter_mut().map(|asked| scope.spawn(move || stop(asked))).collect();
             threads.into_iter().map(|thread| thread.join().expect("stopping does not panic")).collect()
         });
@@ -152,15 +153,15 @@ impl Target for Cluster {
                 process.pause()?;
             }
         }
-        self.ask(nodes, Process::await_standstill)
+        self.ask(nodes, |process| process.await_standstill())
     }
 
     fn states(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
-        self.ask(nodes, Process::state)
+        self.ask(nodes, |process| process.state())
     }
 
     fn resume(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
-        self.ask(nodes, Process::resume)
+        self.ask(nodes, |process| process.resume())
     }
 
     fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {

@@ -82,7 +82,7 @@ pub(super) fn table(cluster: &Cluster) -> Value {
     let rows = cluster.table().map(|Started { node, launch, endpoints, pid }| {
         let arguments: Vec<_> = launch.arguments.iter().map(|argument| argument.to_string_lossy()).collect();
         let role = cluster.layout.roles.as_slice().iter().find(|role| role.nodes().contains(&node));
-        let row = json!({
+        let mut row = json!({
             "role": role.map(nemesis::Role::name),
             "client": endpoints.client.to_string(),
             "peer": endpoints.peer.to_string(),
@@ -91,6 +91,9 @@ pub(super) fn table(cluster: &Cluster) -> Value {
             "program": resolved(&launch.program).to_string_lossy(),
             "arguments": arguments,
         });
+        if let Some(container) = cluster.container_of(node) {
+            row["container"] = container;
+        }
         (node.to_string(), row)
     });
     Value::Object(rows.collect())

@@ -1,6 +1,7 @@
 //! What a run must know about the cluster of a system: its roles, ports and time limits.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use serde::Serialize;
 use system_file::{OutputPatterns, Timeouts};
 use workload::application::Ops;
 
+use crate::containers::Deployment;
 use crate::settings::secrets::Secrets;
 
 /// How a run knows which node leads.
@@ -62,6 +64,8 @@ pub struct Layout {
     pub(crate) supervised: Nodes,
     /// The roles whose nodes the harness does not start. Only the place of the nodes reads this.
     pub(crate) running: Vec<(Nodes, Remote)>,
+    /// The containers, if the nodes are the services of a Compose file.
+    pub(crate) containers: Option<Arc<Deployment>>,
 }
 
 impl Layout {
@@ -89,12 +93,23 @@ impl Layout {
             without_port: Nodes::new(),
             supervised: Nodes::new(),
             running: Vec::new(),
+            containers: None,
         }
     }
 
     /// Whether some nodes already run, so that the harness does not start them.
     pub fn has_running_nodes(&self) -> bool {
         !self.running.is_empty()
+    }
+
+    /// True if the nodes are containers. Their processes then belong to the engine, and not to the harness.
+    pub fn has_containers(&self) -> bool {
+        self.containers.is_some()
+    }
+
+    /// Returns the files and directories of the Compose project, each with true if it holds secrets.
+    pub fn compose_paths(&self) -> Vec<(PathBuf, bool)> {
+        self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
     }
 
     /// Returns the names of the nodes, such as `db (n2)`. They have a role only if the cluster has several.

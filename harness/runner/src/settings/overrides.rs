@@ -49,6 +49,8 @@ pub struct Overrides {
     pub password: Option<Password>,
     /// Whether the run is in virtual time. It must then be made inside a [machine](crate::virtual_time).
     pub is_virtual: bool,
+    /// The result of [`System::prepare`](crate::system::System::prepare) in a parent process. This run then builds nothing.
+    pub images: BTreeMap<String, String>,
     /// The only ops that clients invoke, in place of those that the workload draws.
     pub script: Option<Vec<ScriptedOp>>,
     /// Whether a crash, a failed restart or a cluster that doesn't recover makes the run *invalid* instead of *unknown*.

@@ -182,6 +182,11 @@ pub const MOST_NODES: u16 = system_file::MAX_NODES;
 pub const MOST_CLIENTS: usize = 10_000;
 
 impl Plan {
+    /// The directories that may contain runs. A search gives its runs a subdirectory of the default one.
+    pub(crate) fn run_directories(&self) -> [PathBuf; 2] {
+        [self.out.clone(), Plan::default().out]
+    }
+
     /// The number of client slots.
     pub fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(2 * usize::from(self.nodes))

@@ -7,16 +7,37 @@ use connection::process_environment;
 use system_file::{Description, Files, ParseContext, ParseError, Runs};
 use system_url::{GivenLogin, Password, WrittenUrl};
 
+use super::compose;
+use crate::containers::Project;
 use crate::error::Error;
+use crate::paths::is_compose_file;
 use crate::registry::{self, PlaceEntry};
 
 /// Reads a file. Each error names the file and the line.
 pub(crate) fn read(path: &Path) -> Result<Description, Error> {
     let refuse = |why: &dyn Display| Error::Plan(format!("{}: {why}", path.display()));
     let absolute = std::path::absolute(path).map_err(|error| refuse(&error))?;
-    let text = history::read_text(&absolute).map_err(|error| refuse(&error))?;
-    let folder = absolute.parent().unwrap_or(Path::new("/"));
-    parse(&text, &Files::Folder(folder.to_owned())).map_err(|error| refuse(&error))
+    let text = text_of(path)?;
+    let files = Files::Folder(absolute.parent().unwrap_or(Path::new("/")).to_owned());
+
+    // The services of a Compose project are roles, which the rest of the file can refer to.
+    let mut context = context();
+    if let Some(source) =
+        system_file::compose_source(&text, &files, &context).map_err(|error| refuse(&error))?
+    {
+        let project = Project::load(&source).map_err(|error| refuse(&error))?;
+        context = context
+            .with_services(project.long_running().map(|one| (one.name.clone(), one.replicas)).collect());
+    }
+    system_file::parse(&text, &files, &context).map_err(|error| refuse(&error))
+}
+
+/// Returns the text of a system file. For a Compose file, that text is generated.
+pub(super) fn text_of(path: &Path) -> Result<String, Error> {
+    if is_compose_file(&path.to_string_lossy()) {
+        return compose::inferred_system_file(path);
+    }
+    history::read_text(path).map_err(|error| Error::Plan(format!("{}: {error}", path.display())))
 }
 
 /// The description of a system that already runs: the smallest file that says so.
@@ -43,8 +64,12 @@ pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Descripti
 
 /// Parses a file that may name all clients and places of the registry.
 pub(super) fn parse(text: &str, files: &Files) -> Result<Description, ParseError> {
+    system_file::parse(text, files, &context())
+}
+
+pub(super) fn context() -> ParseContext {
     let clients =
         registry::clients().iter().map(|client| (client.name(), client.default_account())).collect();
     let networks = registry::places().iter().map(PlaceEntry::name).collect();
-    system_file::parse(text, files, &ParseContext::new(clients, networks, process_environment))
+    ParseContext::new(clients, networks, process_environment)
 }

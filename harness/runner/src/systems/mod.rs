@@ -1,6 +1,7 @@
 //! Finds a system by its name, file or URL, and refuses a plan that does not fit it.
 
 pub mod catalogue;
+mod compose;
 mod described;
 pub(crate) mod load;
 mod network_choice;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use system_url::is_url;
 
+pub use self::compose::draft_system_file;
 use self::described::Described;
 pub use self::described::secrets::FROM_ENVIRONMENT;
 use crate::cluster::interface::system::System;

@@ -113,6 +113,7 @@ impl Plan {
             return Ok(None);
         }
         refuses_missing_program(self)?;
+        system.prepare(self)?;
         let (network, note) = match (private_net::enter(), needs) {
             (Ok(()), _) => (NetworkKind::Private, None),
             (Err(source), _) if source.kind() != ErrorKind::Unsupported => {

@@ -19,7 +19,7 @@ const PUBLIC_KEYS: [&str; 4] = ["protocol", "system", "user", "database"];
 /// Writes a redacted copy of the system file at `path` into the run's directory.
 pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<(), Error> {
     let error = |why: &dyn std::fmt::Display| Error::Plan(format!("{}: {why}", path.display()));
-    let text = history::read_text(path).map_err(|why| error(&why))?;
+    let text = super::load::text_of(path)?;
     let file = text.parse().map_err(|_| error(&"the file has changed, and is no longer valid TOML"))?;
     let copy = redacted(file, secrets);
     folder.write(FILE, format!("# The system file of this run, without its comments and secrets.\n\n{copy}"))

@@ -1,5 +1,6 @@
 //! Reads a system file. Settings that cannot work are refused here, with their line.
 
+mod compose;
 mod durability;
 mod invariants;
 mod ops;
@@ -22,6 +23,7 @@ use system_url::{Account, Environment, GivenLogin, Password};
 use toml::Spanned;
 use workload::registry::{Flag, Form};
 
+pub use self::compose::{compose_source, role_name_for};
 use self::invariants::InvariantEntry;
 use self::reader::{Keys, Names, NeedEntry, Reader, Scalar};
 use self::role::{FileFacts, NODE_KEYS, ROLE_KEYS, RoleEntry, SYSTEM_KEYS};
@@ -36,10 +38,11 @@ use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 28] = [
+const FILE_KEYS: [&str; 31] = [
     "about",
     "agree",
     "client",
+    "compose",
     "connect-to",
     "cookies",
     "database",
@@ -52,11 +55,13 @@ const FILE_KEYS: [&str; 28] = [
     "name",
     "needs",
     "network",
+    "one-shot",
     "op",
     "options",
     "password",
     "path",
     "primary",
+    "profiles",
     "protocol",
     "role",
     "secrets",
@@ -151,6 +156,7 @@ pub struct ParseContext {
     clients: Vec<(&'static str, Option<Account>)>,
     networks: Vec<&'static str>,
     environment: fn() -> Environment,
+    services: Vec<(String, u16)>,
 }
 
 impl ParseContext {
@@ -161,7 +167,13 @@ impl ParseContext {
         networks: Vec<&'static str>,
         environment: fn() -> Environment,
     ) -> ParseContext {
-        ParseContext { clients, networks, environment }
+        ParseContext { clients, networks, environment, services: Vec::new() }
+    }
+
+    /// Adds the long-running services of the file's Compose project, each with its number of replicas.
+    #[must_use]
+    pub fn with_services(self, services: Vec<(String, u16)>) -> ParseContext {
+        ParseContext { services, ..self }
     }
 
     fn clients(&self) -> impl Iterator<Item = &'static str> + Clone {
@@ -182,7 +194,11 @@ impl ParseContext {
 pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Description, ParseError> {
     let mut reader = Reader { text, files, context, known: Known::default(), warnings: RefCell::default() };
     reader.check_keys()?;
-    let document: Document = reader.toml()?;
+    let mut document: Document = reader.toml()?;
+    let compose = reader.compose()?;
+    if let Some(compose) = &compose {
+        reader.assign_services(&mut document.role, &compose.span())?;
+    }
 
     // Placeholders can name roles and options, so these come first.
     let options = reader.options(document.options)?;
@@ -195,6 +211,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
     let logs_in = usual_login.is_some()
         || has_running_nodes
+        || compose.is_some()
         || document.invariant.iter().any(InvariantEntry::has_query);
     let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
     let login = usual_login.map(|usual| given_login.over(usual));
@@ -269,9 +286,16 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         version: reader.optional_command(document.version)?,
         needs: reader.needs(document.needs)?,
         path: document.path.iter().map(|folder| files.resolve(folder)).collect(),
+        compose: compose.map(Spanned::into_inner),
         files: files.clone(),
         warnings: reader.warnings.take(),
     })
+}
+
+/// True if this word selects nodes in a fault or a placeholder.
+fn is_reserved_role_name(name: &str) -> bool {
+    let selectors = ["leader", "one", "minority", "majority", "all", "clients", "each"];
+    selectors.contains(&name) || name.parse::<NodeId>().is_ok()
 }
 
 impl Reader<'_> {
@@ -294,6 +318,11 @@ impl Reader<'_> {
     fn check_keys(&self) -> Result<(), ParseError> {
         let RoleKeys { role: roles } = self.toml()?;
         let top_level = self.toml::<Keys>()?;
+        if top_level.contains_key("compose") {
+            self.check_keys_of_services(&top_level, &roles)?;
+        } else if let Some((key, _)) = roles.values().find_map(|keys| keys.get_key_value("services")) {
+            return Err(self.error(key.span(), "`services` needs the key `compose`"));
+        }
         self.check_keys_of_running(&top_level, &FILE_KEYS)?;
         for key in top_level.keys() {
             let name = key.get_ref().as_str();
@@ -447,9 +476,7 @@ impl Reader<'_> {
 
     fn role_name(&self, name: &Spanned<String>) -> Result<String, ParseError> {
         let text = name.get_ref();
-        let is_reserved =
-            ["leader", "one", "minority", "majority", "all", "clients", "each"].contains(&text.as_str());
-        if is_reserved || text.parse::<NodeId>().is_ok() {
+        if is_reserved_role_name(text) {
             return Err(
                 self.error(name.span(), format!("a role cannot be named `{text}`, which selects nodes"))
             );

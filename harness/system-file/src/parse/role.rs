@@ -49,7 +49,7 @@ pub(super) const NODE_KEYS: [&str; 26] = [
     "unset",
 ];
 /// The other keys of a role.
-pub(super) const ROLE_KEYS: [&str; 5] = ["after", "needs", "only-if", "protocol", "system"];
+pub(super) const ROLE_KEYS: [&str; 6] = ["after", "needs", "only-if", "protocol", "services", "system"];
 /// The keys of a role that runs another system, which has the rest.
 pub(super) const SYSTEM_KEYS: [&str; 10] =
     ["after", "faults", "leader", "nodes", "only-if", "output", "ready", "set", "setup", "system"];
@@ -58,13 +58,14 @@ pub(super) const SYSTEM_KEYS: [&str; 10] =
 pub(super) const DEFAULT_FAULTS: [Kind; 5] =
     [Kind::Partition, Kind::Kill, Kind::Pause, Kind::Packets, Kind::Restart];
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Default)]
 #[serde(rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a file")]
 pub(super) struct RoleEntry {
     start: Option<Spanned<Vec<String>>>,
     system: Option<Spanned<String>>,
     addresses: Option<Spanned<Names>>,
+    pub(super) services: Option<Spanned<Names>>,
     nodes: Option<Spanned<u16>>,
     node_limits: Option<Spanned<NodeLimitsEntry>>,
     program: Option<String>,
@@ -134,6 +135,10 @@ struct OutputEntry {
 }
 
 impl RoleEntry {
+    pub(super) fn from_services(services: Spanned<Names>) -> RoleEntry {
+        RoleEntry { services: Some(services), ..RoleEntry::default() }
+    }
+
     pub(super) fn is_running(&self) -> bool {
         self.addresses.is_some() || self.system.as_ref().is_some_and(|system| is_url(system.get_ref()))
     }
@@ -179,6 +184,9 @@ impl Reader<'_> {
                 running(&Names::One(url.get_ref().clone()), url.span())?
             }
             (None, Some(system), None) => Runs::System(system.into_inner()),
+            (None, None, None) if let Some(services) = &entry.services => {
+                Runs::Services(services.get_ref().as_slice().to_vec())
+            }
             (None, None, None) => {
                 let why = "missing field `start`: the command that starts a node, or `addresses` for an external \
                      cluster";
@@ -196,6 +204,12 @@ impl Reader<'_> {
             entry.node_limits.map(|limits| self.node_limits(limits)).transpose()?.unwrap_or_default();
         if matches!(runs, Runs::Command(_)) {
             nodes.get_or_insert(node_limits.or_first(file.default_nodes));
+            faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
+        }
+        if let Runs::Services(services) = &runs {
+            let count = self.replicas(services);
+            node_limits = NodeLimits::exactly(count, "the Compose file sets the number of replicas");
+            nodes = Some(count);
             faults.get_or_insert_with(|| DEFAULT_FAULTS.to_vec());
         }
         if let Runs::Already(running) = &runs {
@@ -234,6 +248,7 @@ impl Reader<'_> {
             faults_by_name: entry.faults_by_name.iter().map(|name| self.fault(name, file)).try_collect()?,
             only_if: entry.only_if.map(|condition| self.condition(&condition, file.options)).transpose()?,
             protocol,
+            login: None,
             prepare: self.optional_command(entry.prepare)?,
             setup: self.optional_command(entry.setup)?,
             ready: entry.ready.map(|ready| self.check(ready)).transpose()?,

@@ -329,3 +329,33 @@ fn mistakes_in_ops_and_invariants_are_refused() {
         assert!(error.contains(words), "{error}");
     }
 }
+
+fn parse_with_services(text: &str) -> Result<Description, ParseError> {
+    let services = [("web1", 1), ("web2", 2), ("DB.main", 1), ("leader", 1)];
+    let services = services.map(|(name, replicas)| (name.to_owned(), replicas)).into();
+    let context = ParseContext::new(vec![("redis", None)], vec!["private"], Environment::default);
+    let text = format!("compose = 'compose.yaml'\nprotocol = 'redis'\n{text}");
+    super::parse(&text, &Files::Folder("/app".into()), &context.with_services(services))
+}
+
+#[test]
+fn every_service_gets_a_role() {
+    let file = parse_with_services("connect-to = 'web'\nrole.web.services = ['web1', 'web2']").unwrap();
+    let roles = file.roles.iter().map(|role| format!("{}:{}", role.name, role.nodes.unwrap())).join(" ");
+    assert_eq!(roles, "db-main:1 leader-service:1 web:3");
+    assert_eq!(file.compose.unwrap().files, [std::path::Path::new("/app/compose.yaml")]);
+}
+
+#[test]
+fn mistakes_in_roles_of_services_are_rejected() {
+    for (text, expected) in [
+        ("role.web3.port = 80", "line 3: unknown long-running service `web3`"),
+        ("role.a.services = 'web1'\nrole.b.services = 'web1'", "line 4: the service `web1` is in two roles"),
+        ("role.web1.services = 'web2'", "line 3: the service `web1` needs this name"),
+        ("role.web1.start = ['web']", "line 3: with `compose`, a role cannot have `start`"),
+        ("port = 80", "line 3: with `compose`, `port` belongs in"),
+    ] {
+        let error = parse_with_services(text).unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}

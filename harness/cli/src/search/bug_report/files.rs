@@ -15,6 +15,9 @@ use super::secrets::Secrets;
 use crate::case::report::{DIRECTORY_PLACEHOLDER, ReportFiles, checksum, placeholder};
 
 const MAX_FILES: usize = 200;
+/// A directory that a Compose file mounts is copied if it has at most this many entries.
+const MAX_MOUNTED_FILES: usize = 12;
+const MAY_HOLD_KEYS: &str = "it may hold keys or passwords";
 const MAX_BYTES: u64 = 1 << 20;
 const SCRIPT_ENDINGS: &str = "sh bash py js mjs cjs ts rb pl lua php";
 const KEY_ENDINGS: &str = "env key pem p8 p12 pfx jks keystore keytab kdbx gpg htpasswd";
@@ -37,7 +40,8 @@ pub(super) struct SystemFiles {
 }
 
 impl SystemFiles {
-    pub(super) fn collect(system: &Path) -> Result<SystemFiles, Refusal> {
+    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it is a secret.
+    pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, Refusal> {
         let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
         let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
         let home = system.parent().unwrap_or(&system).to_owned();
@@ -45,6 +49,15 @@ impl SystemFiles {
         let text = history::read_text(&system).map_err(|error| wrong(&error))?;
         let mut pending = VecDeque::from(named_files(&system, &text, &home));
         files.texts.insert(system.clone(), text);
+        for (path, is_secret) in compose_paths {
+            let path = normalized(path);
+            if *is_secret && path.is_file() {
+                files.private_texts.extend(history::read_text(&path));
+                files.omitted.insert(path, MAY_HOLD_KEYS);
+            } else if path.starts_with(&home) && path != home {
+                pending.extend(files_at(&path));
+            }
+        }
 
         while let Some(path) = pending.pop_front() {
             if files.texts.contains_key(&path) || files.omitted.contains_key(&path) {
@@ -81,7 +94,7 @@ impl SystemFiles {
         let has_key_name = is_key_name(path) || path.canonicalize().is_ok_and(|target| is_key_name(&target));
         if has_key_name || text.as_ref().is_some_and(|text| text.contains("PRIVATE KEY")) {
             self.private_texts.extend(text);
-            return Err("it may hold keys or passwords");
+            return Err(MAY_HOLD_KEYS);
         }
         if self.texts.len() >= MAX_FILES {
             return Err("the report has too many files");
@@ -206,6 +219,14 @@ fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
     };
     let files = candidates.iter().map(|candidate| normalized(candidate));
     files.filter(|file| file.is_file() && !is_installed(file)).collect()
+}
+
+/// Returns this file, or the files in this directory. A large directory probably holds data.
+fn files_at(path: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries: Vec<PathBuf> = entries.take(MAX_MOUNTED_FILES + 1).collect();
+    let entries = if entries.len() <= MAX_MOUNTED_FILES { entries } else { Vec::new() };
+    entries.into_iter().chain([path.to_owned()]).filter(|path| path.is_file()).collect()
 }
 
 /// Returns the paths that a word of the file at `path` may stand for.

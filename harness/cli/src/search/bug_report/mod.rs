@@ -54,7 +54,10 @@ pub(super) struct BugReport<'a> {
 impl BugReport<'_> {
     pub(super) fn write(&self, folder: &Folder) -> Result<(), Refusal> {
         let is_file = runner::system::is_file(&self.plan.system);
-        let files = is_file.then(|| SystemFiles::collect(Path::new(&self.plan.system))).transpose()?;
+        let compose_paths = self.settings.layout.compose_paths();
+        let files = is_file
+            .then(|| SystemFiles::collect(Path::new(&self.plan.system), &compose_paths))
+            .transpose()?;
         let mut files = files.unwrap_or_default();
         let secrets = Secrets::find(self.case, self.password, &files);
         let redactions = Redactions::new(&secrets, self.local_directories(folder.path(), &files));

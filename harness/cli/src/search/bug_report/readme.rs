@@ -54,6 +54,14 @@ struct Node {
     role: Option<String>,
     program: PathBuf,
     arguments: Vec<String>,
+    container: Option<Container>,
+}
+
+#[derive(Deserialize)]
+struct Container {
+    service: String,
+    image: String,
+    image_id: String,
 }
 
 #[derive(Deserialize)]
@@ -265,6 +273,12 @@ impl Readme<'_> {
             lines.push(format!("latency between nodes: {:?} in each direction", plan.link_delay));
         }
         out.block("## Configuration", &lines);
+
+        let containers = started.nodes.iter().flatten().filter_map(|(name, node)| {
+            let Container { service, image, image_id } = node.container.as_ref()?;
+            Some(format!("{name}: {service}, image {image} ({image_id:.19})"))
+        });
+        out.block("The nodes are these Compose services:", &containers.collect_vec());
 
         // The other nodes of a role differ only in their names and addresses.
         let nodes = started.nodes.iter().flatten().filter(|(_, node)| node.program != Path::new(""));

@@ -55,6 +55,10 @@ pub(super) struct Mix {
 }
 
 impl Mix {
+    pub(super) fn has_containers(&self) -> bool {
+        self.settings.layout.has_containers()
+    }
+
     /// Returns the mix for the flags of `harness search`. Rejects flags that no run would accept.
     pub(super) fn new(mut fixed: Case) -> Result<Mix, Refusal> {
         // For a search, these flags mean something else than for its runs.

@@ -23,6 +23,7 @@ mod bench_cache;
 mod brokers;
 mod cache;
 mod cleanup;
+mod containers;
 mod course;
 mod coverage;
 mod detections;

@@ -5,6 +5,7 @@
 
 pub mod cache;
 mod kept;
+mod logged_in;
 mod probe;
 mod replicas;
 pub(crate) mod resp;
@@ -44,7 +45,7 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "redis",
     description: "Redis, with Sentinel or as Redis Cluster",
     login: None,
-    create: |_| Box::new(Redis(Dialect::Redis)),
+    create: |login| Box::new(logged_in::LoggedIn(login)),
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(running::RunningRedis::new(login, prefix)),
         survey: |login, node| running::survey(login, node).boxed(),
@@ -86,7 +87,7 @@ impl Protocol for Redis {
     }
 
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics))
+        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics, Login::default()))
     }
 
     fn obstacle<'a>(
@@ -94,11 +95,7 @@ impl Protocol for Redis {
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
         plan: &'a Plan,
     ) -> BoxFuture<'a, Option<String>> {
-        let why =
-            "Redis Cluster can't run the workload list-append, because its transactions span hash slots";
-        let is_unsupported =
-            async { plan.workload == workload::Name::ListAppend && replicas::is_cluster(nodes).await };
-        is_unsupported.map(|is_unsupported| is_unsupported.then(|| why.to_owned())).boxed()
+        async { obstacle(nodes, plan, &Login::default()).await }.boxed()
     }
 
     fn agreement<'a>(
@@ -107,6 +104,13 @@ impl Protocol for Redis {
     ) -> BoxFuture<'a, Result<(), NoAgreement>> {
         async { replicas::agreement(nodes, &Login::default(), &replicas::Marks::default()).await }.boxed()
     }
+}
+
+async fn obstacle(nodes: &BTreeMap<NodeId, SocketAddr>, plan: &Plan, login: &Login) -> Option<String> {
+    let why = "Redis Cluster can't run the workload list-append, because its transactions span hash slots";
+    let is_unsupported =
+        plan.workload == workload::Name::ListAppend && replicas::is_cluster(nodes, login).await;
+    is_unsupported.then(|| why.to_owned())
 }
 
 /// A client of one node.

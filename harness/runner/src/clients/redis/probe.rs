@@ -32,6 +32,7 @@ pub(super) struct Probe {
 /// A server that is asked many times a second, where a new connection would cost more than the question.
 struct Server {
     address: SocketAddr,
+    login: Login,
     idle: Mutex<Option<Connection>>,
 }
 
@@ -39,7 +40,7 @@ impl Server {
     /// Its reply, if that comes in time.
     async fn call(&self, words: &[&'static str]) -> Option<Reply> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
-        let login = Login::default();
+        let login = &self.login;
         let idle = self.idle.lock().expect("it is only swapped").take();
         let call = async {
             // The server may have closed the connection since.
@@ -48,7 +49,7 @@ impl Server {
             {
                 return Some((connection, answer));
             }
-            let mut connection = Connection::open_as(self.address, &login).await.ok()?;
+            let mut connection = Connection::open_as(self.address, login).await.ok()?;
             let answer = connection.call(&words).await.ok()?;
             Some((connection, answer))
         };
@@ -72,14 +73,15 @@ impl protocol::Probe for Probe {
     }
 
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        async { ask(self.redis.address, ["GET", "health"]).await?.err() }.boxed()
+        async { ask_as(self.redis.address, &self.redis.login, ["GET", "health"]).await?.err() }.boxed()
     }
 }
 
 impl Probe {
-    pub(super) fn new(node: NodeId, redis: SocketAddr, sentinel: SocketAddr) -> Probe {
-        let server = |address| Server { address, idle: Mutex::default() };
-        Probe { node, redis: server(redis), sentinel: server(sentinel) }
+    /// The `login` is not for the Sentinel, which rarely has a password.
+    pub(super) fn new(node: NodeId, redis: SocketAddr, sentinel: SocketAddr, login: Login) -> Probe {
+        let server = |address, login| Server { address, login, idle: Mutex::default() };
+        Probe { node, redis: server(redis, login), sentinel: server(sentinel, Login::default()) }
     }
 
     async fn read_status(&self) -> Option<NodeStatus> {
@@ -88,7 +90,7 @@ impl Probe {
         let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
         if info.get("cluster_enabled") == Some("1") {
             let member = member_id(text(&self.redis.call(&["CLUSTER", "MYID"]).await?)?);
-            let latest = primaries(self.redis.address, &Login::default()).await?.pop_last();
+            let latest = primaries(self.redis.address, &self.redis.login).await?.pop_last();
             let (term, leader) = latest.map_or((0, 0), |primary| (primary.epoch, member_id(primary.id)));
             return Some(NodeStatus { member, term, leader, version });
         }
@@ -128,8 +130,9 @@ impl Probe {
     /// Whether a primary serves clients, a replica is connected to its primary, and the Sentinels know enough
     /// nodes for a failover.
     async fn is_in_order(&self) -> Option<bool> {
-        let is_refused =
-            ask(self.redis.address, ["GET", "health"]).await?.is_err_and(|error| moved(&error).is_none());
+        let is_refused = ask_as(self.redis.address, &self.redis.login, ["GET", "health"])
+            .await?
+            .is_err_and(|error| moved(&error).is_none());
         if is_refused
             || self.redis.info().await.is_some_and(|info| info.get("master_link_status") == Some("down"))
         {

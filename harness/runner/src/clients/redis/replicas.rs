@@ -57,8 +57,8 @@ pub(super) async fn agreement(
 }
 
 /// True if the nodes form a Redis Cluster.
-pub(super) async fn is_cluster(addresses: &BTreeMap<NodeId, SocketAddr>) -> bool {
-    let states = states(addresses, &Login::default()).await.unwrap_or_default();
+pub(super) async fn is_cluster(addresses: &BTreeMap<NodeId, SocketAddr>, login: &Login) -> bool {
+    let states = states(addresses, login).await.unwrap_or_default();
     states.iter().any(|(_, info)| info.get("cluster_enabled") == Some("1"))
 }
 

@@ -197,6 +197,12 @@ pub trait System: Send + Sync {
         Ok(())
     }
 
+    /// Does the work that needs the machine's own network, such as building images. It is called before the process
+    /// enters a private network, and may be called more than once. Returns the ID of each service's image.
+    fn prepare(&self, _plan: &Plan) -> Result<BTreeMap<String, String>, Error> {
+        Ok(BTreeMap::new())
+    }
+
     /// Returns the roles and nodes of a cluster with these settings. `nodes` is the number of nodes that clients
     /// connect to, or `None` for the default.
     fn layout(&self, nodes: Option<u16>, _settings: &BTreeMap<String, String>) -> Result<Layout, Error> {

@@ -1,14 +1,17 @@
 //! The environments in which the nodes of a cluster can run.
 //!
 //! An environment starts node processes, assigns their addresses and injects network faults. Each environment
-//! implements the [`Place`] trait, so the rest of the runner works the same way in all four:
+//! implements the [`Place`] trait, so the rest of the runner works the same way in all five:
 //!
 //! - [`proxies`]: nodes run on the loopback interface, and their traffic passes through proxies.
 //! - [`private`]: nodes run in a private network, where each has its own address.
+//! - [`containers`]: nodes are the services of a Compose file, in a private network.
 //! - [`running`]: nodes belong to an external cluster, which the harness didn't start.
 //! - [`traced`]: nodes run under a tracer in virtual time.
 
 mod capabilities;
+mod containers;
+mod node_process;
 mod private;
 mod proxies;
 mod running;
@@ -18,14 +21,19 @@ pub(crate) mod traced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process};
+use serde_json::Value;
 
 pub use self::capabilities::Capabilities;
+pub(crate) use self::node_process::NodeProcess;
 use crate::cluster::addresses::ClusterMap;
+use crate::cluster::cleanup::Cleanup;
+use crate::cluster::interface::protocol::Probe;
 use crate::cluster::interface::system::System;
 use crate::error::Error;
 use crate::folder::Folder;
@@ -64,6 +72,47 @@ impl PlaceEntry {
 pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
+
+    /// Starts or restarts a node.
+    fn start_node(&self, node: NodeId, launch: Launch) -> Result<Box<dyn NodeProcess>, LaunchError> {
+        Ok(Box::new(self.spawn(node, launch)?))
+    }
+
+    /// True if this environment knows which nodes have to wait for each other. All nodes are then started together,
+    /// instead of role by role.
+    fn orders_startup(&self) -> bool {
+        false
+    }
+
+    /// Returns a sentence for each step of the startup that this environment is still waiting for.
+    fn pending_startup(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Returns lines to append to the error about a node that didn't start.
+    fn startup_hint(&self, _node: NodeId) -> String {
+        String::new()
+    }
+
+    /// Adds this environment's own checks to the probe of a node.
+    fn probe(&self, _node: NodeId, probe: Arc<dyn Probe>) -> Arc<dyn Probe> {
+        probe
+    }
+
+    /// Returns what `run.json` records about the container of a node.
+    fn record(&self, _node: NodeId) -> Option<Value> {
+        None
+    }
+
+    /// Returns lines to show to the user after the startup.
+    fn announcements(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns notes on the failures that this environment can't produce.
+    fn limits(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// True if the harness starts and stops this node's process. If false, the node is managed externally, and the
     /// harness only waits until it is serving.
@@ -141,6 +190,8 @@ pub(crate) struct Opening<'a> {
     pub(super) system: &'a dyn System,
     pub(super) settings: &'a Settings,
     pub(super) folder: &'a Folder,
+    /// The list of things to undo if the run is killed.
+    pub(super) cleanup: Option<&'a Cleanup>,
 }
 
 /// Sets up the environment in which a run's nodes execute, and gives each node its addresses.
@@ -158,6 +209,9 @@ pub(super) async fn open(run: Opening<'_>) -> Result<(Box<dyn Place>, ClusterMap
 fn choose(run: Opening<'_>) -> &'static PlaceEntry {
     if traced::is_selected(&run.settings.overrides) {
         return &traced::ENTRY;
+    }
+    if run.settings.layout.has_containers() {
+        return &containers::ENTRY;
     }
     // The harness doesn't control the network of an external cluster, so `--network` doesn't apply.
     if run.settings.layout.has_running_nodes() {

@@ -22,7 +22,7 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     open: |run, map| Box::pin(async move { Private::open(run, map) }),
 };
 
-struct Private {
+pub(super) struct Private {
     network: private_net::Network,
     /// A supervisor in the network of each host, and the folder for the host's files.
     hosts: BTreeMap<NodeId, (Supervisor, PathBuf)>,
@@ -30,23 +30,31 @@ struct Private {
 }
 
 impl Private {
-    fn open(
+    /// Opens a network with the settings of the run. It has no hosts for processes yet.
+    pub(super) fn with_network(
         Opening { settings, folder, .. }: Opening<'_>,
-        map: &mut ClusterMap,
-    ) -> Result<Box<dyn Place>, Error> {
+        open: impl FnOnce(Settings) -> io::Result<private_net::Network>,
+    ) -> Result<Private, Error> {
+        let plan = &settings.plan;
+        let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
+        let network = open(Settings { delay: plan.link_delay, seed: plan.seed, capture }).map_err(failed)?;
+        Ok(Private { network, hosts: BTreeMap::new(), capture: plan.capture.then(|| folder.file(CAPTURE)) })
+    }
+
+    fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
+        let Opening { settings, folder, .. } = run;
         let layout = &settings.layout;
         let plan = &settings.plan;
-        let failed = |source| Error::Machine { what: "the private network", source };
         let nodes = layout.roles.nodes();
-        let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
-        let settings = Settings { delay: plan.link_delay, seed: plan.seed, capture };
-        let network = private_net::Network::open(&nodes, folder.path(), settings).map_err(failed)?;
-        let mut hosts = BTreeMap::new();
+        let mut place = Private::with_network(run, |settings| {
+            private_net::Network::open(&nodes, folder.path(), settings)
+        })?;
         for node in nodes {
             let (at, folder) = (|port| SocketAddr::from((address(node), port)), folder.node(node)?);
             let settings = process::Settings::on(plan.cores).deleting_sockets_in(folder.clone());
-            let supervisor = network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
-            hosts.insert(node, (supervisor, folder.clone()));
+            let supervisor =
+                place.network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
+            place.hosts.insert(node, (supervisor, folder.clone()));
             let ports = layout.ports[&node];
             map.nodes.insert(
                 node,
@@ -59,8 +67,12 @@ impl Private {
             );
         }
         map.dial = map.direct_links().collect();
-        Ok(Box::new(Private { network, hosts, capture: plan.capture.then(|| folder.file(CAPTURE)) }))
+        Ok(Box::new(place))
     }
+}
+
+fn failed(source: io::Error) -> Error {
+    Error::Machine { what: "the private network", source }
 }
 
 impl Place for Private {

@@ -30,7 +30,7 @@ struct Proxies {
 
 impl Proxies {
     async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-        let Opening { system, settings, folder } = run;
+        let Opening { system, settings, folder, .. } = run;
         let plan = &settings.plan;
         let mut ports = Vec::new();
         let mut reserve = || match Port::reserve() {

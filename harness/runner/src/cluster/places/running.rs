@@ -38,7 +38,7 @@ struct Hosts {
 
 /// The `peer` address of a node that already runs is its real one, and its `client` address may be a proxy.
 async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
-    let Opening { system, settings, folder } = run;
+    let Opening { system, settings, folder, .. } = run;
     let layout = &settings.layout;
     let plan = &settings.plan;
 

@@ -128,7 +128,7 @@ impl Run {
         self.progress.phase(Phase::Starting);
         let began = Instant::now();
         let mut cluster = tokio::select! {
-            started = Cluster::start_for_run(Arc::clone(&self.system), &self.settings, &self.folder) => Some(started?),
+            started = Cluster::start_for_run(Arc::clone(&self.system), &self.settings, &self.folder, &self.cleanup) => Some(started?),
             () = self.cancel.cancelled() => None,
         };
         if let Some(cluster) = &mut cluster {
@@ -311,6 +311,7 @@ impl Run {
         self.ending.notes.extend(cluster.supervised_restarts());
         self.ending.upgrades = cluster.upgrades(&record.versions).await;
         self.ending.notes.extend(cluster.mounted.note_on_syncs());
+        self.ending.coverage_notes.extend(cluster.limits());
         let loses_startup_writes = self.settings.overrides.loses_startup_writes;
         self.ending.coverage_notes.extend(cluster.mounted.note_on_startup_files(loses_startup_writes));
         self.ending.played.repairs = std::mem::take(&mut cluster.mounted.repairs);

@@ -6,7 +6,7 @@ use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_nu
 use super::error::Unfit;
 use super::installed::SearchPath;
 use super::roster::{Role, Roster};
-use super::{Described, borrowed, invariants, running};
+use super::{Described, borrowed, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
 use crate::cluster::interface::system::refuses_bugs_and_lossy_disks;
 use crate::error::Error;
@@ -16,6 +16,9 @@ use crate::settings::plan::Plan;
 pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Error> {
     refuses_bugs_and_lossy_disks(system, plan)?;
     running::check(roster, plan, &system.overrides)?;
+    if system.services.is_some() {
+        services::check(roster, plan, &system.overrides)?;
+    }
     let path = SearchPath::with(&roster.path);
     for role in &roster.roles {
         if let (Some(given), Some(found)) = (&role.program, role.program(&path))

@@ -24,6 +24,10 @@ pub(super) enum Unfit {
     IncludeCycle,
     #[error("{system} has external nodes, so it cannot be included; use `addresses` here")]
     IncludesRunning { system: String },
+    #[error(
+        "{system} runs in containers, so it cannot be included; use the key `compose` in this file instead"
+    )]
+    IncludesContainers { system: String },
     #[error("{system} needs a private network, which cannot reach external nodes")]
     PrivateBesideRunning { system: String },
     #[error("{system} has its own `setup`; use `prepare` in a later role instead")]

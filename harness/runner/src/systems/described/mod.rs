@@ -19,6 +19,7 @@ mod question;
 mod roster;
 mod running;
 pub(super) mod secrets;
+mod services;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -46,12 +47,14 @@ use crate::cluster::interface::protocol::{Probe, Protocol};
 use crate::cluster::interface::system::{Commands, System, ports_of};
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
+use crate::containers::Project;
 use crate::error::Error;
 use crate::registry;
 use crate::settings::layout::{Layout, LeaderSource, Ports};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{NetworkKind, Plan};
 use crate::settings::secrets::Secrets;
+use crate::systems::compose::roles::Services;
 
 /// A system that a file describes.
 pub(super) struct Described {
@@ -68,6 +71,8 @@ pub(super) struct Described {
     programs: Programs,
     launchers: Launchers,
     running: RunningRoles,
+    /// The services of its Compose project, if it has one.
+    services: Option<Services>,
     secrets: Arc<Secrets>,
     latest_pages: LatestPages,
     /// The cluster that was started last; before that, the default one.
@@ -93,7 +98,9 @@ impl Current {
 }
 
 impl Described {
-    pub(super) fn new(file: Description, overrides: &Overrides) -> Result<Described, Error> {
+    pub(super) fn new(mut file: Description, overrides: &Overrides) -> Result<Described, Error> {
+        let project = file.compose.as_ref().map(Project::load).transpose()?;
+        let services = project.map(|project| Services::complete(&mut file, project)).transpose()?;
         let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
         let roster = roster.map_err(|why| why.of(&file.name))?;
 
@@ -108,7 +115,10 @@ impl Described {
 
         // The harness causes the faults of disks even if the file makes them part of `all`.
         let no_disk = data_folder::obstacle(&file, &roster);
-        let is_possible = |kind: &Kind| no_disk.is_none() || !DISK_FAULTS.contains(kind);
+        let is_possible = |kind: &Kind| {
+            (no_disk.is_none() || !DISK_FAULTS.contains(kind))
+                && (services.is_none() || services::obstacle(*kind).is_none())
+        };
         faults.retain(is_possible);
         let is_by_name = |kind: &Kind| DISK_FAULTS.contains(kind) || !faults.contains(kind);
         let mut faults_by_name = roster.roles.iter().flat_map(Role::allowed_faults).unique().collect_vec();
@@ -122,6 +132,9 @@ impl Described {
         let programs = Programs::default();
         let launchers = Launchers::default();
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
+        for secret in services.iter().flat_map(|services| services.project.secrets()) {
+            secrets.stand_in(&secret.as_str().into());
+        }
         let latest_pages = LatestPages::default();
         let protocol =
             protocol_of(&file, overrides, &running, &launchers, &programs, &secrets, &latest_pages);
@@ -137,6 +150,7 @@ impl Described {
             programs,
             launchers,
             running,
+            services,
             secrets,
             latest_pages,
             current,
@@ -207,6 +221,9 @@ impl Described {
             (Some(system), _) => system.probe(node, endpoints),
             // The protocol of the file has its login.
             _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
+            _ if let Some((name, login)) = role.spec.protocol.zip(role.spec.login.clone()) => {
+                (client(name).create)(login.into()).probe(node, endpoints)
+            }
             (None, Some(protocol)) => protocol.probe(node, endpoints),
             _ if is_client_role => self.protocol.probe(node, endpoints),
             _ => Arc::new(Listening::new(node, None, endpoints.client)),
@@ -236,6 +253,9 @@ impl System for Described {
     }
 
     fn obstacle(&self, fault: Kind) -> Option<String> {
+        if let Some(why) = self.services.as_ref().and(services::obstacle(fault)) {
+            return Some(why.to_owned());
+        }
         let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
         let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
         let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
@@ -344,6 +364,12 @@ impl System for Described {
         check::plan(self, &self.roster_of(plan)?, plan)
     }
 
+    fn prepare(&self, plan: &Plan) -> Result<BTreeMap<String, String>, Error> {
+        let Some(services) = &self.services else { return Ok(BTreeMap::new()) };
+        let prepared = services.project.prepare(&plan.run_directories(), &self.overrides.images)?;
+        Ok(prepared.images.iter().map(|(service, image)| (service.clone(), image.id.clone())).collect())
+    }
+
     fn variations(&self) -> Vec<Variation> {
         self.file.variations.clone()
     }
@@ -403,8 +429,9 @@ impl System for Described {
         let nodes_where = |is_meant: fn(&&Role) -> bool| {
             roster.roles.iter().filter(is_meant).flat_map(|role| role.nodes.clone()).collect()
         };
-        Ok(Layout {
+        let mut layout = Layout {
             roles,
+            containers: None,
             running: self.running.nodes(&roster),
             clients: client_role.nodes.clone(),
             follows_leader: roster.follows_leader,
@@ -431,7 +458,11 @@ impl System for Described {
                 .iter()
                 .map(|warning| format!("{}: {warning}", self.file.name))
                 .collect(),
-        })
+        };
+        if let Some(services) = &self.services {
+            services::add_containers(&mut layout, services, &roster);
+        }
+        Ok(layout)
     }
 
     fn commands(&self, map: &ClusterMap, plan: &Plan) -> Result<Commands, Error> {

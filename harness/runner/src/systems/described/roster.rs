@@ -15,7 +15,7 @@ use system_url::Account;
 
 use super::error::Unfit;
 use super::installed::SearchPath;
-use super::running;
+use super::{running, services};
 use crate::cluster::interface::system::System;
 use crate::paths::{is_file, is_program};
 use crate::registry::bundled;
@@ -61,7 +61,7 @@ pub(super) struct Role {
     pub(super) system: Option<Arc<dyn System>>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
-    /// The SQL login of the file that it was taken from.
+    /// The login of the file that it was taken from, or of its Compose services.
     pub(super) login: Option<Account>,
 }
 
@@ -79,6 +79,9 @@ impl Role {
         let mut kinds = [self.faults(), &self.spec.faults_by_name].concat();
         if kinds.contains(&Kind::Kill) {
             kinds.extend(DISK_FAULTS);
+        }
+        if !self.spec.services().is_empty() {
+            kinds.retain(|kind| services::obstacle(*kind).is_none());
         }
         kinds.into_iter().unique().collect()
     }
@@ -218,6 +221,9 @@ impl Roster {
             Roster::of_file(file, &inner_settings, depth + 1).map_err(|why| why.at(file.name.clone()))?;
 
         running::check_included(&inner, file)?;
+        if file.compose.is_some() {
+            return Err(Unfit::IncludesContainers { system: file.name.clone() });
+        }
         if file.network == Some(NetworkKind::Private) {
             self.needs_private = Some(file.name.clone());
         }
@@ -273,12 +279,12 @@ impl Roster {
     fn push(&mut self, spec: RoleSpec, system: Option<Arc<dyn System>>) -> Result<(), Unfit> {
         self.check_unused(&spec.name)?;
         self.roles.push(Role {
+            login: spec.login.clone(),
             spec,
             aliases: Vec::new(),
             nodes: Nodes::new(),
             system,
             program: None,
-            login: None,
         });
         Ok(())
     }

@@ -1,0 +1,230 @@
+//! Runs on Compose files.
+//!
+//! The tests that start containers only run if `HARNESS_CONTAINERS` is set. They import their image from this machine's
+//! programs, so they need no registry.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{command, folder, record, survives};
+
+const SECRET: &str = "hush-9f31c2";
+
+/// Runs a shell script that must succeed, and returns its output.
+fn shell(script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).output().unwrap();
+    assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+/// An image with etcd and a shell. Dropping it removes the image, and the volume of the same name.
+struct TestImage(String);
+
+impl TestImage {
+    #[expect(clippy::print_stdout, reason = "it tells the user what was left out")]
+    fn import() -> Option<TestImage> {
+        if env::var_os("HARNESS_CONTAINERS").is_none() {
+            println!("containers were not tested; set HARNESS_CONTAINERS=1 to test them");
+            return None;
+        }
+        let name = format!("harness-test-{:x}", rand::random::<u64>());
+        shell(&format!(
+            r#"programs="/bin/sh $(for name in etcd etcdctl getent rm; do command -v $name; done)"
+            libraries=$(ldd $programs 2>/dev/null | grep -o '/[^ ]* (0x' | cut -d' ' -f1 | sort -u)
+            tar --create --dereference --hard-dereference $programs $libraries | docker import - {name}"#
+        ));
+        Some(TestImage(name))
+    }
+}
+
+impl Drop for TestImage {
+    fn drop(&mut self) {
+        let script = format!("docker volume rm {0}; docker image rm {0}", self.0);
+        let _ = Command::new("sh").args(["-c", &script]).output();
+    }
+}
+
+/// Returns the containers, volumes and images of the run with this label.
+fn leftovers(label: &str) -> String {
+    shell(&format!(
+        "for list in 'ps -a' 'volume ls' 'images -a'; do docker $list -q -f label=harness.run={label}; done"
+    ))
+}
+
+fn label_of(node: &Value) -> &str {
+    node["container"]["label"].as_str().unwrap()
+}
+
+fn etcd_service(image: &str, name: &str, members: &str) -> String {
+    format!(
+        "
+  {name}:
+    image: {image}
+    init: true
+    command: >-
+      etcd --name {name} --data-dir /data --heartbeat-interval 50 --election-timeout 500 --initial-cluster {members}
+      --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://{name}:2380
+      --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://{name}:2379"
+    )
+}
+
+#[test]
+fn etcd_survives_faults_and_the_users_data_is_untouched() {
+    let Some(image) = TestImage::import() else { return };
+    let name = &image.0;
+    let members = "a=http://a:2380,b=http://b:2380,c=http://c:2380";
+    let waits = "\n    depends_on: { wipe: { condition: service_completed_successfully } }";
+    let services = ["a", "b", "c"].map(|node| etcd_service(name, node, members) + waits).concat();
+    let compose = format!(
+        "services:{services}
+    healthcheck: {{ test: [CMD, etcdctl, version] }}
+  wipe:
+    image: {name}
+    command: [sh, -ec, 'echo password $$PASSWORD; test ! -e /live/file; rm /files/file; echo changed >/single']
+    environment: {{ PASSWORD: '${{PASSWORD}}' }}
+    volumes: ['live:/live', './files:/files', './single:/single']
+volumes:
+  live: {{ external: true, name: {name} }}"
+    );
+    let directory =
+        folder(&[("compose.yaml", &compose), (".env", &format!("PASSWORD={SECRET}")), ("single", "kept")]);
+    fs::create_dir(directory.path().join("files")).unwrap();
+    fs::write(directory.path().join("files/file"), "kept").unwrap();
+    let in_volume =
+        |script| shell(&format!("docker run --rm --network none -v {name}:/live {name} sh -c '{script}'"));
+    in_volume("echo kept >/live/file");
+
+    let faults = ["partition", "kill", "pause", "restart"];
+    let flags =
+        format!("--system compose.yaml --nemesis {} --interval 1,1 --rate 100 --seed 1", faults.join(","));
+    survives(&directory, &format!("{flags} --time-limit 12"), &faults);
+
+    assert_eq!(in_volume("read line </live/file; echo $line"), "kept");
+    for file in ["files/file", "single"] {
+        assert_eq!(fs::read_to_string(directory.path().join(file)).unwrap(), "kept");
+    }
+    let output = fs::read_to_string(directory.path().join("latest/one-shot/wipe/stdout")).unwrap();
+    assert!(output.starts_with("password secret-"), "{output}");
+    assert_eq!(shell(&format!("grep -rl {SECRET} '{}/latest/' || true", directory.path().display())), "");
+    assert_eq!(leftovers(label_of(&record(&directory, "run.json")["nodes"]["n1"])), "");
+}
+
+#[test]
+fn containers_are_removed_after_sigkill_during_a_pause() {
+    let Some(image) = TestImage::import() else { return };
+    let service = etcd_service(&image.0, "a", "a=http://a:2380");
+    let directory = folder(&[
+        (
+            "compose.yaml",
+            &format!("services:{service}\n    volumes: ['data:/data']\nvolumes: {{ data: {{}} }}"),
+        ),
+        ("schedule.toml", "[[step]]\nat = '0s'\nlasting = '10m'\nfault = 'pause'\nnodes = 'n1'\n"),
+    ]);
+    let mut harness = command(directory.path(), "--system compose.yaml --schedule schedule.toml");
+    let mut harness = harness.stdout(Stdio::null()).spawn().unwrap();
+
+    let deadline = Instant::now() + Duration::from_mins(3);
+    let wait_until = |condition: &dyn Fn() -> bool| {
+        while !condition() && Instant::now() < deadline {
+            thread::sleep(Duration::from_millis(200));
+        }
+        condition()
+    };
+    let was_paused =
+        wait_until(&|| !shell(&format!("docker ps -q -f status=paused -f ancestor={}", image.0)).is_empty());
+    harness.kill().unwrap();
+    harness.wait().unwrap();
+    assert!(was_paused);
+
+    assert!(wait_until(&|| !directory.path().join("latest/cleanup.json").exists()));
+    assert_eq!(leftovers(label_of(&record(&directory, "run.json")["nodes"]["n1"])), "");
+}
+
+#[test]
+fn failed_startup_names_the_service_and_the_unreachable_host() {
+    let Some(image) = TestImage::import() else { return };
+    let compose = format!(
+        "services:{}
+    depends_on: {{ fetch: {{ condition: service_completed_successfully }} }}
+  fetch:
+    image: {}
+    command: [sh, -c, 'getent ahostsv4 downloads.example || {{ echo offline; exit 3; }}']",
+        etcd_service(&image.0, "a", "a=http://a:2380"),
+        image.0
+    );
+    let directory = folder(&[("compose.yaml", &compose)]);
+    let error = error_of(&command(directory.path(), "--system compose.yaml").output().unwrap());
+    assert!(error.contains("the one-shot service fetch failed (exit 3); its output:\noffline"), "{error}");
+    assert!(error.contains("did not resolve: downloads.example"), "{error}");
+    assert_eq!(shell(&format!("docker ps -aq -f ancestor={}", image.0)), "");
+}
+
+/// Returns the message of a command that has rejected its input.
+fn error_of(output: &Output) -> String {
+    let error = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(254), "{error}");
+    error
+}
+
+/// Runs the harness without an engine, and with a Compose that only prints its file.
+fn without_engine(directory: &TempDir, arguments: &str) -> Output {
+    let compose = directory.path().join("docker-compose");
+    if !compose.exists() {
+        // Another test could inherit a file that this process has open for writing, and then it can't be executed.
+        shell(&format!("printf '#!/bin/sh\\nexec /bin/cat \"$2\"\\n' >'{}'", compose.display()));
+        fs::set_permissions(&compose, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(arguments.split(' ')).current_dir(directory.path()).env("PATH", directory.path());
+    harness
+        .env("DOCKER_HOST", format!("unix://{}", Path::new("/nonexistent/engine.sock").display()))
+        .output()
+        .unwrap()
+}
+
+#[test]
+fn what_containers_cannot_do_is_explained() {
+    let directory = folder(&[("db.yml", "services: { db: { image: postgres } }")]);
+    for (flags, expected) in [
+        ("--nemesis kill", "cannot reach a container engine at /nonexistent/engine.sock"),
+        ("--nemesis power", "fault `power` is not supported: the container engine mounts the volumes"),
+        ("--nemesis clock", "fault `clock` is not supported: containers share the machine's clock"),
+        ("--virtual-time", "--virtual-time is not supported with containers"),
+        ("--set fsync=off", "--set is not supported with containers"),
+        ("--nodes 3", "the Compose file sets the number of replicas"),
+    ] {
+        let error = error_of(&without_engine(&directory, &format!("run --system db.yml {flags}")));
+        assert!(error.contains(expected), "{flags}: {error}");
+    }
+}
+
+#[test]
+fn application_gets_a_draft_instead_of_a_verdict() {
+    let compose = "services: { db: { image: postgres }, shop: { image: shop, ports: ['80:8000'] } }";
+    let directory = folder(&[("compose.yaml", compose)]);
+    let error = error_of(&without_engine(&directory, "run --system compose.yaml"));
+    assert!(
+        error.contains("`shop` is not a well-known database") && error.contains("init compose.yaml"),
+        "{error}"
+    );
+
+    assert!(without_engine(&directory, "init compose.yaml").status.success());
+    let path = directory.path().join("system.toml");
+    let draft: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
+    assert_eq!(
+        (draft["compose"].as_str(), draft["connect-to"].as_str()),
+        (Some("compose.yaml"), Some("shop"))
+    );
+
+    fs::write(&path, "edited").unwrap();
+    assert!(
+        error_of(&without_engine(&directory, "init compose.yaml")).contains("system.toml already exists")
+    );
+    assert_eq!(fs::read_to_string(&path).unwrap(), "edited");
+}

@@ -1,0 +1,320 @@
+//! The life of one container: it waits for its dependencies, runs, and is restarted if its policy says so.
+//!
+//! The engine's own restart policies can't be used, because a kill disables them, and their backoff grows to a minute.
+//! So each container has a thread that [supervises](Container::supervise) it until a fault ends it. That thread holds
+//! the lock on the state while it starts the container, so a fault never overlaps with a start.
+
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nemesis_net::process::describe;
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use super::dns::DnsEntry;
+use super::health::Health;
+use super::hosts::Host;
+use super::output::Output;
+use crate::cluster::places::Opening;
+use crate::cluster::supervision;
+use crate::containers::{Condition, Engine, Image, Prepared, Project, Service};
+use crate::error::Error;
+use crate::logs::quotes::excerpt;
+
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+const DEPENDENCY_POLL: Duration = Duration::from_millis(100);
+/// How long a service waits for the port of a database that it depends on. The database may be waiting for the service.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(30);
+const HOOK_TIMEOUT: Duration = Duration::from_mins(1);
+
+pub(super) struct Container {
+    pub(super) host: Host,
+    pub(super) image: Image,
+    pub(super) engine: Engine,
+    /// Its name in the engine.
+    pub(super) name: String,
+    pub(super) health: Health,
+    project: Arc<Project>,
+    output: Output,
+    /// The client port, if it is a well-known database.
+    database: Option<SocketAddr>,
+    /// True if nothing is known to connect to it, so that it may be a one-shot service.
+    may_finish: bool,
+    /// Shared by all containers of the run.
+    pub(super) has_had_fault: Arc<AtomicBool>,
+    /// True unless it has exited. The DNS server can't wait for the lock, because a container may look itself up while
+    /// it starts.
+    resolves: Arc<AtomicBool>,
+    state: Mutex<State>,
+    pub(super) changed: Condvar,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) phase: Phase,
+    /// The machine's ID for its latest process, or 0 before its first start.
+    pub(super) pid: u32,
+    pub(super) starts: u32,
+    /// True once it has started and its `post_start` hooks have finished.
+    pub(super) is_initialized: bool,
+    /// True once a fault or the end of the run has asked it to exit.
+    pub(super) must_end: bool,
+    pub(super) is_paused: bool,
+    /// The service that it is waiting for, as a sentence.
+    waits_for: Option<String>,
+    /// Why the run can't go on.
+    pub(super) failure: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) enum Phase {
+    /// It is about to start or restart.
+    #[default]
+    Waiting,
+    Running,
+    /// It was a one-shot service, and has done its work.
+    Finished,
+    Exited(ExitStatus),
+}
+
+impl Container {
+    pub(super) fn new(
+        Opening { settings, folder, .. }: Opening<'_>,
+        prepared: &Prepared,
+        host: &Host,
+        name: String,
+        has_had_fault: &Arc<AtomicBool>,
+    ) -> Result<Container, Error> {
+        let deployment = settings.layout.containers.as_ref().expect("the run has containers");
+        let service = &deployment.project.services[&host.service];
+        let image = prepared.images[&host.service].clone();
+        let directory =
+            if service.is_one_shot { folder.one_shot(&host.name)? } else { folder.node(host.id)? };
+        Ok(Container {
+            health: Health::new(service, &image),
+            host: host.clone(),
+            image,
+            engine: prepared.engine.clone(),
+            name,
+            project: Arc::clone(&deployment.project),
+            output: Output { directory, secrets: Arc::clone(&settings.layout.secrets) },
+            database: deployment.database_ports.get(&host.service).map(|port| (host.address(), *port).into()),
+            may_finish: settings.layout.without_port.contains(&host.id),
+            has_had_fault: Arc::clone(has_had_fault),
+            resolves: Arc::new(AtomicBool::new(true)),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        })
+    }
+
+    pub(super) fn service(&self) -> &Service {
+        &self.project.services[&self.host.service]
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn dns_entry(&self) -> DnsEntry {
+        DnsEntry { host: self.host.clone(), resolves: Arc::clone(&self.resolves) }
+    }
+
+    pub(super) fn has_finished(&self) -> bool {
+        self.state().phase == Phase::Finished
+    }
+
+    pub(super) fn has_health_check(&self) -> bool {
+        self.health.is_defined()
+    }
+
+    /// Returns the result of its last health check if that has failed, as the end of a sentence.
+    pub(super) fn health_note(&self) -> String {
+        let failure = self.health.last_failure().map(|output| self.output.concealed(&output));
+        failure.map_or(String::new(), |output| {
+            format!(", whose health check fails: {}", history::printable(&output))
+        })
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        self.state().failure.clone()
+    }
+
+    /// Says why its startup is not complete.
+    pub(super) fn pending(&self) -> Option<String> {
+        let state = self.state();
+        let is_unfinished = self.service().is_one_shot && state.phase != Phase::Finished;
+        let unfinished =
+            is_unfinished.then(|| format!("the one-shot service {} has not finished", self.host.name));
+        state.waits_for.clone().or(unfinished)
+    }
+
+    /// Calls the engine's API for this container.
+    pub(super) fn path(&self, action: &str) -> String {
+        format!("/containers/{}/{action}", self.name)
+    }
+
+    /// Runs the container until it has ended for good.
+    pub(super) fn supervise(&self, dependencies: &[(Arc<Container>, Condition)]) {
+        let killed = Phase::Exited(ExitStatus::from_raw(Signal::SIGKILL as i32));
+        let is_ready = dependencies.iter().all(|(other, condition)| self.await_dependency(other, *condition));
+        let ended = if is_ready { self.run_with_restarts() } else { Ok(None) };
+
+        let mut state = self.state();
+        state.phase = *ended.as_ref().unwrap_or(&None).as_ref().unwrap_or(&killed);
+        let name = &self.host.name;
+        let failure = match (ended, state.phase) {
+            (Err(error), _) => Some(format!("cannot run the service {name}: {error}")),
+            (Ok(_), Phase::Exited(status)) if self.service().is_one_shot => {
+                let output = self.output.files().map(|file| excerpt(&file)).join("\n");
+                Some(format!(
+                    "the one-shot service {name} failed ({}); its output:\n{}",
+                    describe(status),
+                    output.trim()
+                ))
+            }
+            _ => None,
+        };
+        if let Some(failure) = failure.filter(|_| !state.must_end) {
+            state.failure = Some(self.output.concealed(&failure));
+        }
+        self.changed.notify_all();
+    }
+
+    /// Returns its last phase, or `None` if it was asked to end while it wasn't running.
+    fn run_with_restarts(&self) -> io::Result<Option<Phase>> {
+        let service = self.service();
+        for restarts in 0.. {
+            let Some(status) = self.run_once()? else { break };
+            let mut state = self.state();
+            if state.must_end {
+                return Ok(Some(Phase::Exited(status)));
+            }
+            let will_restart = service.restarts_after(status.success(), restarts);
+            // Without a fault, a service without a port can only have exited with 0 by design.
+            let is_by_design =
+                !will_restart && self.may_finish && !self.has_had_fault.load(Ordering::Relaxed);
+            if status.success() && (service.is_one_shot || is_by_design) {
+                return Ok(Some(Phase::Finished));
+            }
+            if !will_restart {
+                return Ok(Some(Phase::Exited(status)));
+            }
+            state.phase = Phase::Waiting;
+            drop(state);
+            supervision::record_exit(&self.output.directory, status);
+            if !self.sleep(RESTART_DELAY) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Starts the container, and copies its output until it exits.
+    fn run_once(&self) -> io::Result<Option<ExitStatus>> {
+        let state = self.changed.wait_while(self.state(), |state| state.is_paused && !state.must_end);
+        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        if state.must_end {
+            return Ok(None);
+        }
+        // Attach first, or the first lines would be lost.
+        let stream = self.engine.post_for_stream(
+            &self.path("attach?stream=1&stdout=1&stderr=1"),
+            &Value::Null,
+            None,
+        )?;
+        self.resolves.store(true, Ordering::Relaxed);
+        self.engine.post(&self.path("start"), &Value::Null)?;
+        let details = self.engine.get(&self.path("json"))?;
+        state.pid = details["State"]["Pid"].as_u64().and_then(|pid| pid.try_into().ok()).unwrap_or(0);
+        state.phase = Phase::Running;
+        state.starts += 1;
+        let runs_hooks = !state.is_initialized && !self.service().post_start.is_empty();
+        state.is_initialized = !runs_hooks;
+        drop(state);
+        self.changed.notify_all();
+
+        thread::scope(|scope| {
+            if runs_hooks {
+                scope.spawn(|| self.run_hooks());
+            }
+            self.output.copy(stream, details["Config"]["Tty"] == true)
+        })?;
+        let exit = self.engine.post_and_wait(&self.path("wait"))?;
+        self.resolves.store(false, Ordering::Relaxed);
+        if self.engine.get(&self.path("json"))?["State"]["OOMKilled"] == true {
+            self.output.add_line("the container was killed because it ran out of memory");
+        }
+        let code = exit["StatusCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+        Ok(Some(exit_status(code.ok_or_else(|| io::Error::other("the engine reported no exit code"))?)))
+    }
+
+    fn run_hooks(&self) {
+        let run = |hook| match self.engine.exec(&self.name, hook, HOOK_TIMEOUT) {
+            Ok((is_success, output)) => (!is_success).then_some(output),
+            Err(error) => Some(error.to_string()),
+        };
+        let failure =
+            self.service().post_start.iter().find_map(run).map(|output| self.output.concealed(&output));
+        let mut state = self.state();
+        state.is_initialized = failure.is_none();
+        state.failure = failure.map(|output| {
+            format!("`post_start` of the service {} failed: {}", self.host.name, history::printable(&output))
+        });
+    }
+
+    /// Returns false if this container was asked to end in the meantime.
+    fn await_dependency(&self, other: &Container, condition: Condition) -> bool {
+        let goal = match condition {
+            Condition::Started => "start",
+            Condition::Healthy => "become healthy",
+            Condition::Completed => "finish",
+        };
+        let mut started = None;
+        while !other.satisfies(condition, &mut started) {
+            let (own, awaited) = (&self.host.name, &other.host.name);
+            self.state().waits_for =
+                Some(format!("{own} is waiting for {awaited} to {goal}{}", other.health_note()));
+            if !self.sleep(DEPENDENCY_POLL) {
+                return false;
+            }
+        }
+        self.state().waits_for = None;
+        true
+    }
+
+    /// `started` is when the caller first saw this container run.
+    fn satisfies(&self, condition: Condition, started: &mut Option<Instant>) -> bool {
+        if self.has_finished() {
+            return true;
+        }
+        if condition == Condition::Completed || !self.state().is_initialized {
+            return false;
+        }
+        // A database image first runs a temporary server without TCP, which already passes the usual health checks.
+        // Docker rarely sees that server, because it waits for a whole interval before its first check.
+        let is_late = started.get_or_insert_with(Instant::now).elapsed() > DATABASE_TIMEOUT;
+        let listens = |address| TcpStream::connect_timeout(&address, DEPENDENCY_POLL).is_ok();
+        (is_late || self.database.is_none_or(listens))
+            && (condition == Condition::Started || self.health.check(&self.engine, &self.name))
+    }
+
+    /// Returns false if the container was asked to end before the time was up.
+    fn sleep(&self, time: Duration) -> bool {
+        let woken = self.changed.wait_timeout_while(self.state(), time, |state| !state.must_end);
+        !woken.unwrap_or_else(PoisonError::into_inner).0.must_end
+    }
+}
+
+/// The engine reports a fatal signal as a shell does, by adding 128.
+pub(super) fn exit_status(code: i32) -> ExitStatus {
+    match code {
+        129..=159 => ExitStatus::from_raw(code - 128),
+        _ => ExitStatus::from_raw((code & 0xff) << 8),
+    }
+}

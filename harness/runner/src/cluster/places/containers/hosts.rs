@@ -1,0 +1,107 @@
+//! Gives each container its names and addresses.
+
+use std::net::Ipv4Addr;
+
+use itertools::Itertools as _;
+use nemesis::NodeId;
+
+use crate::containers::{Deployment, Service};
+use crate::error::Error;
+
+/// The switch knows the containers of one-shot services by numbers from here on, because they are not nodes.
+const FIRST_ONE_SHOT: u16 = 100;
+
+/// One container in the network.
+#[derive(Clone, Debug)]
+pub(super) struct Host {
+    pub(super) id: NodeId,
+    pub(super) service: String,
+    /// The name of the service, with the number of the replica if there are several.
+    pub(super) name: String,
+    /// The container's own host name.
+    pub(super) hostname: String,
+    /// All names that resolve to it, in lower case.
+    pub(super) names: Vec<String>,
+    /// Names resolve to the first address.
+    pub(super) addresses: Vec<Ipv4Addr>,
+}
+
+impl Host {
+    pub(super) fn address(&self) -> Ipv4Addr {
+        self.addresses[0]
+    }
+}
+
+pub(super) struct Hosts {
+    pub(super) all: Vec<Host>,
+    /// The address of the clients.
+    pub(super) clients: Ipv4Addr,
+}
+
+impl Hosts {
+    pub(super) fn assign(deployment: &Deployment) -> Result<Hosts, Error> {
+        let project = &deployment.project;
+        let nodes = deployment
+            .nodes
+            .iter()
+            .map(|(node, (name, replica))| (*node, (&project.services[name], *replica)));
+        let one_shots = project.services.values().filter(|service| service.is_one_shot);
+        let one_shots =
+            one_shots.flat_map(|service| (1..=service.replicas).map(move |replica| (service, replica)));
+
+        // Stay inside the file's subnet, because services may only trust addresses from it.
+        let own_network = (Ipv4Addr::from(private_net::address(NodeId(1)).to_bits() - 1), 24);
+        let (network, prefix_length) = project.subnet.unwrap_or(own_network);
+        let host_bits = u32::MAX.checked_shr(prefix_length.into()).unwrap_or(0);
+        let first = network.to_bits() & !host_bits;
+        let taken = project.services.values().flat_map(|service| &service.static_addresses).collect_vec();
+        // Each interface has a prefix of 24 bits, in which the first and the last address are reserved.
+        let is_free =
+            |address: &Ipv4Addr| !taken.contains(&address) && !matches!(address.octets()[3], 0 | 255);
+        let mut free = (1..host_bits).map(|offset| Ipv4Addr::from(first + offset)).filter(is_free);
+        let mut next_address = || {
+            let why = format!(
+                "the subnet {network}/{prefix_length} has too few addresses for the services and the clients"
+            );
+            free.next().ok_or(Error::Plan(why))
+        };
+
+        let mut all = Vec::new();
+        for (id, (service, replica)) in nodes.chain((FIRST_ONE_SHOT..).map(NodeId).zip(one_shots)) {
+            let mut addresses = service.static_addresses.iter().copied().unique().collect_vec();
+            if addresses.is_empty() {
+                addresses.push(next_address()?);
+            }
+            all.push(host(id, service, replica, &project.name, addresses));
+        }
+
+        // The commands of a system file may use `{node}` as a host name.
+        let used = all.iter().flat_map(|host| host.names.clone()).collect_vec();
+        for host in all.iter_mut().filter(|host| deployment.nodes.contains_key(&host.id)) {
+            host.names.extend(Some(host.id.to_string()).filter(|name| !used.contains(name)));
+        }
+        Ok(Hosts { all, clients: next_address()? })
+    }
+}
+
+fn host(id: NodeId, service: &Service, replica: u16, project: &str, addresses: Vec<Ipv4Addr>) -> Host {
+    let own = &service.name;
+    let name = if service.replicas > 1 { format!("{own}-{replica}") } else { own.clone() };
+    let hostname = service.hostname.clone().unwrap_or(name.clone());
+    // The two versions of Compose name containers differently.
+    let mut names = vec![
+        hostname.clone(),
+        own.clone(),
+        format!("{project}-{own}-{replica}"),
+        format!("{project}_{own}_{replica}"),
+    ];
+    names.extend(service.domain.iter().map(|domain| format!("{hostname}.{domain}")));
+    names.extend(service.aliases.iter().cloned());
+    let qualified =
+        names.iter().cartesian_product(&service.networks).map(|(name, network)| format!("{name}.{network}"));
+    names.extend(qualified.collect_vec());
+    // A name with white space would add lines to the clients' `hosts` file.
+    let names =
+        names.iter().filter(|name| !name.contains(char::is_whitespace)).map(|name| name.to_lowercase());
+    Host { id, service: own.clone(), name, hostname, names: names.unique().collect(), addresses }
+}

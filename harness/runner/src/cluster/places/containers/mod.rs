@@ -1,0 +1,276 @@
+//! Runs the nodes as containers, whose only network is the harness's switch.
+//!
+//! ```text
+//! service   the user's image, in the network namespace of its holder
+//! holder    this program, in a container without a network
+//!    └─ TAP device and DNS socket ─▶ switch ◀─ clients
+//! ```
+//!
+//! Network faults therefore work exactly as in the [private network](super::private), and no container can reach the
+//! machine or the internet. [`stack`] creates the containers from a [`model`], and a thread for each [`container`]
+//! starts it, copies its [`output`] and applies its restart policy. Compose only creates containers, and never starts one.
+
+mod container;
+mod dns;
+mod health;
+mod holders;
+mod hosts;
+mod model;
+mod output;
+mod process;
+mod published;
+mod stack;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
+use nemesis_net::{Launch, LaunchError, Process, Supervisor};
+use serde_json::{Value, json};
+use tokio::task::{JoinSet, block_in_place};
+
+use self::container::Container;
+use self::dns::Dns;
+use self::hosts::{Host, Hosts};
+use self::process::ContainerProcess;
+use self::stack::Stack;
+use super::private::Private;
+use super::{NodeProcess, Opening, Place, PlaceEntry};
+use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::interface::protocol::Probe;
+use crate::containers::Deployment;
+use crate::error::Error;
+
+pub(super) const ENTRY: PlaceEntry = PlaceEntry {
+    name: "containers",
+    description: "the nodes are the services of a Compose file",
+    open: |run, map| Box::pin(async move { block_in_place(|| ComposePlace::open(run, map)) }),
+};
+
+/// A health check starts a process in the container, which is expensive.
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+struct ComposePlace {
+    deployment: Arc<Deployment>,
+    /// The containers of the nodes, followed by those of one-shot services.
+    containers: BTreeMap<NodeId, Arc<Container>>,
+    /// Dropped before the stack, so that nothing starts while it is being removed.
+    one_shots: Vec<ContainerProcess>,
+    stack: Option<Stack>,
+    network: Private,
+    dns: Arc<Dns>,
+    /// Runs the commands of the system file, on the clients' host.
+    supervisor: Supervisor,
+    has_had_fault: Arc<AtomicBool>,
+    notes: Vec<String>,
+    _servers: JoinSet<()>,
+}
+
+impl ComposePlace {
+    fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
+        let Opening { settings, folder, cleanup, .. } = run;
+        let deployment =
+            Arc::clone(settings.layout.containers.as_ref().expect("this place was chosen for them"));
+        let prepared =
+            deployment.project.prepare(&settings.plan.run_directories(), &settings.overrides.images)?;
+        let hosts = Hosts::assign(&deployment)?;
+
+        // The services join the network namespaces of their holders, so the holders come first.
+        let stack = Stack::new(&prepared.engine, folder, cleanup)?;
+        let holders = stack.start_holders(&hosts.all, &deployment.project, folder)?;
+        let holder_ids = holders.iter().map(|holder| holder.id.clone()).collect_vec();
+        stack.create_services(&deployment.project, prepared, &hosts.all, &holder_ids)?;
+        let (held, sockets): (Vec<_>, Vec<_>) =
+            holders.into_iter().map(|holder| (holder.host, holder.dns)).unzip();
+        let network = Private::with_network(run, |settings| {
+            private_net::Network::open_held(held, hosts.clients, folder.path(), settings)
+        })?;
+
+        let has_had_fault = Arc::new(AtomicBool::new(false));
+        let mut containers = BTreeMap::new();
+        for host in &hosts.all {
+            let name = stack.container_name(host);
+            containers.insert(host.id, Arc::new(Container::new(run, prepared, host, name, &has_had_fault)?));
+        }
+        let dns = Arc::new(Dns::new(containers.values().map(|container| container.dns_entry()).collect()));
+        let mut servers = JoinSet::new();
+        let failed = |source| Error::Machine { what: "the network of the containers", source };
+        for socket in sockets {
+            servers.spawn(Arc::clone(&dns).serve(socket).map_err(failed)?);
+        }
+        for (port, target) in published::ports(&hosts.all, &deployment.project) {
+            servers.spawn(published::forward(port, target).map_err(failed)?);
+        }
+
+        add_endpoints(run, &deployment, &containers, map)?;
+        let mut place = ComposePlace {
+            notes: prepared.copies.notes.clone(),
+            deployment,
+            containers,
+            one_shots: Vec::new(),
+            stack: Some(stack),
+            network,
+            dns,
+            supervisor: Supervisor::start()?,
+            has_had_fault,
+            _servers: servers,
+        };
+        let one_shots = place.containers.keys().filter(|id| !place.deployment.nodes.contains_key(id));
+        place.one_shots = one_shots.map(|id| place.start(*id)).try_collect()?;
+        Ok(Box::new(place))
+    }
+
+    fn start(&self, id: NodeId) -> Result<ContainerProcess, LaunchError> {
+        let container = &self.containers[&id];
+        let awaited = &container.service().depends_on;
+        let dependencies = self.containers.values().filter_map(|other| {
+            let condition = awaited.get(&other.host.service)?;
+            Some((Arc::clone(other), *condition))
+        });
+        ContainerProcess::start(Arc::clone(container), dependencies.collect())
+            .map_err(|source| LaunchError::Program { program: container.host.name.clone().into(), source })
+    }
+}
+
+fn add_endpoints(
+    Opening { settings, folder, .. }: Opening<'_>,
+    deployment: &Deployment,
+    containers: &BTreeMap<NodeId, Arc<Container>>,
+    map: &mut ClusterMap,
+) -> Result<(), Error> {
+    let at = |node: &NodeId, port| SocketAddr::from((containers[node].host.address(), port));
+    let ports = &settings.layout.ports;
+    for node in deployment.nodes.keys() {
+        // The Redis probe expects a Sentinel at a node's second address.
+        let sentinel = deployment.sentinels.get(node).map(|sentinel| at(sentinel, ports[sentinel].client));
+        let endpoints = Endpoints {
+            client: at(node, ports[node].client),
+            peer: at(node, ports[node].peer),
+            metrics: sentinel.unwrap_or(at(node, ports[node].metrics)),
+            folder: folder.node(*node)?,
+        };
+        map.nodes.insert(*node, endpoints);
+    }
+    map.dial = map.direct_links().collect();
+    Ok(())
+}
+
+impl Place for ComposePlace {
+    fn spawn(&self, _: NodeId, launch: Launch) -> Result<Process, LaunchError> {
+        self.supervisor.spawn(launch)
+    }
+
+    fn start_node(&self, node: NodeId, _: Launch) -> Result<Box<dyn NodeProcess>, LaunchError> {
+        Ok(Box::new(self.start(node)?))
+    }
+
+    fn orders_startup(&self) -> bool {
+        true
+    }
+
+    fn pending_startup(&self) -> Result<Vec<String>, Error> {
+        match self.containers.values().find_map(|container| container.failure()) {
+            Some(failure) => Err(Error::Plan(failure + &self.dns.hint())),
+            None => Ok(self.containers.values().filter_map(|container| container.pending()).collect()),
+        }
+    }
+
+    fn startup_hint(&self, node: NodeId) -> String {
+        let container = &self.containers[&node];
+        let service = format!("{node} is the service {}{}", container.host.name, container.health_note());
+        [&service].into_iter().chain(&self.notes).map(|note| format!("\n  note: {note}")).join("")
+            + &self.dns.hint()
+    }
+
+    fn probe(&self, node: NodeId, probe: Arc<dyn Probe>) -> Arc<dyn Probe> {
+        let container = Arc::clone(&self.containers[&node]);
+        let checks_health = !self.deployment.with_ready_check.contains(&container.host.service);
+        Arc::new(health::ContainerProbe { container, inner: probe, checks_health })
+    }
+
+    fn min_poll_interval(&self, node: NodeId) -> Duration {
+        if self.containers[&node].has_health_check() { HEALTH_CHECK_INTERVAL } else { Duration::ZERO }
+    }
+
+    fn addresses_outlive_run(&self) -> bool {
+        false
+    }
+
+    fn record(&self, node: NodeId) -> Option<Value> {
+        let Container { host, image, .. } = &*self.containers[&node];
+        let label = self.stack.as_ref().map(Stack::label);
+        Some(json!({ "service": host.name, "image": image.name, "image_id": image.id, "label": label }))
+    }
+
+    fn announcements(&self) -> Vec<String> {
+        let name = |node: &NodeId| format!("{node} is {}", self.containers[node].host.name);
+        let services = format!("services: {}", self.deployment.nodes.keys().map(name).join(", "));
+        [services].into_iter().chain(self.notes.iter().map(|note| format!("note: {note}"))).collect()
+    }
+
+    fn limits(&self) -> Vec<String> {
+        let limit = "not tested: a container that gets a new address, or connections that time out while it is down";
+        vec![limit.to_owned()]
+    }
+
+    fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {
+        self.network.listening(node)
+    }
+
+    fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
+        self.has_had_fault.store(true, Ordering::Relaxed);
+        self.network.sever(links, how)
+    }
+
+    fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
+        self.network.mend(links)
+    }
+
+    fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
+        self.has_had_fault.store(true, Ordering::Relaxed);
+        self.network.disturb(links, conditions)
+    }
+
+    fn packets(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
+        self.network.packets(links)
+    }
+
+    fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
+        self.network.calm(links)
+    }
+
+    fn comment(&self, line: &str) {
+        self.network.comment(line);
+    }
+
+    fn breakdown(&self) -> Option<String> {
+        self.network.breakdown()
+    }
+
+    /// If the engine fails, a node seems to have crashed.
+    fn obstacle(&self) -> Option<String> {
+        self.containers.values().find_map(|container| container.failure())
+    }
+
+    fn close(&mut self) -> Vec<String> {
+        let mut notes = self.network.close();
+        let finished = self.deployment.nodes.keys().filter(|node| self.containers[node].has_finished());
+        notes.extend(finished.map(|node| {
+            let Host { name, service, .. } = &self.containers[node].host;
+            format!(
+                "{node} ({name}) exited with 0 before the first fault, so no fault affected it; to make the clients wait \
+                 for it, add one-shot = [\"{service}\"] to the system file"
+            )
+        }));
+        self.one_shots.clear();
+        self.stack = None;
+        notes
+    }
+}

@@ -1,0 +1,168 @@
+//! Builds or pulls the images of a project, without moving any tag of the user's.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use super::engine::Engine;
+use super::error::ContainerError;
+use super::project::Project;
+use super::service::{HealthCheck, Service};
+use super::yaml::{entries, texts};
+
+/// The repository of all images that the harness builds.
+const BUILD_REPOSITORY: &str = "harness-build";
+
+/// An image on this machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Image {
+    pub(crate) name: String,
+    /// Containers are created from the ID, so that a tag that moves during a run can't change what is tested.
+    pub(crate) id: String,
+    /// Its entrypoint and its default command.
+    pub(crate) entrypoint: Vec<String>,
+    pub(crate) command: Vec<String>,
+    pub(crate) health_check: HealthCheck,
+    /// The directories that it declares with `VOLUME`.
+    pub(super) volumes: Vec<String>,
+}
+
+impl Image {
+    /// Returns the image with this name, or `None` if it isn't on this machine.
+    pub(crate) fn inspect(engine: &Engine, name: &str) -> Result<Option<Image>, ContainerError> {
+        // The name becomes part of a URL.
+        let is_valid = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "/:@._-".contains(letter));
+        if !is_valid || name.contains("..") {
+            return Ok(None);
+        }
+        let image = match engine.get(&format!("/images/{name}/json")) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            result => result.map_err(ContainerError::engine(format!("inspect the image {name}")))?,
+        };
+        let config = &image["Config"];
+        Ok(Some(Image {
+            name: name.to_owned(),
+            id: image["Id"].as_str().unwrap_or_default().to_owned(),
+            entrypoint: texts(&config["Entrypoint"]),
+            command: texts(&config["Cmd"]),
+            health_check: HealthCheck::from_test(&texts(&config["Healthcheck"]["Test"])),
+            volumes: entries(&config["Volumes"])
+                .map(|(path, _)| path.trim_end_matches('/').to_owned())
+                .collect(),
+        }))
+    }
+}
+
+/// Returns the image of each service.
+pub(super) fn provide(
+    project: &Project,
+    engine: &Engine,
+    known: &BTreeMap<String, String>,
+) -> Result<BTreeMap<String, Image>, ContainerError> {
+    if known.is_empty() {
+        build(project, engine)?;
+    }
+    let mut images = BTreeMap::new();
+    for service in project.services.values() {
+        // A service may use the image that another service builds.
+        let builds_same = |other: &&Service| other.build.is_some() && other.image == service.image;
+        let builder = service.build.as_ref().map(|_| service).or(project.services.values().find(builds_same));
+        let name = builder.map(build_tag).or(service.image.clone()).unwrap_or_default();
+        let image = match Image::inspect(engine, known.get(&service.name).unwrap_or(&name))? {
+            Some(image) => Image { name, ..image },
+            None => pull(project, engine, service, &name)?,
+        };
+        images.insert(service.name.clone(), image);
+    }
+    Ok(images)
+}
+
+pub(super) fn dockerfile(service: &Service) -> Option<PathBuf> {
+    let build = service.build.as_ref()?;
+    Some(Path::new(build["context"].as_str()?).join(build["dockerfile"].as_str().unwrap_or("Dockerfile")))
+}
+
+/// Warns about each service that is built on the image of another service. That image's tag is never updated.
+pub(super) fn stale_bases(services: &BTreeMap<String, Service>) -> Vec<String> {
+    let built = services
+        .values()
+        .filter(|service| service.build.is_some())
+        .filter_map(|service| service.image.as_deref());
+    let built: Vec<&str> = built.map(|image| image.trim_end_matches(":latest")).collect();
+    let warning = |service: &Service| {
+        let text = history::read_text(&dockerfile(service)?).ok()?;
+        let mut words = text
+            .lines()
+            .filter(|line| line.to_uppercase().starts_with("FROM "))
+            .flat_map(str::split_whitespace);
+        let base = words.find(|word| built.contains(&word.trim_end_matches(":latest")))?;
+        Some(format!(
+            "the service {} is built on the existing image {base}; update that image with `compose build`",
+            service.name
+        ))
+    };
+    services.values().filter_map(warning).collect()
+}
+
+/// Returns a tag that depends on the build's directory and settings. A later run replaces the image under that tag.
+fn build_tag(service: &Service) -> String {
+    let hash = Sha256::digest(json!([service.build, service.platform]).to_string());
+    format!(
+        "{BUILD_REPOSITORY}:{:012x}",
+        hash.iter().take(6).fold(0_u64, |sum, byte| sum << 8 | u64::from(*byte))
+    )
+}
+
+fn build(project: &Project, engine: &Engine) -> Result<(), ContainerError> {
+    let mut services = Map::new();
+    let mut tags = Vec::new();
+    for service in project.services.values().filter(|service| service.build.is_some()) {
+        // Two concurrent builds of one tag can collide.
+        let tag = build_tag(service);
+        if !tags.contains(&tag) {
+            let mut entry = image_entry(service, &tag);
+            entry["build"] = json!(service.build);
+            services.insert(service.name.clone(), entry);
+            tags.push(tag);
+        }
+    }
+    if tags.is_empty() {
+        return Ok(());
+    }
+    let mut model = json!({ "services": services });
+    if project.build_secrets.is_object() {
+        model["secrets"] = project.build_secrets.clone();
+    }
+    announce(&format!("building the images of {}", itertools::join(services.keys(), ", ")));
+    project.compose.apply(engine, BUILD_REPOSITORY, &model, &["build", "--force-rm"], Stdio::piped())
+}
+
+fn pull(project: &Project, engine: &Engine, service: &Service, name: &str) -> Result<Image, ContainerError> {
+    let missing =
+        |why: String| ContainerError::NoImage { service: service.name.clone(), image: name.to_owned(), why };
+    if !service.may_pull {
+        return Err(missing("`pull_policy` is `never`".to_owned()));
+    }
+    announce(&format!("pulling the image {name}"));
+    let model = json!({ "services": { &service.name: image_entry(service, name) } });
+    let pulled = project.compose.apply(engine, BUILD_REPOSITORY, &model, &["pull", "--quiet"], Stdio::null());
+    pulled.map_err(|error| missing(error.to_string()))?;
+    Image::inspect(engine, name)?.ok_or_else(|| missing("Compose did not pull it".to_owned()))
+}
+
+/// These steps can take minutes, and happen before the run shows any progress.
+fn announce(line: &str) {
+    let _ = writeln!(io::stderr(), "{}", history::printable(line));
+}
+
+fn image_entry(service: &Service, image: &str) -> Value {
+    let mut entry = json!({ "image": image });
+    if let Some(platform) = &service.platform {
+        entry["platform"] = json!(platform);
+    }
+    entry
+}

@@ -1,0 +1,130 @@
+//! Decides what happens to each key of a service.
+//!
+//! This is an allowlist, because the Compose format keeps gaining keys that reach outside a container, such as
+//! `use_api_socket`. A key that isn't listed here is rejected.
+
+use serde_json::{Map, Value, json};
+
+use super::error::ContainerError;
+use super::yaml::{entries, texts};
+
+/// These keys only affect the inside of a container, and are passed on unchanged.
+const KEPT: &str = "cap_drop command cpu_count cpu_percent cpu_period cpu_quota cpu_shares cpus cpuset entrypoint \
+    environment group_add init mem_limit mem_reservation mem_swappiness memswap_limit oom_score_adj pids_limit read_only \
+    shm_size stdin_open stop_grace_period stop_signal tmpfs tty ulimits user working_dir";
+/// The harness implements these keys itself.
+const REPLACED: &str = "build cap_add configs container_name depends_on deploy domainname expose extra_hosts healthcheck \
+    hostname image links network_mode networks platform ports post_start privileged profiles pull_policy restart scale \
+    secrets security_opt sysctls volumes";
+/// These keys only matter to tools and servers outside the stack, which must not see the test's containers.
+const IGNORED: &str =
+    "annotations attach develop dns dns_opt dns_search label_file labels logging mac_address";
+
+/// The same lists for the keys in `build`. `tags` and `cache_to` would change the user's images and caches.
+const KEPT_IN_BUILD: &str = "additional_contexts args cache_from context dockerfile dockerfile_inline extra_hosts labels \
+    network no_cache platforms pull secrets shm_size ssh target ulimits";
+const IGNORED_IN_BUILD: &str = "cache_to provenance sbom tags";
+
+/// The keys in `deploy`. Outside Swarm, Compose only uses the first three.
+const KNOWN_IN_DEPLOY: &str =
+    "replicas resources restart_policy endpoint_mode labels mode placement rollback_config update_config";
+
+/// Docker's default capabilities, and a few others that only affect the container itself.
+const SAFE_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID IPC_LOCK KILL MKNOD NET_ADMIN \
+    NET_BIND_SERVICE NET_BROADCAST NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT SYS_NICE SYS_PTRACE SYS_RESOURCE";
+
+fn lists(list: &str, key: &str) -> bool {
+    list.split(' ').any(|listed| listed == key)
+}
+
+/// Returns the keys that the generated service gets. Adds the privileges that it doesn't get to `dropped`.
+pub(super) fn kept(
+    name: &str,
+    service: &Value,
+    dropped: &mut Vec<String>,
+) -> Result<Map<String, Value>, ContainerError> {
+    let mut kept = Map::new();
+    for (key, value) in entries(service).filter(|(key, value)| !key.starts_with("x-") && !value.is_null()) {
+        if lists(KEPT, key) {
+            kept.insert(key.clone(), value.clone());
+        } else if !lists(REPLACED, key) && !lists(IGNORED, key) {
+            return Err(ContainerError::key(name, key, reason_against(key)));
+        }
+    }
+    if let Some(mode) =
+        service["network_mode"].as_str().filter(|mode| !["none", "bridge", "default"].contains(mode))
+    {
+        let why = "is not supported, because each service needs its own address in the test's network";
+        return Err(ContainerError::key(name, &format!("network_mode: {mode}"), why));
+    }
+
+    // A container with these privileges could change the machine.
+    if service["privileged"] == true {
+        dropped.push("privileged".to_owned());
+    }
+    let is_safe = |name: &String| lists(SAFE_CAPABILITIES, name.to_uppercase().trim_start_matches("CAP_"));
+    let (capabilities, unsafe_capabilities): (Vec<_>, Vec<_>) =
+        texts(&service["cap_add"]).into_iter().partition(is_safe);
+    dropped.extend(unsafe_capabilities.iter().map(|name| format!("cap_add: {name}")));
+    kept.insert("cap_add".to_owned(), capabilities.into());
+    let (restrictions, exemptions): (Vec<_>, Vec<_>) = texts(&service["security_opt"])
+        .into_iter()
+        .partition(|option| option.starts_with("no-new-privileges"));
+    dropped.extend(exemptions.iter().map(|option| format!("security_opt: {option}")));
+    kept.insert("security_opt".to_owned(), restrictions.into());
+
+    // Network settings belong to the holder.
+    let sysctls = entries(&service["sysctls"]).filter(|(name, _)| !name.starts_with("net."));
+    kept.insert("sysctls".to_owned(), sysctls.map(|(name, value)| (name.clone(), value.clone())).collect());
+    kept.extend(resource_limits(name, &service["deploy"])?.map(|limits| ("deploy".to_owned(), limits)));
+    Ok(kept)
+}
+
+fn reason_against(key: &str) -> &'static str {
+    match key {
+        "cgroup" | "ipc" | "pid" | "userns_mode" | "uts" => {
+            "is not supported, because it can share a namespace"
+        }
+        "device_cgroup_rules" | "devices" | "gpus" => {
+            "is not supported, because it gives access to this machine's devices"
+        }
+        "external_links" | "use_api_socket" | "volumes_from" => {
+            "is not supported, because it can reach containers outside the test"
+        }
+        _ => "is not supported",
+    }
+}
+
+fn resource_limits(name: &str, deploy: &Value) -> Result<Option<Value>, ContainerError> {
+    if let Some((key, _)) =
+        entries(deploy).find(|(key, _)| !lists(KNOWN_IN_DEPLOY, key) && !key.starts_with("x-"))
+    {
+        return Err(ContainerError::key(name, &format!("deploy.{key}"), "is not supported"));
+    }
+    let resources = &deploy["resources"];
+    if !resources["reservations"]["devices"].is_null() {
+        return Err(ContainerError::key(
+            name,
+            "deploy.resources.reservations.devices",
+            reason_against("devices"),
+        ));
+    }
+    Ok(resources["limits"].as_object().map(|limits| json!({ "resources": { "limits": limits } })))
+}
+
+/// Returns the `build` section of the generated service.
+pub(super) fn build(name: &str, build: &Value) -> Result<Option<Value>, ContainerError> {
+    if !build.is_object() {
+        return Ok(build.as_str().map(|context| json!({ "context": context })));
+    }
+    let mut kept = Map::new();
+    for (key, value) in
+        entries(build).filter(|(key, _)| !key.starts_with("x-") && !lists(IGNORED_IN_BUILD, key))
+    {
+        if !lists(KEPT_IN_BUILD, key) {
+            return Err(ContainerError::key(name, &format!("build.{key}"), "is not supported"));
+        }
+        kept.insert(key.clone(), value.clone());
+    }
+    Ok(Some(kept.into()))
+}

@@ -1,0 +1,152 @@
+//! Reads the volumes, bind mounts, secrets and configs of a service.
+
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use serde_json::Value;
+
+use super::error::ContainerError;
+use super::yaml::text;
+
+/// These devices hold no state, so any container may use them.
+const HARMLESS_DEVICES: [&str; 4] = ["/dev/null", "/dev/random", "/dev/urandom", "/dev/zero"];
+/// These directories give access to the machine's devices, kernel or daemons.
+const SYSTEM_DIRECTORIES: [&str; 4] = ["/dev", "/proc", "/sys", "/var/lib/docker"];
+/// The depth to which a read-only directory is searched for sockets.
+const SOCKET_SEARCH_DEPTH: usize = 2;
+
+/// Something that is mounted in a container.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Mount {
+    pub(crate) source: Source,
+    pub(crate) target: String,
+    pub(crate) is_read_only: bool,
+    pub(super) is_secret: bool,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Source {
+    /// A volume, with its key in the file unless it is anonymous. `options` is its `volume` section.
+    Volume { key: Option<String>, options: Value },
+    /// A file system in memory, with its `tmpfs` section.
+    Tmpfs(Value),
+    /// A file or directory of this machine.
+    Path(PathBuf),
+    /// A secret or config that has no file.
+    Content(String),
+}
+
+/// Returns all mounts of a service in a project.
+pub(super) fn of_service(
+    name: &str,
+    project: &Value,
+    directory: &Path,
+) -> Result<Vec<Mount>, ContainerError> {
+    let service = &project["services"][name];
+    let mut mounts = Vec::new();
+    for key in ["volumes", "secrets", "configs"] {
+        for entry in service[key].as_array().into_iter().flatten() {
+            let mount = match (key, entry) {
+                ("volumes", Value::String(text)) => Ok(from_short_syntax(text)),
+                ("volumes", _) => from_long_syntax(entry),
+                _ => {
+                    from_definition(entry, &project[key], if key == "secrets" { "/run/secrets" } else { "/" })
+                }
+            };
+            let mut mount = mount.map_err(|why| ContainerError::key(name, key, why))?;
+            mount.target = Path::new(&mount.target).components().as_path().to_string_lossy().into_owned();
+            mount.is_secret = key == "secrets";
+            if let Source::Path(path) = &mut mount.source {
+                *path = directory.join(&*path).components().collect();
+                mount.is_read_only |= HARMLESS_DEVICES.iter().any(|device| path == Path::new(device));
+                check_path(path, mount.is_read_only).map_err(|why| ContainerError::key(name, key, why))?;
+            }
+            mounts.push(mount);
+        }
+    }
+    Ok(mounts)
+}
+
+/// Parses `[SOURCE:]TARGET[:OPTIONS]`. The options `z` and `Z` are dropped, because they relabel the user's files.
+fn from_short_syntax(text: &str) -> Mount {
+    let parts: Vec<&str> = text.splitn(3, ':').collect();
+    let has = |option| parts.get(2).is_some_and(|options| options.split(',').any(|given| given == option));
+    let options = if has("nocopy") { serde_json::json!({ "nocopy": true }) } else { Value::Null };
+    let (source, target) = match parts[..] {
+        [source, target, ..] if source.starts_with(['/', '.']) => (Source::Path(source.into()), target),
+        [source, target, ..] => (Source::Volume { key: Some(source.to_owned()), options }, target),
+        _ => (Source::Volume { key: None, options }, text),
+    };
+    Mount { source, target: target.to_owned(), is_read_only: has("ro"), is_secret: false }
+}
+
+fn from_long_syntax(entry: &Value) -> Result<Mount, String> {
+    let given = text(&entry["source"]).filter(|source| !source.is_empty());
+    let source = match entry["type"].as_str().unwrap_or("volume") {
+        "volume" => Source::Volume { key: given, options: entry["volume"].clone() },
+        "bind" => Source::Path(given.ok_or("has a bind mount without a source")?.into()),
+        "tmpfs" => Source::Tmpfs(entry["tmpfs"].clone()),
+        other => return Err(format!("has a mount of type `{other}`, which is not supported")),
+    };
+    Ok(Mount {
+        source,
+        target: text(&entry["target"]).unwrap_or_default(),
+        is_read_only: entry["read_only"] == true,
+        is_secret: false,
+    })
+}
+
+/// Looks up a secret or a config. A relative target is in `default_directory`.
+fn from_definition(entry: &Value, definitions: &Value, default_directory: &str) -> Result<Mount, String> {
+    let name = text(&entry["source"]).or(text(entry)).unwrap_or_default();
+    let definition = &definitions[&name];
+    let source = if let Some(file) = definition["file"].as_str() {
+        Source::Path(file.into())
+    } else if let Some(content) = text(&definition["content"]) {
+        Source::Content(content)
+    } else if let Some(variable) = definition["environment"].as_str() {
+        let value = env::var(variable);
+        Source::Content(
+            value.map_err(|_| format!("needs the variable {variable} for `{name}`; export it first"))?,
+        )
+    } else {
+        return Err(format!("has the external entry `{name}`, which is not supported"));
+    };
+    let target = Path::new(default_directory).join(text(&entry["target"]).unwrap_or(name));
+    Ok(Mount { source, target: target.to_string_lossy().into_owned(), is_read_only: true, is_secret: false })
+}
+
+/// Rejects a source through which a container could reach outside the test. A socket works even if it is read-only.
+fn check_path(path: &Path, is_read_only: bool) -> Result<(), String> {
+    if HARMLESS_DEVICES.iter().any(|device| path == Path::new(device)) {
+        return Ok(());
+    }
+    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let kind = fs::metadata(&real).map(|metadata| metadata.file_type());
+    let is_special = kind.is_ok_and(|kind| !kind.is_file() && !kind.is_dir());
+    let is_system = ["/", "/run", "/var", "/var/run"].iter().any(|directory| real == Path::new(directory))
+        || SYSTEM_DIRECTORIES.iter().any(|directory| real.starts_with(directory))
+            && !real.starts_with("/dev/shm/");
+    let what = if is_special || path.extension().is_some_and(|ending| ending == "sock") {
+        "a socket or a device"
+    } else if is_system {
+        "a system directory"
+    } else if is_read_only && has_socket(&real, SOCKET_SEARCH_DEPTH) {
+        // A writable directory is copied without its sockets.
+        "a directory with a socket"
+    } else if is_read_only && real.is_dir() && fs::read_dir(&real).is_err() && real.starts_with("/run") {
+        "a system directory"
+    } else {
+        return Ok(());
+    };
+    Err(format!("mounts {}, which is {what}, so the service could reach outside the test", path.display()))
+}
+
+fn has_socket(directory: &Path, depth: usize) -> bool {
+    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
+        entry.file_type().is_ok_and(|kind| {
+            kind.is_socket() || (kind.is_dir() && depth > 1 && has_socket(&entry.path(), depth - 1))
+        })
+    })
+}

@@ -1,0 +1,267 @@
+//! A Compose project, reduced to what a test may use.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use serde_json::Value;
+use system_file::{ComposeSource, MAX_NODES};
+
+use super::compose::Compose;
+use super::copies::Copies;
+use super::engine::Engine;
+use super::error::ContainerError;
+use super::images::{self, Image};
+use super::mounts::Source;
+use super::secrets;
+use super::service::{Condition, Service};
+use super::yaml::{entries, text, texts};
+
+const TOP_LEVEL_KEYS: [&str; 7] =
+    ["configs", "name", "networks", "secrets", "services", "version", "volumes"];
+/// The maximum number of containers of one-shot services.
+const MAX_ONE_SHOTS: usize = 50;
+
+/// The projects that this process has read, with the contents of their files. A command looks its system up many
+/// times, and Compose can take a second.
+static PROJECTS: Mutex<Vec<LoadedProject>> = Mutex::new(Vec::new());
+
+type LoadedProject = (ComposeSource, Vec<Vec<u8>>, Arc<Project>);
+
+/// The enabled services of a Compose project.
+#[derive(Debug)]
+pub(crate) struct Project {
+    /// The name under which the user's own stack runs. Services may use it in host names.
+    pub(crate) name: String,
+    pub(crate) services: BTreeMap<String, Service>,
+    /// The first IPv4 subnet that the file defines, with the length of its prefix.
+    pub(crate) subnet: Option<(Ipv4Addr, u8)>,
+    /// The differences from the file that can change how the services behave.
+    pub(crate) warnings: Vec<String>,
+    pub(crate) compose: Compose,
+    /// The Compose files, including an override file.
+    files: Vec<PathBuf>,
+    /// The top-level `secrets`, which builds can refer to.
+    pub(super) build_secrets: Value,
+    prepared: OnceLock<Prepared>,
+    /// Held while the project is being prepared, so that concurrent runs build only once.
+    preparing: Mutex<()>,
+}
+
+/// The parts of a run that need the machine's network or its real user IDs. They are prepared before the harness enters
+/// its namespaces.
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    pub(crate) engine: Engine,
+    /// The image of each service.
+    pub(crate) images: BTreeMap<String, Image>,
+    pub(crate) copies: Copies,
+}
+
+impl Project {
+    /// Reads a project through Compose.
+    pub(crate) fn load(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
+        let mut files = source.files.clone();
+        if source.includes_override {
+            files.extend(override_file(&files[0]));
+        }
+        let read = |path: &PathBuf| {
+            fs::read(path).map_err(|source| ContainerError::File { path: path.clone(), source })
+        };
+        let contents = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let mut projects = PROJECTS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, _, project)) =
+            projects.iter().find(|(known, old, _)| known == source && *old == contents)
+        {
+            return Ok(Arc::clone(project));
+        }
+
+        let directory = files[0].parent().unwrap_or(Path::new("/"));
+        let compose = Compose::find(secrets::of_variables(directory))?;
+        let config = compose.config(&files, &source.profiles)?;
+        let project = Arc::new(Project { files, ..Project::from_config(&config, source, compose)? });
+        projects.push((source.clone(), contents, Arc::clone(&project)));
+        Ok(project)
+    }
+
+    /// Checks the output of `compose config`.
+    pub(super) fn from_config(
+        config: &Value,
+        source: &ComposeSource,
+        mut compose: Compose,
+    ) -> Result<Project, ContainerError> {
+        let is_known = |key: &str| TOP_LEVEL_KEYS.contains(&key) || key.starts_with("x-");
+        if let Some((key, _)) = entries(config).find(|(key, _)| !is_known(key)) {
+            return Err(ContainerError::TopLevelKey(key.clone()));
+        }
+        let directory = source.files[0].parent().unwrap_or(Path::new("/"));
+        let profiles = active_profiles(source, directory);
+        let mut services = BTreeMap::new();
+        for (name, _) in
+            entries(&config["services"]).filter(|(_, service)| is_enabled(service, config, &profiles))
+        {
+            services.insert(name.clone(), Service::read(name, config, directory)?);
+        }
+        services.retain(|_, service| service.replicas > 0);
+        connect(&mut services, &source.one_shot)?;
+        check_size(&services)?;
+
+        let mut warnings = Vec::new();
+        for service in services.values().filter(|service| !service.dropped.is_empty()) {
+            warnings.push(format!(
+                "the service {} runs without `{}`",
+                service.name,
+                service.dropped.join("`, `")
+            ));
+        }
+        if entries(&config["networks"]).count() > 1 {
+            warnings.push("all services share one network, although the Compose file has several".to_owned());
+        }
+
+        warnings.extend(images::stale_bases(&services));
+
+        let whole = config.to_string();
+        let is_used =
+            |secret: &String| whole.contains(Value::from(secret.as_str()).to_string().trim_matches('"'));
+        compose.secrets.retain(is_used);
+        compose.secrets = secrets::of_services(&services.values().collect::<Vec<_>>(), compose.secrets);
+        let directory_name = || directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        Ok(Project {
+            name: text(&config["name"]).unwrap_or_else(directory_name),
+            services,
+            subnet: subnet(&config["networks"]),
+            warnings,
+            compose,
+            files: source.files.clone(),
+            build_secrets: config["secrets"].clone(),
+            prepared: OnceLock::new(),
+            preparing: Mutex::new(()),
+        })
+    }
+
+    /// The values that must not appear in any output.
+    pub(crate) fn secrets(&self) -> &[String] {
+        &self.compose.secrets
+    }
+
+    /// Returns a service that is built from the project's own code, and whose profile is not enabled.
+    pub(crate) fn inactive_build(&self) -> Result<Option<String>, ContainerError> {
+        let has_profiles =
+            |file: &PathBuf| history::read_text(file).is_ok_and(|text| text.contains("profiles"));
+        if !self.files.iter().any(has_profiles) {
+            return Ok(None);
+        }
+        let config = self.compose.config(&self.files, &["*".to_owned()])?;
+        let mut inactive =
+            entries(&config["services"]).filter(|(name, _)| !self.services.contains_key(*name));
+        Ok(inactive.find(|(_, service)| !service["build"].is_null()).map(|(name, _)| name.clone()))
+    }
+
+    /// Returns the files and directories that a copy of the project needs, each with true if it is a secret.
+    pub(crate) fn paths(&self) -> Vec<(PathBuf, bool)> {
+        let mut paths: Vec<_> = self.files.iter().map(|file| (file.clone(), false)).collect();
+        paths.push((self.files[0].with_file_name(".env"), true));
+        for service in self.services.values() {
+            paths.extend(images::dockerfile(service).map(|file| (file, false)));
+            for mount in &service.mounts {
+                if let Source::Path(path) = &mount.source {
+                    paths.push((path.clone(), mount.is_secret));
+                }
+            }
+        }
+        paths
+    }
+
+    pub(crate) fn long_running(&self) -> impl Iterator<Item = &Service> {
+        self.services.values().filter(|service| !service.is_one_shot)
+    }
+
+    /// Gets the images and copies the writable mounts, once per process. The `run_directories` are never
+    /// copied. `known_images` has the IDs of images that another process has just provided, by service.
+    pub(crate) fn prepare(
+        &self,
+        run_directories: &[PathBuf],
+        known_images: &BTreeMap<String, String>,
+    ) -> Result<&Prepared, ContainerError> {
+        let _preparing = self.preparing.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(prepared) = self.prepared.get() {
+            return Ok(prepared);
+        }
+        let engine = Engine::find()?;
+        let images = images::provide(self, &engine, known_images)?;
+        let copies = Copies::collect(&self.services, &images, run_directories)?;
+        Ok(self.prepared.get_or_init(|| Prepared { engine, images, copies }))
+    }
+}
+
+/// Returns the file that Compose merges into a main file with one of its default names.
+fn override_file(main: &Path) -> Option<PathBuf> {
+    main.file_stem().filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
+    let names =
+        ["compose", "docker-compose"].map(|stem| ["yml", "yaml"].map(|end| format!("{stem}.override.{end}")));
+    names.iter().flatten().map(|name| main.with_file_name(name)).find(|path| path.exists())
+}
+
+/// Version 1 of Compose prints the services of all profiles, and no project name.
+fn is_enabled(service: &Value, config: &Value, active: &[String]) -> bool {
+    let profiles = texts(&service["profiles"]);
+    config["name"].is_string()
+        || profiles.is_empty()
+        || active.iter().any(|one| one == "*" || profiles.contains(one))
+}
+
+fn active_profiles(source: &ComposeSource, directory: &Path) -> Vec<String> {
+    match secrets::variables(directory).into_iter().find(|(name, _)| name == "COMPOSE_PROFILES") {
+        Some((_, list)) if source.profiles.is_empty() => {
+            list.split(',').map(|name| name.trim().to_owned()).collect()
+        }
+        _ => source.profiles.clone(),
+    }
+}
+
+/// Resolves what the services say about each other.
+fn connect(services: &mut BTreeMap<String, Service>, one_shots: &[String]) -> Result<(), ContainerError> {
+    let names: Vec<String> = services.keys().cloned().collect();
+    let mut one_shots = one_shots.to_vec();
+    let mut links = Vec::new();
+    for service in services.values_mut() {
+        // Compose has already rejected a missing dependency, unless it is optional or has no replicas.
+        service.depends_on.retain(|name, _| names.contains(name));
+        let awaited = service.depends_on.iter().filter(|(_, condition)| **condition == Condition::Completed);
+        one_shots.extend(awaited.map(|(name, _)| name.clone()));
+        links.append(&mut service.links);
+    }
+    for name in one_shots {
+        services.get_mut(&name).ok_or(ContainerError::UnknownOneShot(name))?.is_one_shot = true;
+    }
+    for (name, alias) in links {
+        if let Some(service) = services.get_mut(&name) {
+            service.aliases.push(alias);
+        }
+    }
+    Ok(())
+}
+
+fn check_size(services: &BTreeMap<String, Service>) -> Result<(), ContainerError> {
+    let containers = |is_one_shot| -> usize {
+        let chosen = services.values().filter(|service| service.is_one_shot == is_one_shot);
+        chosen.map(|service| usize::from(service.replicas)).sum()
+    };
+    match containers(false) {
+        0 => Err(ContainerError::NoServices),
+        count if count > MAX_NODES.into() => Err(ContainerError::TooManyContainers { count }),
+        _ if containers(true) > MAX_ONE_SHOTS => Err(ContainerError::TooManyOneShots(MAX_ONE_SHOTS)),
+        _ => Ok(()),
+    }
+}
+
+fn subnet(networks: &Value) -> Option<(Ipv4Addr, u8)> {
+    let mut pools =
+        entries(networks).flat_map(|(_, network)| network["ipam"]["config"].as_array().into_iter().flatten());
+    pools.find_map(|pool| {
+        let (address, length) = pool["subnet"].as_str()?.split_once('/')?;
+        Some((address.parse().ok()?, length.parse().ok().filter(|length| *length <= 32)?))
+    })
+}

@@ -1,0 +1,170 @@
+//! What is kept, replaced and rejected in the output of both versions of Compose.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+
+use serde_json::json;
+use system_file::ComposeSource;
+
+use super::compose::Compose;
+use super::copies::Copies;
+use super::*;
+
+/// Reads the output of `compose config` for a project in this directory.
+pub(crate) fn project_in(directory: &Path, config: &str) -> Result<Project, String> {
+    let config = yaml::parse(config).unwrap();
+    let source = ComposeSource::from_file(directory.join("compose.yaml"));
+    Project::from_config(&config, &source, Compose::default()).map_err(|error| error.to_string())
+}
+
+pub(crate) fn project(config: &str) -> Project {
+    project_in(Path::new("/nonexistent/shop"), config).unwrap()
+}
+
+/// Prepares a project without an engine. Each image declares `/data` as a volume.
+pub(crate) fn prepared(project: &Project) -> Result<Prepared, String> {
+    let image = |name: &String| Image {
+        name: name.clone(),
+        id: format!("sha256:{name}"),
+        entrypoint: Vec::new(),
+        command: Vec::new(),
+        health_check: HealthCheck::Inherited,
+        volumes: vec!["/data".to_owned()],
+    };
+    let images: BTreeMap<_, _> = project.services.keys().map(|name| (name.clone(), image(name))).collect();
+    let copies = Copies::collect(&project.services, &images, &[]).map_err(|error| error.to_string())?;
+    Ok(Prepared { engine: Engine::default(), images, copies })
+}
+
+#[test]
+fn both_syntaxes_mean_the_same() {
+    let short = project(
+        r#"
+        services:
+          db: { image: db, scale: 2 }
+          debug: { image: debug, profiles: [debug] }
+          app:
+            image: app
+            command: serve --price '$$5 each'
+            restart: on-failure:2
+            links: ["db:store"]
+            extra_hosts: { cdn: 10.1.1.1, machine: host-gateway }
+            healthcheck: { test: test -e /up }
+            ports: ["127.0.0.1:8080:80/tcp", "53:53/udp"]
+            volumes: ["/srv/conf:/conf/:ro,z", "files:/files:rw", "/cache"]"#,
+    );
+    let long = project(
+        r#"
+        name: shop
+        services:
+          db: { image: db, deploy: { replicas: 2 } }
+          app:
+            image: app
+            command: [serve, --price, $$5 each]
+            deploy: { restart_policy: { condition: on-failure, max_attempts: 2 } }
+            links: ["db:store"]
+            extra_hosts: [cdn=10.1.1.1, machine=host-gateway]
+            healthcheck: { test: [CMD-SHELL, test -e /up] }
+            ports: [{ target: 80, published: "8080", protocol: tcp }, { target: 53, published: "53", protocol: udp }]
+            volumes:
+              - { type: bind, source: /srv/conf, target: /conf, read_only: true, bind: { selinux: z } }
+              - { type: volume, source: files, target: /files }
+              - { type: volume, target: /cache }"#,
+    );
+    assert_eq!(short.services["app"].mounts, long.services["app"].mounts);
+    for project in [short, long] {
+        assert_eq!(project.name, "shop");
+        assert_eq!(project.services.keys().collect::<Vec<_>>(), ["app", "db"]);
+        let (app, db) = (&project.services["app"], &project.services["db"]);
+        assert_eq!(app.words, ["serve", "--price", "$5 each"]);
+        assert_eq!(app.ports, [(80, Some(8080))]);
+        assert_eq!(app.extra_hosts, ["cdn:10.1.1.1"]);
+        assert_eq!(app.depends_on["db"], Condition::Started);
+        assert_eq!(
+            app.health_check,
+            HealthCheck::Command(["/bin/sh", "-c", "test -e /up"].map(str::to_owned).into())
+        );
+        assert_eq!(
+            [(false, 1), (false, 2), (true, 0)].map(|(ok, count)| app.restarts_after(ok, count)),
+            [true, false, false]
+        );
+        assert_eq!((db.replicas, db.aliases.as_slice()), (2, &["store".to_owned()][..]));
+    }
+    assert_eq!(yaml::write(&json!({ "price": ["$5"] })), r#"{"price":["$$5"]}"#);
+}
+
+#[test]
+fn keys_that_reach_outside_are_rejected_by_name() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir_all(directory.path().join("run/db")).unwrap();
+    let _socket = UnixListener::bind(directory.path().join("run/db/server")).unwrap();
+    for (key, expected) in [
+        ("future_key: 1", "`future_key` is not supported"),
+        ("pid: host", "`pid` is not supported"),
+        ("network_mode: host", "`network_mode: host` is not supported"),
+        ("devices: [/dev/sda]", "`devices` is not supported"),
+        ("volumes_from: ['container:db']", "`volumes_from` is not supported"),
+        ("build: { context: /app, privileged: true }", "`build.privileged` is not supported"),
+        (
+            "deploy: { resources: { reservations: { devices: [gpu] } } }",
+            "`deploy.resources.reservations.devices`",
+        ),
+        (
+            "volumes: ['/missing/docker.sock:/s:ro']",
+            "`volumes` mounts /missing/docker.sock, which is a socket",
+        ),
+        ("volumes: ['./run/db/server:/s']", "which is a socket"),
+        ("volumes: ['./run:/s:ro']", "which is a directory with a socket"),
+        ("volumes: ['/:/host:ro']", "which is a system directory"),
+        ("volumes: ['/proc/1/root:/host:ro']", "which is a system directory"),
+        ("secrets: [outside]", "`secrets` has the external entry `outside`"),
+    ] {
+        let config = format!("services: {{ app: {{ image: app, {key} }} }}");
+        let error = project_in(directory.path(), &config).unwrap_err();
+        assert!(error.starts_with("service `app`: ") && error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn privileges_are_dropped_with_a_warning() {
+    let project =
+        project("services: { app: { image: app, privileged: true, cap_add: [SYS_TIME, CAP_IPC_LOCK] } }");
+    let kept = &project.services["app"].kept;
+    assert_eq!((kept.get("privileged"), &kept["cap_add"]), (None, &json!(["CAP_IPC_LOCK"])));
+    assert_eq!(project.warnings, ["the service app runs without `privileged`, `cap_add: SYS_TIME`"]);
+}
+
+#[test]
+fn passwords_are_secrets_unless_they_are_public_anyway() {
+    let project = project(
+        r"
+        services:
+          db:
+            image: db
+            command: [db, --requirepass, hush1, --port, '5432']
+            environment: { DB_USER: shop, DB_PASSWORD: shop, ROOT_PASSWORD: hush-two, TOKEN_TTL: '3600', KEY: /etc/tls.pem }
+          app:
+            image: app
+            environment: { DATABASE: 'postgres://ann:hush-three@db/shop', ADMIN_PASSWORD: password, DSN: 'host=db password=hush-number-4' }",
+    );
+    assert_eq!(project.secrets(), ["hush-number-4", "hush-three", "hush-two", "hush1"]);
+}
+
+#[test]
+fn missing_read_only_source_is_not_created() {
+    let error =
+        prepared(&project("services: { app: { image: app, volumes: ['./conf:/conf:ro'] } }")).unwrap_err();
+    assert_eq!(error, "service `app`: `volumes` can't provide /conf: /nonexistent/shop/conf does not exist");
+}
+
+#[test]
+fn strings_that_look_like_numbers_are_unchanged() {
+    let parsed =
+        yaml::parse("{ a: 08150815, b: 1234e56, c: 0x1f, d: &n 0.5, e: *n, f: '7', g: null }").unwrap();
+    assert_eq!(
+        parsed,
+        json!({ "a": "08150815", "b": "1234e56", "c": "0x1f", "d": 0.5, "e": 0.5, "f": "7", "g": null })
+    );
+}

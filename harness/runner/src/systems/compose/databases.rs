@@ -1,0 +1,315 @@
+//! Recognizes the services that run a well-known database, and finds their ports and logins.
+
+use std::fs;
+
+use itertools::Itertools as _;
+use system_url::Account;
+
+use crate::containers::{Engine, Image, Service, Source};
+
+/// A database for which the harness has a built-in client. The lists are separated by spaces.
+#[derive(Debug)]
+pub(super) struct Database {
+    pub(super) name: &'static str,
+    pub(super) protocol: &'static str,
+    default_port: u16,
+    /// The last parts of the names of its images.
+    images: &'static str,
+    /// The programs or subcommands that run the server.
+    servers: &'static str,
+    /// The programs or subcommands that set a cluster up.
+    tools: &'static str,
+    /// One of these words is in the configuration of any cluster. Without it, several servers may be unrelated.
+    cluster_words: &'static str,
+    /// The flags, variables and configuration lines that set the client port.
+    port_settings: &'static str,
+}
+
+static DATABASES: [Database; 7] = [
+    Database {
+        name: "etcd",
+        protocol: "etcd",
+        default_port: 2379,
+        images: "etcd",
+        servers: "etcd",
+        tools: "etcdctl",
+        cluster_words: "initial-cluster initial_cluster discovery",
+        port_settings: "listen-client-urls ETCD_LISTEN_CLIENT_URLS",
+    },
+    Database {
+        name: "redis",
+        protocol: "redis",
+        default_port: 6379,
+        images: "redis redis-cluster redis-sentinel redis-stack-server valkey valkey-cluster valkey-sentinel",
+        servers: "redis-server redis-sentinel valkey-server valkey-sentinel",
+        tools: "redis-cli valkey-cli",
+        cluster_words: "replicaof slaveof cluster-enabled redis_nodes valkey_nodes replication_mode",
+        port_settings: "port REDIS_PORT_NUMBER VALKEY_PORT_NUMBER",
+    },
+    Database {
+        name: "postgres",
+        protocol: "postgres",
+        default_port: 5432,
+        images: "postgres postgresql postgresql-repmgr pgvector postgis timescaledb",
+        servers: "postgres",
+        tools: "psql",
+        cluster_words: "pg_basebackup primary_conninfo replication_mode repmgr_partner_nodes",
+        port_settings: "port p PGPORT POSTGRESQL_PORT_NUMBER",
+    },
+    Database {
+        name: "mysql",
+        protocol: "mysql",
+        default_port: 3306,
+        images: "mariadb mariadb-galera mysql mysql-server percona-server percona-xtradb-cluster",
+        servers: "mariadbd mysqld",
+        tools: "mariadb mysql",
+        cluster_words: "gcomm:// cluster_join group-replication group_replication replication_mode master_host",
+        port_settings: "port MYSQL_TCP_PORT MARIADB_PORT_NUMBER MYSQL_PORT_NUMBER",
+    },
+    Database {
+        name: "cockroach",
+        protocol: "postgres",
+        default_port: 26257,
+        images: "cockroach",
+        servers: "start start-single-node",
+        tools: "init sql",
+        cluster_words: "--join",
+        port_settings: "sql-addr listen-addr port",
+    },
+    Database {
+        name: "tidb",
+        protocol: "mysql",
+        default_port: 4000,
+        images: "tidb",
+        servers: "tidb-server",
+        tools: "",
+        cluster_words: "tikv",
+        port_settings: "P",
+    },
+    Database {
+        name: "kurrentdb",
+        protocol: "kurrent",
+        default_port: 2113,
+        images: "eventstore kurrentdb",
+        servers: "kurrentd eventstored",
+        tools: "",
+        cluster_words: "cluster_size cluster-size",
+        port_settings: "node-port KURRENTDB_NODE_PORT EVENTSTORE_NODE_PORT EVENTSTORE_HTTP_PORT",
+    },
+];
+
+/// These images support a database, and are never an application.
+const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin prometheus pushgateway redis-commander \
+    redis_exporter redisinsight tidb-vision tikv tispark";
+/// These programs only start the next word of a command.
+const WRAPPERS: &str = "cockroach cockroach.sh docker-entrypoint.sh dumb-init env exec tini --";
+const SENTINEL_PORT: u16 = 26379;
+
+/// What a service runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Kind {
+    Server(&'static Database),
+    Sentinel,
+    /// A database's own tool, which exits when it has set the cluster up.
+    Setup,
+    /// A proxy, a dashboard, or a part of a database that clients don't use.
+    Companion,
+    /// Anything else, which may be the user's application.
+    Unknown,
+}
+
+fn lists(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|listed| listed == word)
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// A service with the command that its containers run.
+pub(super) struct Inspected<'a> {
+    pub(super) service: &'a Service,
+    /// The statements of its command, each as words. A command has several if it is a shell script.
+    statements: Vec<Vec<String>>,
+    pub(super) kind: Kind,
+}
+
+impl<'a> Inspected<'a> {
+    /// If the file alone doesn't tell what the service runs, its image may, provided that it is on this machine.
+    pub(super) fn new(service: &'a Service, engine: &dyn Fn() -> Option<Engine>) -> Inspected<'a> {
+        let inspected = Inspected::with_words(service, &service.words);
+        let with_image = || {
+            let name = service.image.as_ref().filter(|_| service.build.is_none())?;
+            let image = Image::inspect(&engine()?, name).ok()??;
+            let arguments = if service.words.is_empty() { &image.command } else { &service.words };
+            Some(Inspected::with_words(service, &[&image.entrypoint[..], arguments].concat()))
+        };
+        match inspected.kind {
+            Kind::Unknown if !service.kept.contains_key("entrypoint") => with_image().unwrap_or(inspected),
+            _ => inspected,
+        }
+    }
+
+    fn with_words(service: &'a Service, words: &[String]) -> Inspected<'a> {
+        let statements = statements(words);
+        // A service that is built here only borrows the name of its image.
+        let image = service.image.as_deref().filter(|_| service.build.is_none()).unwrap_or_default();
+        let image = base_name(image.split('@').next().unwrap_or(image)).split(':').next().unwrap_or_default();
+        let programs =
+            statements.iter().filter_map(|words| words.first()).map(|word| base_name(word)).collect_vec();
+        let last = programs.last().copied().unwrap_or("-");
+        // The entrypoints of these images start the server if the command has only its arguments.
+        let has_only_arguments = last.starts_with('-') || last.rsplit('.').next() == Some("conf");
+
+        let of_image = DATABASES.iter().find(|database| lists(database.images, image));
+        // The subcommands of CockroachDB are ordinary words.
+        let by_program = || DATABASES.iter().filter(|database| database.name != "cockroach");
+        let server = of_image.filter(|database| has_only_arguments || lists(database.servers, last));
+        let server = server.or_else(|| by_program().find(|database| lists(database.servers, last)));
+        let is_tool =
+            |program: &str| by_program().chain(of_image).any(|database| lists(database.tools, program));
+        let is_sentinel = image.ends_with("-sentinel")
+            || last.ends_with("-sentinel")
+            || statements.last().is_some_and(|words| words.iter().any(|word| word == "--sentinel"));
+        let is_server = |program: &&str| by_program().any(|database| lists(database.servers, program));
+        let has_background = words.iter().any(|word| word.contains(" & ") || word.contains(" &\n"));
+        let kind = match server {
+            Some(_) if of_image.is_none() && has_background && !programs.iter().all(is_server) => {
+                Kind::Unknown
+            }
+            Some(_) if is_sentinel => Kind::Sentinel,
+            Some(database) => Kind::Server(database),
+            None if is_tool(last) => Kind::Setup,
+            None if lists(COMPANION_IMAGES, image) => Kind::Companion,
+            None if of_image.is_some() && programs.iter().any(|program| is_tool(program)) => Kind::Companion,
+            None => Kind::Unknown,
+        };
+        Inspected { service, statements, kind }
+    }
+
+    pub(super) fn database(&self) -> Option<&'static Database> {
+        if let Kind::Server(database) = self.kind { Some(database) } else { None }
+    }
+
+    /// The port for clients, if the service is a database or has only one port.
+    pub(super) fn port(&self) -> Option<u16> {
+        // The value may be a URL, an address or a list of these.
+        let configured = |names| {
+            self.setting(names)?.split(',').next()?.rsplit(':').next()?.trim_end_matches('/').parse().ok()
+        };
+        match self.kind {
+            Kind::Server(database) => configured(database.port_settings).or(Some(database.default_port)),
+            Kind::Sentinel => configured("port REDIS_SENTINEL_PORT_NUMBER").or(Some(SENTINEL_PORT)),
+            _ => self.service.ports.iter().map(|(port, _)| *port).unique().exactly_one().ok(),
+        }
+    }
+
+    /// The account of the database's administrator.
+    pub(super) fn login(&self) -> Option<Account> {
+        let or = |names, default: &str| self.setting(names).unwrap_or(default.to_owned());
+        let (mut account, passwords) = match self.database()?.name {
+            "postgres" => {
+                let user = or("POSTGRES_USER POSTGRESQL_USERNAME", "postgres");
+                let account = Account::new(&user, &or("POSTGRES_DB POSTGRESQL_DATABASE", &user));
+                (account, "POSTGRES_PASSWORD POSTGRESQL_PASSWORD")
+            }
+            "mysql" => {
+                let account = Account::new("root", &or("MARIADB_DATABASE MYSQL_DATABASE", "mysql"));
+                (account, "MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD")
+            }
+            "cockroach" => (Account::new("root", "defaultdb"), ""),
+            "tidb" => (Account::new("root", "test"), ""),
+            // The official Redis image ignores these variables.
+            "redis" if self.service.image.as_ref().is_some_and(|image| image.contains("bitnami")) => {
+                (Account::default(), "requirepass REDIS_PASSWORD VALKEY_PASSWORD")
+            }
+            "redis" => (Account::default(), "requirepass"),
+            _ => return None,
+        };
+        account.password = or(passwords, "").into();
+        Some(account)
+    }
+
+    /// True if its configuration shows that it is part of a cluster of this database.
+    pub(super) fn mentions_cluster(&self, database: &Database) -> bool {
+        let variables = self.service.environment.iter().map(|(name, value)| format!("{name}={value}"));
+        let mut paths = Vec::new();
+        for mount in &self.service.mounts {
+            paths.push(mount.target.clone());
+            if let Source::Path(directory) = &mount.source {
+                let names =
+                    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
+                paths.extend(names.map(|name| format!("{}/{}", mount.target, name.display())));
+            }
+        }
+        let files = paths.iter().filter_map(|path| self.service.mounted_file(path));
+        let texts = self.statements.iter().flatten().cloned().chain(variables).chain(files).collect_vec();
+        let mut lines =
+            texts.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#'));
+        lines.any(|line| database.cluster_words.split(' ').any(|word| line.to_lowercase().contains(word)))
+    }
+
+    /// Returns the value of the first of these settings that the service has: as a flag, as a variable, or as a line in
+    /// a file that its command names.
+    fn setting(&self, names: &str) -> Option<String> {
+        let words = self.statements.last().map_or(&[][..], Vec::as_slice);
+        let environment = &self.service.environment;
+        let of_flag = |name: &str| {
+            let parts = words.iter().flat_map(|word| word.splitn(2, '='));
+            let is_flag = |word: &str| word.starts_with('-') && word.trim_start_matches('-') == name;
+            let (_, value) = parts.tuple_windows().filter(|(flag, _)| is_flag(flag)).last()?;
+            // A shell in the container may fill in a variable.
+            let variable =
+                value.strip_prefix('$').and_then(|name| environment.get(name.trim_matches(['{', '}'])));
+            Some(variable.map_or(value, String::as_str).to_owned())
+        };
+        let of_variable = |name: &str| {
+            let of_file = || {
+                Some(
+                    self.service
+                        .mounted_file(environment.get(&format!("{name}_FILE"))?)?
+                        .trim_end()
+                        .to_owned(),
+                )
+            };
+            environment.get(name).filter(|value| !value.is_empty()).cloned().or_else(of_file)
+        };
+        let of_line = |name: &str| {
+            let paths = words.iter().filter_map(|word| word.rsplit('=').next());
+            let text = paths.filter_map(|path| self.service.mounted_file(path)).join("\n");
+            let mut values =
+                text.lines().filter_map(|line| line.trim().strip_prefix(name)?.strip_prefix([' ', '=', ':']));
+            Some(values.next_back()?.trim_start_matches([' ', '=']).trim_matches(['"', '\'']).to_owned())
+        };
+        let mut names = names.split_whitespace();
+        names
+            .clone()
+            .find_map(of_flag)
+            .or_else(|| names.find_map(|name| of_variable(name).or_else(|| of_line(name))))
+    }
+}
+
+/// Splits a command into its statements, each of which begins with its program.
+fn statements(words: &[String]) -> Vec<Vec<String>> {
+    let is_prefix = |word: &String| {
+        lists(WRAPPERS, base_name(word))
+            || ["until", "while", "do", "then", "if"].contains(&word.as_str())
+            || (word.contains('=') && !word.starts_with('-'))
+    };
+    let own = words.iter().skip_while(|word| is_prefix(word)).cloned().collect_vec();
+    let script = match &own[..] {
+        [shell, flags @ .., script]
+            if lists("sh bash ash dash", base_name(shell))
+                && flags.iter().any(|flag| flag.ends_with('c')) =>
+        {
+            script
+        }
+        _ => return vec![own],
+    };
+    let script = script.replace("\\\n", " ");
+    let parts = script.split(['\n', ';', '&', '|']).filter(|part| !part.trim().is_empty());
+    let split = |part: &str| {
+        shlex::split(part).unwrap_or_else(|| part.split_whitespace().map(str::to_owned).collect())
+    };
+    parts.map(|part| split(part).into_iter().skip_while(is_prefix).collect()).collect()
+}

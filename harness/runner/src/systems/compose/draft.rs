@@ -1,0 +1,177 @@
+//! Writes a system file for a Compose project. It never contains a value from the services' environment.
+
+use std::fmt::Write as _;
+
+use itertools::Itertools as _;
+use system_file::role_name_for;
+use toml::Value;
+
+use super::databases::{Inspected, Kind};
+use super::roles::inspect;
+use crate::containers::Project;
+
+/// A service whose name has one of these words is probably a one-shot service.
+const ONE_SHOT_WORDS: [&str; 8] =
+    ["bootstrap", "init", "migrate", "migration", "migrations", "provision", "seed", "setup"];
+
+/// Why it isn't certain what a project should be tested with.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InferenceError {
+    #[error("the service `{0}` is not a well-known database, and may be your application")]
+    UnknownService(String),
+    #[error("it has no database that the harness has a client for")]
+    NoDatabase,
+    #[error("it has several databases: {0}")]
+    SeveralDatabases(String),
+    #[error("nothing shows that all its {0} servers form one cluster")]
+    NoCluster(&'static str),
+    #[error("the service `{0}` may be your application, although its profile is not enabled")]
+    InactiveService(String),
+}
+
+/// Returns the system file for a project that consists of one database.
+pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String, InferenceError> {
+    let services = inspect(project);
+    if let Some(unknown) = services.iter().find(|service| matches!(service.kind, Kind::Unknown)) {
+        return Err(InferenceError::UnknownService(unknown.service.name.clone()));
+    }
+    let servers = services.iter().filter(|service| service.database().is_some()).collect_vec();
+    let databases = servers
+        .iter()
+        .filter_map(|server| server.database())
+        .unique_by(|database| database.name)
+        .collect_vec();
+    let database = match databases[..] {
+        [] => return Err(InferenceError::NoDatabase),
+        [database] => database,
+        _ => {
+            return Err(InferenceError::SeveralDatabases(
+                databases.iter().map(|database| database.name).join(", "),
+            ));
+        }
+    };
+    // Unrelated servers would look like a cluster that loses writes.
+    let count: u16 = servers.iter().map(|server| server.service.replicas).sum();
+    let joined = servers.iter().filter(|server| server.mentions_cluster(database));
+    // A primary may not know about its replicas.
+    if joined.map(|server| server.service.replicas).sum::<u16>() + 1 < count {
+        return Err(InferenceError::NoCluster(database.name));
+    }
+
+    // If the other profiles don't even load, the user doesn't run them with this environment.
+    if let Ok(Some(name)) = project.inactive_build() {
+        return Err(InferenceError::InactiveService(name));
+    }
+
+    let sentinels = services.iter().filter(|service| matches!(service.kind, Kind::Sentinel)).collect_vec();
+    let role = unused_name(database.name, &servers, &services);
+    let mut text = header(file_name, &services, |service| matches!(service.kind, Kind::Setup));
+    let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{role}\"", database.protocol);
+    text += &role_table(&role, &servers);
+    if !sentinels.is_empty() {
+        text += &role_table(&unused_name("sentinel", &sentinels, &services), &sentinels);
+    }
+    Ok(text)
+}
+
+/// Returns a draft with the roles of a project, to which the user has to add operations.
+pub(super) fn for_application(project: &Project, file_name: &str) -> String {
+    let services = inspect(project);
+    let is_one_shot = |service: &Inspected<'_>| {
+        let name = service.service.name.to_lowercase();
+        let has_word = name.split(['-', '_', '.']).any(|word| ONE_SHOT_WORDS.contains(&word));
+        services.len() > 1
+            && (matches!(service.kind, Kind::Setup) || (has_word && service.service.ports.is_empty()))
+    };
+    let long_running = services.iter().filter(|service| !is_one_shot(service)).collect_vec();
+
+    // Services such as web1 and web2 are one role.
+    let key = |service: &&Inspected<'_>| {
+        let stem = service
+            .service
+            .name
+            .trim_end_matches(|letter: char| letter.is_ascii_digit() || "-_.".contains(letter));
+        (
+            stem.to_owned(),
+            service.service.image.clone(),
+            service.service.build.as_ref().map(ToString::to_string),
+        )
+    };
+    let mut roles: Vec<(String, Vec<&Inspected<'_>>)> = Vec::new();
+    for group in long_running.iter().map(key).unique() {
+        let members = long_running.iter().copied().filter(|service| key(service) == group).collect_vec();
+        let is_free = !group.0.is_empty() && roles.iter().all(|(name, _)| *name != role_name_for(&group.0));
+        let stem = if members.len() > 1 && is_free { &group.0 } else { &members[0].service.name };
+        roles.push((unused_name(&role_name_for(stem), &members, &services), members));
+    }
+
+    // Clients most likely use an application with a port, on which no other service depends.
+    let rank = |(_, members): &&(String, Vec<&Inspected<'_>>)| {
+        let Inspected { service, kind, .. } = members[0];
+        let is_awaited = services.iter().any(|other| other.service.depends_on.contains_key(&service.name));
+        (!matches!(kind, Kind::Unknown), service.ports.is_empty(), is_awaited)
+    };
+    let client_role = roles.iter().min_by_key(rank).map_or("", |(name, _)| name.as_str());
+
+    let mut text =
+        "# Drafted from the Compose file. Check the guesses, and add your operations and invariants.\n"
+            .to_owned();
+    text += &header(file_name, &services, is_one_shot);
+    let _ = writeln!(text, "\n# A guess: how clients talk to the system, and which role they connect to.");
+    let _ = writeln!(text, "protocol = \"http\"\nconnect-to = \"{client_role}\"");
+    for (name, members) in &roles {
+        text += &role_table(name, members);
+        if name == client_role {
+            let port = members[0].port().or(members[0].service.ports.first().map(|(port, _)| *port));
+            let _ =
+                writeln!(text, "port = {}    # a guess: the port inside the container", port.unwrap_or(80));
+        }
+    }
+    text + EXAMPLES
+}
+
+const EXAMPLES: &str = r#"
+# The requests that clients send. Replace these examples with your own.
+# [op]
+# create = { request = "POST /orders", arguments = { order = "unique" }, fail = [409] }
+# list = { request = "GET /orders", final = true }
+
+# What must be true, whichever faults occur.
+# [[invariant]]
+# name = "each confirmed order exists"
+# acknowledged = "create.order"
+# appears-in.op = "list"
+"#;
+
+fn header(
+    file_name: &str,
+    services: &[Inspected<'_>],
+    is_one_shot: impl Fn(&Inspected<'_>) -> bool,
+) -> String {
+    let mut text = format!("compose = {}\n", Value::from(file_name));
+    let one_shots = services.iter().filter(|service| is_one_shot(service)).collect_vec();
+    if !one_shots.is_empty() {
+        let _ = writeln!(
+            text,
+            "# These services must exit with 0 before the clients start.\none-shot = {}",
+            names(&one_shots)
+        );
+    }
+    text
+}
+
+fn role_table(name: &str, members: &[&Inspected<'_>]) -> String {
+    format!("\n[role.{name}]\nservices = {}\n", names(members))
+}
+
+fn names(services: &[&Inspected<'_>]) -> Value {
+    services.iter().map(|service| service.service.name.as_str()).collect_vec().into()
+}
+
+/// Returns a name for the role of these `members` that no other service needs for its own role.
+fn unused_name(preferred: &str, members: &[&Inspected<'_>], all: &[Inspected<'_>]) -> String {
+    let is_other =
+        |service: &&Inspected<'_>| members.iter().all(|member| member.service.name != service.service.name);
+    let is_taken = all.iter().filter(is_other).any(|other| role_name_for(&other.service.name) == preferred);
+    if is_taken { role_name_for(&members[0].service.name) } else { preferred.to_owned() }
+}

@@ -1,0 +1,52 @@
+//! Turns a Compose project into the description of a system.
+//!
+//! A system file with the key `compose` is parsed as usual, and then [completed](roles) with what the services say about
+//! their ports and logins. A bare Compose file gets a [generated](draft) system file first. That only works for a
+//! cluster of a [well-known database](databases). An application's database must never be tested in its place, because
+//! *valid* would then say nothing about the application.
+
+mod databases;
+mod draft;
+pub(super) mod roles;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use engine::words::{program, quote};
+use system_file::ComposeSource;
+
+use crate::containers::Project;
+use crate::error::Error;
+
+/// Returns the system file for a Compose file that needs no hints.
+pub(super) fn inferred_system_file(path: &Path) -> Result<String, Error> {
+    let (project, file_name) = load(path)?;
+    draft::for_database(&project, &file_name).map_err(|why| {
+        Error::Plan(format!(
+            "{}: cannot tell what to test in this Compose file, because {why}\n  hint: `{} init {}` drafts a system file \
+             for it",
+            path.display(),
+            program(),
+            quote(&path.to_string_lossy())
+        ))
+    })
+}
+
+/// Returns a system file for a Compose file, to be saved in the same directory. Also returns true if it is complete, and
+/// false if the user has to add operations.
+pub fn draft_system_file(compose_file: &Path) -> Result<(String, bool), Error> {
+    let (project, file_name) = load(compose_file)?;
+    Ok(match draft::for_database(&project, &file_name) {
+        Ok(text) => (text, true),
+        Err(_) => (draft::for_application(&project, &file_name), false),
+    })
+}
+
+fn load(path: &Path) -> Result<(Arc<Project>, String), Error> {
+    let absolute = std::path::absolute(path).map_err(Error::file(path))?;
+    let project = Project::load(&ComposeSource::from_file(absolute));
+    let project = project.map_err(|why| Error::Plan(format!("{}: {why}", path.display())))?;
+    Ok((project, path.file_name().unwrap_or_default().to_string_lossy().into_owned()))
+}

@@ -1,0 +1,130 @@
+//! Fills in what a system file leaves to its Compose services, and assigns the services to nodes.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use nemesis::{NodeId, Nodes};
+use system_file::{Description, RoleSpec};
+
+use super::databases::{Inspected, Kind};
+use crate::containers::{Deployment, Engine, Project};
+use crate::error::Error;
+
+/// Images often initialize a database in their first start.
+const START_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// Returns the long-running services of a project.
+pub(super) fn inspect(project: &Project) -> Vec<Inspected<'_>> {
+    let engine = OnceCell::new();
+    let engine = || engine.get_or_init(|| Engine::find().ok()).clone();
+    project.long_running().map(|service| Inspected::new(service, &engine)).collect()
+}
+
+/// The services of a described system.
+pub(crate) struct Services {
+    pub(crate) project: Arc<Project>,
+    /// The client port of each service that has a known one.
+    ports: BTreeMap<String, u16>,
+    database_ports: BTreeMap<String, u16>,
+    sentinels: Vec<String>,
+}
+
+impl Services {
+    /// Completes the roles of a file with the ports, logins and restart policies of their services.
+    pub(crate) fn complete(file: &mut Description, project: Arc<Project>) -> Result<Services, Error> {
+        let inspected = inspect(&project);
+        let client_role = file.default_client_role().name.clone();
+        let mut ports = BTreeMap::new();
+        let mut database_ports = BTreeMap::new();
+        for role in &mut file.roles {
+            let members =
+                inspected.iter().filter(|one| role.services().contains(&one.service.name)).collect_vec();
+            for member in &members {
+                let port = role.port.or(member.port());
+                ports.extend(port.map(|port| (member.service.name.clone(), port)));
+                database_ports
+                    .extend(member.database().and(port).map(|port| (member.service.name.clone(), port)));
+            }
+            // In a cluster, the file may give the password only to the first node.
+            let logins = members.iter().filter_map(|member| member.login());
+            role.login = logins.min_by_key(|login| login.password.is_empty());
+
+            let is_used = file.connect_to.iter().any(|destination| destination.role == role.name);
+            if !is_used {
+                complete_other_role(role, &members);
+            } else if file.protocol.built_in().is_none()
+                && members.iter().any(|one| !ports.contains_key(&one.service.name))
+            {
+                return Err(Error::Plan(format!(
+                    "{}: the Compose file doesn't say which port the clients of `{1}` use\n  hint: set `port` in the table \
+                     [role.{1}]",
+                    file.name, role.name
+                )));
+            }
+            // The file's own `user`, `password` and `database` are for the clients, and for the queries of invariants.
+            let speaks_sql = role.protocol.is_some_and(|protocol| ["postgres", "mysql"].contains(&protocol));
+            if role.name == client_role && file.protocol.built_in().is_some() {
+                let default = role.login.clone().or(file.login.take()).unwrap_or_default();
+                file.login = Some(file.given_login.over(default));
+            } else if speaks_sql && file.protocol.built_in().is_none() {
+                role.login = role.login.take().map(|login| file.given_login.over(login));
+            }
+        }
+        file.timeouts.start.get_or_insert(START_TIMEOUT);
+        file.warnings.extend(project.warnings.iter().cloned());
+
+        let sentinels = inspected.iter().filter(|service| matches!(service.kind, Kind::Sentinel));
+        let sentinels = sentinels.map(|sentinel| sentinel.service.name.clone()).collect();
+        Ok(Services { project, ports, database_ports, sentinels })
+    }
+
+    /// Assigns the containers of each role to its nodes. Clients connect to the nodes in `clients`.
+    pub(crate) fn deployment<'a>(
+        &self,
+        roles: impl Iterator<Item = (&'a RoleSpec, &'a Nodes)>,
+        clients: &Nodes,
+    ) -> Deployment {
+        let mut nodes = BTreeMap::new();
+        let mut with_ready_check = Vec::new();
+        for (role, own_nodes) in roles {
+            let replicas = |name: &'a String| {
+                (1..=self.project.services[name].replicas).map(|replica| (name.clone(), replica))
+            };
+            nodes.extend(own_nodes.iter().copied().zip(role.services().iter().flat_map(replicas)));
+            if role.ready.is_some() {
+                with_ready_check.extend_from_slice(role.services());
+            }
+        }
+        let sentinels: Vec<NodeId> = nodes
+            .iter()
+            .filter(|(_, (service, _))| self.sentinels.contains(service))
+            .map(|(node, _)| *node)
+            .collect();
+        Deployment {
+            project: Arc::clone(&self.project),
+            sentinels: clients.iter().copied().zip(sentinels.into_iter().cycle()).collect(),
+            nodes,
+            with_ready_check,
+            database_ports: self.database_ports.clone(),
+        }
+    }
+
+    pub(crate) fn port(&self, service: &str) -> Option<u16> {
+        self.ports.get(service).copied()
+    }
+}
+
+/// Decides how to tell that the nodes of a role without clients are ready.
+fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
+    // Invariants can query an SQL database. Its login is reliable, because the images only take it from variables.
+    let protocols = members.iter().map(|member| member.database().map(|database| database.protocol));
+    if let Ok(Some(protocol @ ("postgres" | "mysql"))) = protocols.unique().exactly_one() {
+        role.protocol.get_or_insert(protocol);
+    }
+    // A published port may only be for debugging, and a worker has none.
+    let are_servers = members.iter().all(|member| matches!(member.kind, Kind::Server(_) | Kind::Sentinel));
+    role.listens &= are_servers || role.port.is_some() || role.protocol.is_some();
+}

@@ -1,0 +1,59 @@
+//! The roles of a file that are Compose services: their containers, and what a run can't do to them.
+
+use std::sync::Arc;
+
+use nemesis::Kind;
+use system_file::DISK_FAULTS;
+
+use super::roster::Roster;
+use crate::error::Error;
+use crate::settings::layout::Layout;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
+use crate::systems::compose::roles::Services;
+
+const NO_DISK: &str = "the container engine mounts the volumes, so the harness can't replace them with its faulty disk; to \
+     test disk faults, describe the nodes with `start` commands instead of a Compose file";
+const NO_CLOCK: &str = "containers share the machine's clock, and the harness doesn't change their programs; to test clock \
+     faults, describe the nodes with `start` commands instead of a Compose file";
+
+/// Adds the containers to a layout. The services of one role can have different ports and restart policies.
+pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &Roster) {
+    let deployment =
+        services.deployment(roster.roles.iter().map(|role| (&role.spec, &role.nodes)), &layout.clients);
+    for (node, (service, _)) in &deployment.nodes {
+        if let Some((ports, port)) = layout.ports.get_mut(node).zip(services.port(service)) {
+            ports.client = port;
+        }
+        if services.project.services[service].is_supervised() {
+            layout.supervised.insert(*node);
+        }
+    }
+    layout.containers = Some(Arc::new(deployment));
+}
+
+/// Explains why containers can't have this fault.
+pub(super) fn obstacle(fault: Kind) -> Option<&'static str> {
+    match fault {
+        Kind::Clock => Some(NO_CLOCK),
+        _ if DISK_FAULTS.contains(&fault) => Some(NO_DISK),
+        _ => None,
+    }
+}
+
+/// Rejects the flags that need control of the nodes' processes.
+pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
+    const IN_FILE: &str = "the Compose file decides what the nodes run; change it, or add an override file";
+    let mut nodes = roster.roles.iter().flat_map(|role| &role.nodes);
+    let flags = [
+        ("--virtual-time", overrides.is_virtual, "the tracer must start the nodes itself"),
+        ("--disk faulty", overrides.mounts_disks, NO_DISK),
+        ("--bin", roster.roles.iter().any(|role| role.program.is_some()), IN_FILE),
+        ("--upgrade-to", overrides.upgrade_to.is_some(), IN_FILE),
+        ("--set", nodes.any(|node| !roster.settings_of(*node, &plan.settings).1.is_empty()), IN_FILE),
+    ];
+    match flags.iter().find(|(_, is_given, _)| *is_given) {
+        Some((flag, _, why)) => Err(Error::Plan(format!("{flag} is not supported with containers: {why}"))),
+        None => Ok(()),
+    }
+}
