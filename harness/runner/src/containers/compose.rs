@@ -98,8 +98,18 @@ impl Compose {
 
         // The reason for a failed build is on stdout. The output of `config` could have secrets.
         let stderr = String::from_utf8_lossy(&output.stderr);
+        if let Some(error) = interpolation_error(&stderr) {
+            return Err(failed(error));
+        }
         let build_log = if subcommand == "build" { &*stdout } else { "" };
         let lines = build_log.lines().chain(stderr.lines()).filter(|line| !line.trim().is_empty());
         Err(failed(lines.tail(MAX_QUOTED_LINES).map(|line| format!("    {}", line.trim())).join("\n")))
     }
+}
+
+/// Shortens an error about a stray `$`. Compose quotes the value, which is often a password.
+pub(super) fn interpolation_error(stderr: &str) -> Option<String> {
+    let line = stderr.lines().find(|line| line.to_lowercase().contains("invalid interpolation format"))?;
+    let without_value = line.split(": \"").next().unwrap_or(line);
+    Some(format!("    {without_value}\n  hint: write a literal `$` as `$$`"))
 }

@@ -81,7 +81,15 @@ impl Project {
         let directory = files[0].parent().unwrap_or(Path::new("/"));
         let compose = Compose::find(secrets::of_variables(directory))?;
         let config = compose.config(&files, &source.profiles)?;
-        let project = Arc::new(Project { files, ..Project::from_config(&config, source, compose)? });
+        let mut project = Project { files, ..Project::from_config(&config, source, compose)? };
+        let is_used = |profile: &str| {
+            entries(&config["services"])
+                .any(|(_, service)| texts(&service["profiles"]).iter().any(|own| own == profile))
+        };
+        if let Some(profile) = source.profiles.iter().find(|profile| *profile != "*" && !is_used(profile)) {
+            project.warnings.push(format!("no service has the profile `{profile}`"));
+        }
+        let project = Arc::new(project);
         projects.push((source.clone(), contents, Arc::clone(&project)));
         Ok(project)
     }

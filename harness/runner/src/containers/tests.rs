@@ -168,3 +168,14 @@ fn strings_that_look_like_numbers_are_unchanged() {
         json!({ "a": "08150815", "b": "1234e56", "c": "0x1f", "d": 0.5, "e": 0.5, "f": "7", "g": null })
     );
 }
+
+#[test]
+fn error_about_a_dollar_sign_omits_the_value() {
+    for stderr in [
+        "invalid interpolation format for services.db.environment.PASSWORD.\nEscape it.\nhush${",
+        "Invalid interpolation format for \"environment\" option in service \"db\": \"hush$(\"",
+    ] {
+        let error = compose::interpolation_error(stderr).unwrap();
+        assert!(error.contains("db") && !error.contains("hush"), "{error}");
+    }
+}

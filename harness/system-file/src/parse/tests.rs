@@ -343,7 +343,7 @@ fn every_service_gets_a_role() {
     let file = parse_with_services("connect-to = 'web'\nrole.web.services = ['web1', 'web2']").unwrap();
     let roles = file.roles.iter().map(|role| format!("{}:{}", role.name, role.nodes.unwrap())).join(" ");
     assert_eq!(roles, "db-main:1 leader-service:1 web:3");
-    assert_eq!(file.compose.unwrap().files, [std::path::Path::new("/app/compose.yaml")]);
+    assert_eq!(file.compose.unwrap().files, [Path::new("/app/compose.yaml")]);
 }
 
 #[test]

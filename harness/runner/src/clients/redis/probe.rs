@@ -105,14 +105,24 @@ impl Probe {
             self.redis.address.ip(),
             if announced == 0 { self.redis.address.port() } else { announced },
         );
-        let primary =
-            lookup_host((watched.get("ip")?, watched.get("port")?.parse().ok()?)).await.ok()?.next()?;
+        let primary = lookup_host(self.primary_of(&watched).await?).await.ok()?.next()?;
         Some(NodeStatus {
             member: member_id(own),
             term: watched.number("config-epoch")?,
             leader: member_id(primary),
             version,
         })
+    }
+
+    /// Returns the address of the primary that belongs to the Sentinel's current epoch.
+    async fn primary_of(&self, watched: &Fields) -> Option<(String, u16)> {
+        if !watched.get("flags")?.contains("failover_in_progress") {
+            return Some((watched.get("ip")?.to_owned(), watched.get("port")?.parse().ok()?));
+        }
+        // The Sentinel that runs a failover already has the new epoch, but lists the old primary until it is done.
+        let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", watched.get("name")?];
+        let Reply::List(address) = ask(self.sentinel.address, words).await?.ok()? else { return None };
+        Some((text(address.first()?)?, text(address.get(1)?)?.parse().ok()?))
     }
 
     /// The port that the node announces to Sentinels, or 0.

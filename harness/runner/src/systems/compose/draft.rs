@@ -23,7 +23,7 @@ pub(super) enum InferenceError {
     NoDatabase,
     #[error("it has several databases: {0}")]
     SeveralDatabases(String),
-    #[error("nothing shows that all its {0} servers form one cluster")]
+    #[error("nothing shows that all its {0} servers form one cluster, as `replicaof` would for Redis")]
     NoCluster(&'static str),
     #[error("the service `{0}` may be your application, although its profile is not enabled")]
     InactiveService(String),
@@ -32,7 +32,8 @@ pub(super) enum InferenceError {
 /// Returns the system file for a project that consists of one database.
 pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String, InferenceError> {
     let services = inspect(project);
-    if let Some(unknown) = services.iter().find(|service| matches!(service.kind, Kind::Unknown)) {
+    let unknown = services.iter().filter(|service| matches!(service.kind, Kind::Unknown));
+    if let Some(unknown) = unknown.min_by_key(|unknown| unknown.service.build.is_none()) {
         return Err(InferenceError::UnknownService(unknown.service.name.clone()));
     }
     let servers = services.iter().filter(|service| service.database().is_some()).collect_vec();
@@ -66,7 +67,11 @@ pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String,
     let sentinels = services.iter().filter(|service| matches!(service.kind, Kind::Sentinel)).collect_vec();
     let role = unused_name(database.name, &servers, &services);
     let mut text = header(file_name, &services, |service| matches!(service.kind, Kind::Setup));
-    let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{role}\"", database.protocol);
+    let _ = writeln!(
+        text,
+        "name = \"{}\"\nprotocol = \"{}\"\nconnect-to = \"{role}\"",
+        database.name, database.protocol
+    );
     text += &role_table(&role, &servers);
     if !sentinels.is_empty() {
         text += &role_table(&unused_name("sentinel", &sentinels, &services), &sentinels);
@@ -77,12 +82,14 @@ pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String,
 /// Returns a draft with the roles of a project, to which the user has to add operations.
 pub(super) fn for_application(project: &Project, file_name: &str) -> String {
     let services = inspect(project);
-    let is_one_shot = |service: &Inspected<'_>| {
+    let looks_one_shot = |service: &Inspected<'_>| {
         let name = service.service.name.to_lowercase();
         let has_word = name.split(['-', '_', '.']).any(|word| ONE_SHOT_WORDS.contains(&word));
-        services.len() > 1
-            && (matches!(service.kind, Kind::Setup) || (has_word && service.service.ports.is_empty()))
+        matches!(service.kind, Kind::Setup) || (has_word && service.service.ports.is_empty())
     };
+    // At least one service must be left to test.
+    let is_one_shot =
+        |service: &Inspected<'_>| looks_one_shot(service) && !services.iter().all(looks_one_shot);
     let long_running = services.iter().filter(|service| !is_one_shot(service)).collect_vec();
 
     // Services such as web1 and web2 are one role.
@@ -105,33 +112,41 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
         roles.push((unused_name(&role_name_for(stem), &members, &services), members));
     }
 
-    // Clients most likely use an application with a port, on which no other service depends.
+    // Clients most likely use an application with a port that is built here, and on which no other service depends.
     let rank = |(_, members): &&(String, Vec<&Inspected<'_>>)| {
         let Inspected { service, kind, .. } = members[0];
         let is_awaited = services.iter().any(|other| other.service.depends_on.contains_key(&service.name));
-        (!matches!(kind, Kind::Unknown), service.ports.is_empty(), is_awaited)
+        (!matches!(kind, Kind::Unknown), service.ports.is_empty(), service.build.is_none(), is_awaited)
     };
-    let client_role = roles.iter().min_by_key(rank).map_or("", |(name, _)| name.as_str());
+    let (client_role, members) = roles.iter().min_by_key(rank).expect("a project has a long-running service");
+    let database = members[0].database();
 
     let mut text =
         "# Drafted from the Compose file. Check the guesses, and add your operations and invariants.\n"
             .to_owned();
     text += &header(file_name, &services, is_one_shot);
     let _ = writeln!(text, "\n# A guess: how clients talk to the system, and which role they connect to.");
-    let _ = writeln!(text, "protocol = \"http\"\nconnect-to = \"{client_role}\"");
+    let _ = writeln!(
+        text,
+        "protocol = \"{}\"\nconnect-to = \"{client_role}\"",
+        database.map_or("http", |database| database.protocol)
+    );
     for (name, members) in &roles {
-        text += &role_table(name, members);
-        if name == client_role {
+        // Any other service is a role of its own anyway.
+        if members.len() > 1 || name == client_role {
+            text += &role_table(name, members);
+        }
+        if name == client_role && database.is_none() {
             let port = members[0].port().or(members[0].service.ports.first().map(|(port, _)| *port));
             let _ =
                 writeln!(text, "port = {}    # a guess: the port inside the container", port.unwrap_or(80));
         }
     }
-    text + EXAMPLES
+    if database.is_some() { text } else { text + EXAMPLES }
 }
 
 const EXAMPLES: &str = r#"
-# The requests that clients send. Replace these examples with your own.
+# The requests that clients send. A run needs at least one, so uncomment and adapt these examples.
 # [op]
 # create = { request = "POST /orders", arguments = { order = "unique" }, fail = [409] }
 # list = { request = "GET /orders", final = true }
@@ -153,7 +168,7 @@ fn header(
     if !one_shots.is_empty() {
         let _ = writeln!(
             text,
-            "# These services must exit with 0 before the clients start.\none-shot = {}",
+            "# A guess: these services must exit with 0 before the clients start.\none-shot = {}",
             names(&one_shots)
         );
     }

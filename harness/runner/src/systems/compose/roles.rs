@@ -48,6 +48,7 @@ impl Services {
                 database_ports
                     .extend(member.database().and(port).map(|port| (member.service.name.clone(), port)));
             }
+            file.warnings.extend(members.iter().find_map(|member| published_port_warning(role, member)));
             // In a cluster, the file may give the password only to the first node.
             let logins = members.iter().filter_map(|member| member.login());
             role.login = logins.min_by_key(|login| login.password.is_empty());
@@ -59,9 +60,9 @@ impl Services {
                 && members.iter().any(|one| !ports.contains_key(&one.service.name))
             {
                 return Err(Error::Plan(format!(
-                    "{}: the Compose file doesn't say which port the clients of `{1}` use\n  hint: set `port` in the table \
-                     [role.{1}]",
-                    file.name, role.name
+                    "the role `{0}` needs a port, but its services have none or several\n  hint: set `port` in the table \
+                     [role.{0}] of the system file",
+                    role.name
                 )));
             }
             // The file's own `user`, `password` and `database` are for the clients, and for the queries of invariants.
@@ -127,4 +128,14 @@ fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
     // A published port may only be for debugging, and a worker has none.
     let are_servers = members.iter().all(|member| matches!(member.kind, Kind::Server(_) | Kind::Sentinel));
     role.listens &= are_servers || role.port.is_some() || role.protocol.is_some();
+}
+
+fn published_port_warning(role: &RoleSpec, member: &Inspected<'_>) -> Option<String> {
+    let port = role.port?;
+    let ports = &member.service.ports;
+    let (inside, _) = ports.iter().find(|(_, published)| *published == Some(port))?;
+    let is_mistake = ports.iter().all(|(inside, _)| *inside != port);
+    is_mistake.then(|| {
+        format!("`port` must be the port inside the container; did you mean {inside} instead of {port}?")
+    })
 }

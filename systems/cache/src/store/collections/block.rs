@@ -152,8 +152,7 @@ pub(super) fn split_off(bytes: &mut Vec<u8>, count: usize, index: usize) -> Vec<
     let (_, right) = Block::new(bytes, count).split_at(index);
     let right = [right.lengths, right.data].concat();
     remove(bytes, count, index..count);
-    // `shrink_to_fit` wouldn't free anything, because mimalloc keeps an allocation that is at least half used.
-    *bytes = bytes.as_slice().to_vec();
+    bytes.shrink_to_fit();
     right
 }
 

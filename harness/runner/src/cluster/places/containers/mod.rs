@@ -216,7 +216,8 @@ impl Place for ComposePlace {
     }
 
     fn limits(&self) -> Vec<String> {
-        let limit = "not tested: a container that gets a new address, or connections that time out while it is down";
+        let limit =
+            "not tested: a container that gets a new address, or connections that time out while it is down";
         vec![limit.to_owned()]
     }
 
