@@ -48,7 +48,7 @@ def use_flask_session():
 
 def use_flask_limiter(strategy):
     app, storage = flask.Flask("limiter"), f"redis+cluster://{addresses}" if is_cluster else f"{url}/4"
-    limiter = flask_limiter.Limiter(lambda: "ada", app=app, storage_uri=storage, strategy=strategy, headers_enabled=True)
+    limiter = flask_limiter.Limiter(lambda: strategy, app=app, storage_uri=storage, strategy=strategy, headers_enabled=True)
     app.get("/")(limiter.limit("2/hour")(lambda: "hello"))
     browser = app.test_client()
     assert [browser.get("/").status_code for _ in range(3)] == [200, 200, 429]

@@ -59,17 +59,6 @@ pub(super) static EXAMPLES: &[Example] = &[
         ],
     },
     Example {
-        name: "compose",
-        about: "the booking service and PostgreSQL, in a Docker Compose file",
-        files: &[
-            ("compose.yaml", include_str!("../../../../docs/examples/booking/compose.yaml")),
-            ("Dockerfile", include_str!("../../../../docs/examples/booking/Dockerfile")),
-            ("system.toml", include_str!("../../../../docs/examples/booking/containers.toml")),
-            ("service.py", include_str!("../../../../docs/examples/booking/service.py")),
-        ],
-        commands: &["{harness} run --system system.toml --nemesis partition,kill"],
-    },
-    Example {
         name: "schedules",
         about: "fault schedules",
         files: files!("docs/examples":
@@ -156,5 +145,16 @@ pub(super) static EXAMPLES: &[Example] = &[
         about: "a workflow that tests a database for each pull request",
         files: files!("docs/examples": "workflow.yml"),
         commands: &["cp workflow.yml YOUR-REPOSITORY/.github/workflows/    # after you have filled in WHEEL"],
+    },
+    Example {
+        name: "compose",
+        about: "the booking service and PostgreSQL, in a Docker Compose file",
+        files: &[
+            ("compose.yaml", include_str!("../../../../docs/examples/booking/compose.yaml")),
+            ("Dockerfile", include_str!("../../../../docs/examples/booking/Dockerfile")),
+            ("system.toml", include_str!("../../../../docs/examples/booking/containers.toml")),
+            ("service.py", include_str!("../../../../docs/examples/booking/service.py")),
+        ],
+        commands: &["{harness} run --system system.toml --nemesis partition,kill"],
     },
 ];

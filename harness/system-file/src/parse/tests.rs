@@ -299,7 +299,7 @@ fn mistakes_in_ops_and_invariants_are_refused() {
         |protocol: &str, rest: &str| parse(&format!("protocol = '{protocol}'\nstart = ['app']\n{rest}"));
     let get = |rest: &str| file("http", &format!("[op.a]\nrequest = 'GET /'\n{rest}"));
     assert!(get("").unwrap().application.ops["a"].only_reads);
-    for (result, words) in [
+    for (result, words) in vec![
         (file("http", ""), "line 1: the protocol `http` needs at least one [op.NAME] table"),
         (file("redis", "[op.a]"), "needs the protocol http, postgres, mysql or command"),
         (file("http", "[op.a]\nrequest = '/a'"), "line 4: `request` must be a method and a path"),

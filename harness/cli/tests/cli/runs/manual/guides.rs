@@ -7,14 +7,21 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-use super::super::machine::{PYTHON_PATH, has_fuse, has_namespaces};
+use super::super::machine::{PYTHON_PATH, has_containers, has_fuse, has_namespaces};
 use super::super::{Run, is_installed};
 use super::output::compare;
 use super::page::{Step, root, steps};
 
 /// The guides that the tests below follow.
-const GUIDES: [&str; 6] =
-    ["ci", "crash-safety", "finding-to-fix", "getting-started", "your-application", "your-cluster"];
+const GUIDES: [&str; 7] = [
+    "ci",
+    "compose",
+    "crash-safety",
+    "finding-to-fix",
+    "getting-started",
+    "your-application",
+    "your-cluster",
+];
 
 fn follow(guide: &str) {
     assert!(GUIDES.contains(&guide));
@@ -92,6 +99,14 @@ fn your_cluster() {
 fn your_application() {
     if has_namespaces() {
         follow("your-application");
+    }
+}
+
+#[test]
+#[ignore = "night: real runs, with images from a registry"]
+fn compose() {
+    if has_containers() {
+        follow("compose");
     }
 }
 
