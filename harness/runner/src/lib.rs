@@ -27,8 +27,8 @@
 mod benchmarks;
 mod clients;
 pub mod cluster;
-pub mod containers;
-mod error;
+mod containers;
+pub mod error;
 pub mod execute;
 mod execution;
 mod exports;
