@@ -35,7 +35,7 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
     }
 }
 
-/// Does the work of a helper process if these arguments of `main` are those of one, and returns its exit code.
+/// Runs a helper process and returns its exit code, or returns `None` if the arguments of `main` name no helper.
 ///
 /// A run with containers starts this program again as a guard, which removes the containers if the run is killed.
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {

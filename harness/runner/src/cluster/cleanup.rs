@@ -1,4 +1,4 @@
-//! What a run must undo outside its own processes: faults of the user, containers, and its data in an external cluster.
+//! The changes that a run must undo outside its own processes: custom faults, containers, and its data in an external cluster.
 //!
 //! Each item is written to `cleanup.json` in the run's folder before it exists, and is deleted there after it has been
 //! undone. The end of a run and [`heal`](crate::heal()), which is for a run that was killed, work through the same list in the same way.

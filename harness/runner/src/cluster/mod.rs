@@ -222,7 +222,7 @@ impl Cluster {
         self.place.limits()
     }
 
-    /// What `run.json` records about the container of a node.
+    /// Returns the entry in `run.json` for the container of a node.
     pub(crate) fn container_of(&self, node: NodeId) -> Option<serde_json::Value> {
         self.place.record(node)
     }

@@ -20,7 +20,7 @@ const REPLACED: &str = "build cap_add configs container_name depends_on deploy d
 const IGNORED: &str =
     "annotations attach develop dns dns_opt dns_search label_file labels logging mac_address";
 
-/// The same lists for the keys in `build`. `tags` and `cache_to` would change the user's images and caches.
+/// The kept and ignored keys in `build`. `tags` and `cache_to` would change the user's images and caches.
 const KEPT_IN_BUILD: &str = "additional_contexts args cache_from context dockerfile dockerfile_inline extra_hosts labels \
     network no_cache platforms pull secrets shm_size ssh target ulimits";
 const IGNORED_IN_BUILD: &str = "cache_to provenance sbom tags";

@@ -57,7 +57,7 @@ pub(crate) struct Service {
     pub(crate) is_one_shot: bool,
 }
 
-/// What a service waits for in another service.
+/// The state that a dependency must reach before a service starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Condition {
     Started,

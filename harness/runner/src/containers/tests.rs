@@ -1,4 +1,4 @@
-//! What is kept, replaced and rejected in the output of both versions of Compose.
+//! Tests of reading the output of both versions of Compose.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -77,7 +77,8 @@ fn both_syntaxes_mean_the_same() {
     for project in [short, long] {
         assert_eq!(project.name, "shop");
         assert_eq!(project.services.keys().collect::<Vec<_>>(), ["app", "db"]);
-        let (app, db) = (&project.services["app"], &project.services["db"]);
+        let app = &project.services["app"];
+        let db = &project.services["db"];
         assert_eq!(app.words, ["serve", "--price", "$5 each"]);
         assert_eq!(app.ports, [(80, Some(8080))]);
         assert_eq!(app.extra_hosts, ["cdn:10.1.1.1"]);

@@ -215,7 +215,8 @@ fn failed_node_is_replaced_and_returns() {
 #[test]
 fn large_copy_survives_a_short_stall_of_its_receiver() {
     let mut cluster = TestCluster::new(0);
-    let (primary, receiver) = (NodeId(1), NodeId(3));
+    let primary = NodeId(1);
+    let receiver = NodeId(3);
     let process = cluster.processes.get_mut(&primary).unwrap();
     // With one key per piece, copying shard 0 takes a hundred round trips.
     process.node = process.node.clone().with_pieces_of(1);

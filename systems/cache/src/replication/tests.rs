@@ -232,6 +232,14 @@ fn writes_during_a_copy_are_applied_over_several_batches() {
         cluster.deliver(2, 1);
     }
     cluster.settle();
+    cluster.answer(1, "GET a");
+
+    assert_ne!(
+        cluster.nodes[&3].digest(0),
+        cluster.nodes[&1].digest(0),
+        "the backlog was applied in one pass"
+    );
+    assert_eq!(cluster.nodes[&3].held(0), cluster.nodes[&1].held(0));
 
     let applied = |cluster: &TestCluster| cluster.nodes[&3].digest(0).unwrap().0;
     for _ in 0..10 {

@@ -105,7 +105,7 @@ const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin p
 const WRAPPERS: &str = "cockroach cockroach.sh docker-entrypoint.sh dumb-init env exec tini --";
 const SENTINEL_PORT: u16 = 26379;
 
-/// What a service runs.
+/// The kind of program that a service runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
     Server(&'static Database),

@@ -1,4 +1,4 @@
-//! What is inferred from a Compose project, and what is left to the user.
+//! Tests of the system files that are inferred or drafted from a Compose project.
 
 use itertools::Itertools as _;
 use system_file::{Description, Files};

@@ -166,7 +166,7 @@ impl Container {
         let ended = if is_ready { self.run_with_restarts() } else { Ok(None) };
 
         let mut state = self.state();
-        state.phase = *ended.as_ref().unwrap_or(&None).as_ref().unwrap_or(&killed);
+        state.phase = if let Ok(Some(phase)) = ended { phase } else { killed };
         let name = &self.host.name;
         let failure = match (ended, state.phase) {
             (Err(error), _) => Some(format!("cannot run the service {name}: {error}")),
@@ -277,7 +277,8 @@ impl Container {
         };
         let mut started = None;
         while !other.satisfies(condition, &mut started) {
-            let (own, awaited) = (&self.host.name, &other.host.name);
+            let own = &self.host.name;
+            let awaited = &other.host.name;
             self.state().waits_for =
                 Some(format!("{own} is waiting for {awaited} to {goal}{}", other.health_note()));
             if !self.sleep(DEPENDENCY_POLL) {

@@ -59,7 +59,7 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 struct ComposePlace {
     deployment: Arc<Deployment>,
-    /// The containers of the nodes, followed by those of one-shot services.
+    /// The containers of the nodes, followed by the containers of one-shot services.
     containers: BTreeMap<NodeId, Arc<Container>>,
     /// Dropped before the stack, so that nothing starts while it is being removed.
     one_shots: Vec<ContainerProcess>,

@@ -118,7 +118,7 @@ impl NodeProcess for ContainerProcess {
 
     fn wait(&mut self, mut earlier: bool) -> io::Result<Ending> {
         match self.request.take().map(|request| request.join().expect("a request doesn't panic")) {
-            // The container had exited by itself just before the request.
+            // The container had already exited just before the request.
             Some(Err(error)) if error.kind() == ErrorKind::ResourceBusy => earlier = true,
             Some(Err(error)) => return Err(error),
             Some(Ok(_)) | None => {}
