@@ -19,6 +19,7 @@ use crate::admin::{self, Figure};
 use crate::clock::Clock;
 use crate::extension::Extension;
 use crate::levels;
+use crate::security::OpenPeerPortError;
 use crate::shared::{Shared, Status};
 use crate::shutdown::End;
 
@@ -82,6 +83,8 @@ pub struct Handle<M: StateMachine> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) stop: CancellationToken,
     pub(crate) end: watch::Receiver<Option<End>>,
+    /// The result of checking this node's own peer port.
+    pub(crate) peer_port: Result<(), OpenPeerPortError>,
 }
 
 impl<M: StateMachine> Clone for Handle<M> {
@@ -91,6 +94,7 @@ impl<M: StateMachine> Clone for Handle<M> {
             shared: Arc::clone(&self.shared),
             stop: self.stop.clone(),
             end: self.end.clone(),
+            peer_port: self.peer_port.clone(),
         }
     }
 }
@@ -117,6 +121,18 @@ impl<M: StateMachine> Handle<M> {
     pub fn needs_upgrade(&self, written: &Outcome<M::Reply>) -> Option<String> {
         let member = levels::outdated_member(written)?;
         Some(levels::advice(&self.known_members(), member))
+    }
+
+    /// Checks that the peer ports of all members are [protected](crate::Security::check_peer_port). For the other
+    /// members, this relies on what they published when they last ran.
+    pub fn check_peer_ports(&self) -> Result<(), OpenPeerPortError> {
+        self.peer_port.clone()?;
+        let members = self.known_members();
+        let is_open = |node: &NodeId| levels::published(&members, *node).has_open_peer_port;
+        match members.nodes().into_iter().find(is_open) {
+            Some(member) => Err(OpenPeerPortError::for_member(&levels::display_name(&members, member))),
+            None => Ok(()),
+        }
     }
 
     /// Like [`write`](Handle::write), but the id counts only if its session is open. Otherwise the command is

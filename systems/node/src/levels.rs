@@ -24,11 +24,14 @@ pub(crate) struct Published {
     level: u32,
     #[prost(bytes = "vec", tag = "6")]
     cluster_id: Vec<u8>,
+    /// True if the member's peer port would bypass authentication.
+    #[prost(bool, tag = "7")]
+    pub(crate) has_open_peer_port: bool,
 }
 
 impl Published {
     pub(crate) fn new(level: u32, cluster_id: ClusterId) -> Published {
-        Published { level, cluster_id: cluster_id.0.to_be_bytes().into() }
+        Published { level, cluster_id: cluster_id.0.to_be_bytes().into(), has_open_peer_port: false }
     }
 
     pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
@@ -59,14 +62,19 @@ pub(crate) fn outdated_member<R>(written: &Outcome<R>) -> Option<NodeId> {
 
 /// Tells a client which member cannot execute its request, and what to do.
 pub(crate) fn advice(members: &Membership, member: NodeId) -> String {
+    format!(
+        "this request needs a later version than member {} is known to run: upgrade and start that member, or remove it",
+        display_name(members, member)
+    )
+}
+
+/// The name by which operators know a member.
+pub(crate) fn display_name(members: &Membership, member: NodeId) -> String {
     let about = members.context(member).and_then(|context| About::decode(&context[..]).ok());
     let About { name, peer_urls, .. } = about.unwrap_or_default();
     // A member that has never started has an address, but no name.
     let known_as = [name].into_iter().chain(peer_urls).find(|text| !text.is_empty());
-    format!(
-        "this request needs a later version than member {} is known to run: upgrade and start that member, or remove it",
-        known_as.unwrap_or_else(|| member.to_string())
-    )
+    known_as.unwrap_or_else(|| member.to_string())
 }
 
 /// Decides which commands may be proposed.

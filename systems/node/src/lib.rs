@@ -37,8 +37,8 @@
 //! a running cluster.
 //!
 //! # Security
-//! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. There are no
-//! users or roles.
+//! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. Each server
+//! has its own users and permissions, and uses [`credentials`] to check their passwords.
 #![forbid(unsafe_code)]
 
 mod accept;
@@ -48,6 +48,7 @@ mod clock;
 pub mod cluster;
 mod cluster_id;
 mod config;
+pub mod credentials;
 mod etcd_metrics;
 mod event_loop;
 mod extension;
@@ -100,14 +101,14 @@ pub use metrics::MetricsPage;
 pub use password::{Password, WrongPassword};
 pub use peers::{URL, URLS};
 pub use roster::{Answers, Roster, Silence, roster, rosters};
-pub use security::{Security, warn_if_exposed};
+pub use security::{OpenPeerPortError, Security, warn_if_exposed};
 pub use service_manager::notify_ready;
 pub use shared::Status;
 pub use shutdown::{End, NO_ROOM, asked_to_stop};
 pub use size::size;
 pub use start::{Hooks, StartError, start, start_secured, start_with};
 #[cfg(feature = "commands")]
-pub use status::{ClusterStatus, StatusError};
+pub use status::{BasicLogin, ClusterStatus, StatusError};
 pub use table::table;
 
 /// The name of earlier releases.

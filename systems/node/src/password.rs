@@ -22,7 +22,9 @@ pub struct Password(Option<[u8; Password::DIGEST]>);
 
 /// The caller's password is not that of the receiver, or only one of them has a password.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the two nodes have different passwords: give all nodes the same --requirepass")]
+#[error(
+    "the two nodes have different passwords: give all nodes the same --peer-password-file or --requirepass"
+)]
 pub struct WrongPassword;
 
 impl Password {

@@ -37,7 +37,9 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
             Claim::Settled(id, _) => id,
             Claim::Proposed(_) | Claim::Unknown => ClusterId::of(members).unwrap_or(drawn),
         };
-        needed_change(members, own, &about, &Published::new(level, cluster_id))
+        let mut published = Published::new(level, cluster_id);
+        published.has_open_peer_port = handle.peer_port.is_err();
+        needed_change(members, own, &about, &published)
     };
     loop {
         tokio::time::sleep(wait).await;

@@ -27,7 +27,33 @@ impl Default for Security {
     }
 }
 
+/// A peer port accepts calls from any host. A peer can read and write all data, so that would bypass authentication.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "authentication needs protected peer ports, but other hosts can reach {port} without credentials: give all nodes \
+     the same --peer-password-file, or require client certificates between peers"
+)]
+pub struct OpenPeerPortError {
+    port: String,
+}
+
+impl OpenPeerPortError {
+    pub(crate) fn for_member(name: &str) -> OpenPeerPortError {
+        OpenPeerPortError { port: format!("the peer port of member {name}") }
+    }
+}
+
 impl Security {
+    /// Checks that a peer port at this address is on loopback, or requires a password or a client certificate.
+    pub fn check_peer_port(&self, listener: SocketAddr) -> Result<(), OpenPeerPortError> {
+        let is_local = listener.ip().to_canonical().is_loopback();
+        let requires_certificate = self.peers.as_ref().is_some_and(|tls| !tls.admits_anonymous());
+        if is_local || requires_certificate || self.password.digest().is_some() {
+            return Ok(());
+        }
+        Err(OpenPeerPortError { port: format!("the peer port {listener}") })
+    }
+
     /// The process's limit on descriptors, without those that the node's ports keep for handshakes.
     pub fn descriptors(&self) -> usize {
         let limit = raise_descriptor_limit();
@@ -48,5 +74,16 @@ pub fn warn_if_exposed(address: SocketAddr) {
             %address,
             "there is no authentication and no TLS: any host that can reach this address can read and change all data"
         );
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn peer_port_beyond_loopback_needs_a_password() {
+    let with_password = Security { password: Password::new("secret"), ..Security::default() };
+    for (address, is_local) in [("127.0.0.1:1", true), ("[::ffff:127.0.0.1]:1", true), ("0.0.0.0:1", false)] {
+        let address = address.parse().unwrap();
+        assert_eq!(Security::default().check_peer_port(address).is_ok(), is_local, "{address}");
+        assert!(with_password.check_peer_port(address).is_ok());
     }
 }

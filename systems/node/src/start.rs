@@ -154,7 +154,8 @@ pub async fn start_secured<M: Machine>(
     let descriptors = raise_descriptor_limit();
     let incoming: Incoming<M> = Incoming::new(&config, queue.clone(), Arc::clone(&shared), tasks.clone());
     let (ended, end) = watch::channel(None);
-    let handle = Handle { queue, shared: Arc::clone(&shared), stop: stop.clone(), end };
+    let peer_port = security.check_peer_port(listeners.peers.local_addr()?);
+    let handle = Handle { queue, shared: Arc::clone(&shared), stop: stop.clone(), end, peer_port };
     let operators = hooks.admits.then(|| {
         let ids = Ids::of(&config.replica.identity.cluster[..]);
         Operators::new(handle.clone(), config.id(), ids, env!("CARGO_PKG_VERSION"))

@@ -10,7 +10,7 @@
 //!
 //! Only `engine` uses `rustls`. Without the feature `tls`, it is replaced by one that loads nothing.
 //!
-//! Not here: users and roles. A caller that is admitted may do everything.
+//! Users and permissions are out of scope, because each server has its own.
 
 mod client_flags;
 mod dial;
