@@ -20,7 +20,7 @@ const OBSERVATION: Duration = Duration::from_millis(400);
 const POLL: Duration = Duration::from_millis(20);
 /// A run only starts next to others if the cores were idle for this share of the time.
 const MIN_IDLE_PERCENT: u64 = 25;
-/// On average, all runs together should not keep the cores busier than this.
+/// On average, all runs together should keep the cores about this busy.
 const MAX_BUSY_PERCENT: u64 = 95;
 /// The runs may use this share of the cores even if none of them is idle.
 const FAIR_SHARE_PERCENT: u64 = 40;
@@ -158,12 +158,12 @@ impl Usage {
     }
 
     fn fits_another_run(&self, cores: u64) -> bool {
-        let runs = self.running + 1;
-        if self.has_finished_run {
-            100 * runs * self.busy_ticks <= MAX_BUSY_PERCENT * self.run_ticks
-        } else {
-            runs <= FIRST_RUNS_PER_CORE * cores
+        if !self.has_finished_run {
+            return self.running < FIRST_RUNS_PER_CORE * cores;
         }
+        // Round to the nearest number of runs. Otherwise a run that needs half of the cores would always run alone.
+        let half_runs = 2 * self.running + 1;
+        100 * half_runs * self.busy_ticks <= 2 * MAX_BUSY_PERCENT * self.run_ticks
     }
 }
 
@@ -185,6 +185,15 @@ mod tests {
         assert!(!usage.fits_another_run(2), "the runs have become busy");
         usage.running = 2;
         assert!(usage.fits_another_run(2));
+    }
+
+    #[test]
+    fn two_runs_fit_if_each_needs_half_of_the_cores() {
+        let mut usage = Usage { running: 1, has_finished_run: true, ..Usage::default() };
+        usage.add(Ticks { idle: 500, all: 1000 });
+        assert!(usage.fits_another_run(2));
+        usage.running = 2;
+        assert!(!usage.fits_another_run(2));
     }
 
     #[test]
