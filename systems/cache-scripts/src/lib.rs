@@ -43,6 +43,12 @@ pub trait Host {
     /// Executes a command, and adds its reply to `out`.
     fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>);
 
+    /// True if the script's user may run this command, as `redis.acl_check_cmd` reports it. [`Host::call`] has to
+    /// enforce the permissions itself.
+    fn is_allowed(&self, _words: &[&[u8]]) -> bool {
+        true
+    }
+
     /// Called again and again while the script runs. An error ends it, and cannot be caught.
     fn may_go_on(&mut self) -> Result<(), &'static str>;
 

@@ -5,8 +5,8 @@
 use std::time::Instant;
 use std::{fmt, mem};
 
-use cache::command::{Refused, table};
-use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value};
+use cache::command::table;
+use mlua::{BorrowedBytes, Error, Lua, LuaString, MultiValue, Result, Table, Value, Variadic};
 use smallvec::SmallVec;
 
 use crate::hook::{INSTRUCTIONS, Pace};
@@ -86,12 +86,9 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
         with(|host, _| host.log(&line.to_string_lossy()));
         Ok(())
     };
-    let knows = |_: &Lua, name: LuaString| {
-        Ok(!matches!(table::find(&[&name.as_bytes()]), Err(Refused::Unknown { .. })))
-    };
     let created = Instant::now();
     lua.create_table_from([
-        ("knows", lua.create_function(knows)?),
+        ("is_allowed", lua.create_function(is_allowed)?),
         ("clock", lua.create_function(move |_, ()| Ok(created.elapsed().as_secs_f64()))?),
         ("may_go_on", lua.create_function(|_, ()| may_go_on())?),
         ("call", lua.create_function(|lua, words| call(lua, &words, true))?),
@@ -103,6 +100,15 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
         ("caught", lua.create_function(caught)?),
         ("failed", lua.create_function(|lua, error| Ok(failed(lua, error)))?),
     ])
+}
+
+/// Asks the host whether the script's user may run a command. Returns `None` if there is no such command.
+#[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "Lua functions have this type")]
+fn is_allowed(_: &Lua, words: Variadic<LuaString>) -> Result<Option<bool>> {
+    let words: Vec<BorrowedBytes> = words.iter().map(LuaString::as_bytes).collect();
+    let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
+    let spec = words.first().and_then(|name| table::named(name));
+    Ok(spec.map(|_| with(|host, _| host.is_allowed(&words))))
 }
 
 pub(crate) fn may_go_on() -> Result<()> {

@@ -152,9 +152,12 @@ function redis.set_repl(flags)
     end
 end
 
--- There is one user, who may call all commands.
 function redis.acl_check_cmd(...)
-    return host.knows(...) or error("Invalid command passed to redis.acl_check_cmd()", 2)
+    local is_allowed = host.is_allowed(...)
+    if is_allowed == nil then
+        error("Invalid command passed to redis.acl_check_cmd()", 2)
+    end
+    return is_allowed
 end
 
 -- As in Redis while no debugger is attached.

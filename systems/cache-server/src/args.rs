@@ -13,12 +13,13 @@ use cache::store::{Limit, Policy};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, Subcommand, ValueEnum};
 use node::cluster::{Cluster, ClusterFlags};
+use node::credentials::{PasswordFileError, read_password};
 use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
 use node::{Password, Security};
 
-use crate::admin;
 use crate::tls::TlsFlags;
+use crate::{acl, admin};
 
 /// The port of Redis.
 pub(crate) const DEFAULT_PORT: u16 = 6379;
@@ -48,14 +49,23 @@ pub(crate) struct Flags {
     #[arg(long)]
     port: Option<u16>,
 
-    /// Address to listen on. Without --requirepass or client certificates, anyone who can connect can read and write
+    /// Address to listen on. Without a password or client certificates, anyone who can connect can read and write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
-    /// Password that clients and other nodes must supply; empty means no password. Must be the same on all
-    /// nodes
+    /// Password of the user `default`, and between nodes unless there is a --peer-password-file; empty means no
+    /// password. Must be the same on all nodes
     #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
     requirepass: Option<Secret>,
+
+    /// File with the users and their permissions, in the ACL format of Redis; `ACL LOAD` reads it again
+    #[arg(long, value_name = "FILE")]
+    aclfile: Option<PathBuf>,
+
+    /// File with the password that nodes require from each other. Must be the same on all nodes [default: the
+    /// value of --requirepass]
+    #[arg(long, value_name = "FILE", requires = "initial_cluster")]
+    peer_password_file: Option<PathBuf>,
 
     /// Memory limit for keys and values, such as 100mb or 2gb; 0 is unlimited. Use the same limit on all
     /// nodes
@@ -196,6 +206,7 @@ Exit codes:
 Examples:
   cache-server cluster                three nodes on this machine
   cache-server --port 6380            then: redis-cli -p 6380
+  cache-server --aclfile users.acl    with lines such as: user shop on >PASSWORD ~shop:* +@all -@dangerous
   cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt
   cache-server --port 7001 --name n1 \\
     --initial-cluster n1=http://127.0.0.1:8001,n2=http://127.0.0.1:8002,n3=http://127.0.0.1:8003
@@ -217,8 +228,9 @@ pub(crate) struct Plan {
     pub(crate) fault_dir: Option<PathBuf>,
     /// The cluster that this node belongs to, if any.
     pub(crate) cluster: Option<ClusterPlan>,
-    /// The password of clients. It is not empty.
+    /// The password of the default user. It is not empty.
     pub(crate) password: Option<String>,
+    pub(crate) acl_file: Option<PathBuf>,
     pub(crate) max_clients: Option<NonZero<usize>>,
     /// The limit for the backlogs of all clients, in bytes.
     pub(crate) backlog: Option<usize>,
@@ -227,10 +239,10 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Whether clients on other hosts need neither a password nor a certificate.
+    /// Whether clients on other hosts can connect without a certificate.
     pub(crate) fn is_exposed(&self) -> bool {
         let admits_anonymous = self.plain.is_some() || self.tls.as_ref().is_none_or(Tls::admits_anonymous);
-        self.password.is_none() && admits_anonymous && !self.clients.ip().is_loopback()
+        admits_anonymous && !self.clients.ip().is_loopback()
     }
 }
 
@@ -257,6 +269,21 @@ pub(crate) struct ClusterPlan {
     pub(crate) window: Option<Duration>,
     pub(crate) bugs: Bugs,
     pub(crate) security: Security,
+    /// The hash that an ACL user would have if its password were the password between nodes.
+    pub(crate) peer_password: Option<acl::Password>,
+    /// True if a client's certificate is also valid at the peer port.
+    shares_ca_with_clients: bool,
+}
+
+impl ClusterPlan {
+    /// Checks that clients can't bypass their permissions by connecting to the peer port.
+    pub(crate) fn check_peer_port(&self) -> Result<(), BadFlags> {
+        let mut security = self.security.clone();
+        if self.shares_ca_with_clients {
+            security.peers = None;
+        }
+        security.check_peer_port(self.place.listen).map_err(|_| BadFlags::OpenPeerPort(self.place.listen))
+    }
 }
 
 /// Why the flags are invalid.
@@ -268,6 +295,13 @@ pub(crate) enum BadFlags {
     Tls(#[from] BadTls),
     #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOther,
+    #[error("--peer-password-file: {0}")]
+    PeerPassword(#[from] PasswordFileError),
+    #[error(
+        "users are configured, but other hosts could bypass them by joining the cluster at the peer port {0}; \
+         give all nodes the same --peer-password-file"
+    )]
+    OpenPeerPort(SocketAddr),
     #[error("--bug: {0}")]
     Bug(String),
 }
@@ -294,6 +328,7 @@ impl Flags {
             fault_dir: None,
             cluster: None,
             password,
+            acl_file: self.aclfile.clone(),
             max_clients: self.maxclients,
             backlog: self.client_query_buffer_limit,
             metrics: None,
@@ -315,9 +350,23 @@ impl Flags {
         let bugs = bugs(&self.bug)?;
         let announced = (self.cluster_announce_ip.clone(), self.cluster_announce_port);
         let mut security = ports.node;
-        security.password = plan.password.as_deref().map_or(Password::NONE, Password::new);
-        let strategy = self.placement;
-        let cluster = ClusterPlan { place, data_dir, announced, traits, strategy, window, bugs, security };
+        let peer_password = match &self.peer_password_file {
+            Some(path) => Some(read_password(path)?),
+            None => plan.password.clone(),
+        };
+        security.password = peer_password.as_deref().map_or(Password::NONE, Password::new);
+        let cluster = ClusterPlan {
+            place,
+            data_dir,
+            announced,
+            traits,
+            strategy: self.placement,
+            window,
+            bugs,
+            security,
+            peer_password: peer_password.map(acl::Password::new),
+            shares_ca_with_clients: self.tls.verifies_clients(),
+        };
         Ok(Plan { cluster: Some(cluster), ..plan })
     }
 }
@@ -436,6 +485,25 @@ mod tests {
         assert_eq!(flags.plan().unwrap().password.as_deref(), Some("-sesame"));
         assert!(!format!("{flags:?} {:?}", flags.plan()).contains("sesame"));
         assert_eq!(plan(&["--requirepass", ""]).unwrap().password, None);
+    }
+
+    #[test]
+    fn peer_port_needs_a_password_unless_it_is_loopback() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "sesame\r\n").unwrap();
+        let cluster = |flags: &[&str]| {
+            plan(&[&["--name", "n1", "--initial-cluster", THREE], flags].concat()).unwrap().cluster.unwrap()
+        };
+        let exposed = "--listen-peer-urls=http://0.0.0.0:1";
+        assert!(cluster(&[]).check_peer_port().is_ok());
+        assert!(matches!(cluster(&[exposed]).check_peer_port(), Err(BadFlags::OpenPeerPort(_))));
+
+        // The two flags give the same digest, so a cluster can switch between them in a rolling restart.
+        let from_flag = cluster(&[exposed, "--requirepass", "sesame"]);
+        let from_file =
+            cluster(&[exposed, "--requirepass=other", "--peer-password-file", file.path().to_str().unwrap()]);
+        assert!(from_flag.check_peer_port().is_ok() && from_file.check_peer_port().is_ok());
+        assert_eq!(from_flag.security.password.digest(), from_file.security.password.digest());
     }
 
     #[test]

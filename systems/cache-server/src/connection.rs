@@ -14,6 +14,7 @@ use cache::tracking::{Notice, Repeats};
 use mio::net::TcpStream;
 use node::tls::Stream;
 
+use crate::acl::Login;
 use crate::backlog::Backlog;
 use crate::blocking::Ticket;
 use crate::commands::Transaction;
@@ -54,8 +55,7 @@ pub(crate) struct Connection {
     taken: usize,
     /// Where the last message ends that tells the client to discard all values, if it was not sent yet.
     discards: usize,
-    /// Whether the client has yet to give the password.
-    pub(crate) needs_password: bool,
+    pub(crate) login: Login,
     pub(crate) database: usize,
     /// When the last `SELECT` was refused, if it was.
     pub(crate) refused_select: Option<Instant>,
@@ -102,6 +102,8 @@ pub(crate) enum Blocked {
     Status,
     /// A blocking command waits for an element.
     Keys(Ticket),
+    /// The client has just given a wrong password.
+    FailedLogin,
 }
 
 #[derive(Debug)]
@@ -145,7 +147,7 @@ impl Connection {
             replies: Vec::new(),
             taken: 0,
             discards: 0,
-            needs_password: false,
+            login: Login::default(),
             database: 0,
             refused_select: None,
             transaction: Transaction::default(),

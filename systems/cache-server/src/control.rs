@@ -113,7 +113,12 @@ impl Notify {
 }
 
 /// Starts the Raft thread.
-pub(crate) fn start(plan: &Plan, cluster: &ClusterPlan, waker: Arc<Waker>) -> io::Result<Control> {
+pub(crate) fn start(
+    plan: &Plan,
+    cluster: &ClusterPlan,
+    has_users: bool,
+    waker: Arc<Waker>,
+) -> io::Result<Control> {
     let (sender, events) = mpsc::channel();
     let (requests, asked) = queue::channel(QUEUE);
     let notify = Notify { events: sender, waker };
@@ -122,7 +127,7 @@ pub(crate) fn start(plan: &Plan, cluster: &ClusterPlan, waker: Arc<Waker>) -> io
     let read = Arc::clone(&figures);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     thread::Builder::new().name("raft".to_owned()).spawn(move || {
-        let (why, code) = match runtime.block_on(run(&cluster, clients, asked, &told, read)) {
+        let (why, code) = match runtime.block_on(run(&cluster, clients, has_users, asked, &told, read)) {
             Ok(end @ End::Halted(Halt::Removed)) => {
                 let advice = "to add it again, as a new node, delete its --data-dir and start it with \
                               --initial-cluster-state existing";
@@ -139,6 +144,7 @@ pub(crate) fn start(plan: &Plan, cluster: &ClusterPlan, waker: Arc<Waker>) -> io
 async fn run(
     plan: &ClusterPlan,
     clients: SocketAddr,
+    has_users: bool,
     mut asked: queue::Receiver<Request>,
     notify: &Notify,
     figures: Arc<Figures>,
@@ -153,6 +159,10 @@ async fn run(
     notify.send(Event::Started(own, Members(handle.clone())));
     let _housekeeping =
         AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map.clone())));
+    // Nodes only accept peers with the same password, so a node with one has no unprotected peers.
+    if has_users && plan.peer_password.is_none() {
+        tokio::spawn(housekeeping::warn_of_open_peer_ports(handle.clone()));
+    }
     if plan.strategy == Some(Strategy::Ring) {
         tokio::spawn(strategy::select_ring(handle.clone()));
     }

@@ -43,6 +43,17 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
     }
 }
 
+/// Logs a warning if another member has a peer port through which clients could bypass this node's users. That member
+/// has no users itself, or it would not have started.
+pub(crate) async fn warn_of_open_peer_ports(handle: Handle<Machine>) {
+    loop {
+        sleep(PAUSE).await;
+        if let Err(error) = handle.check_peer_ports() {
+            return tracing::warn!("{error}");
+        }
+    }
+}
+
 /// Two voters are worse than one, since both are needed.
 fn may_vote(members: &Membership, own: NodeId) -> bool {
     let (voters, learners) = (members.voters().len(), members.learners());

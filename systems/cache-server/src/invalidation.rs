@@ -43,7 +43,11 @@ pub(crate) fn tell(
 ) -> Option<usize> {
     let known = tracking.client(client)?;
     let target = known.redirect.unwrap_or(client);
-    let place = places.get(&target).copied();
+    let login_of = |client| Some(&connections[*places.get(&client)?].as_ref()?.login);
+    // Either connection may have logged in as a different user since the redirect was set up.
+    let is_foreign =
+        login_of(client).zip(login_of(target)).is_some_and(|(own, other)| !own.is_same_user(other));
+    let place = if is_foreign { None } else { places.get(&target).copied() };
     let Some((place, connection)) = place.and_then(|place| Some((place, connections[place].as_mut()?)))
     else {
         // The client can no longer learn of changes, and has to know that.
@@ -104,7 +108,10 @@ fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> 
     for notice in notices {
         match notice {
             Notice::Key(key) if prefixes.iter().any(|prefix| key.starts_with(prefix)) => {
-                batched.insert(key);
+                // Broadcasts cover keys that the client has never read, and perhaps may not read.
+                if connection.login.may_read(key) {
+                    batched.insert(key);
+                }
             }
             Notice::Key(key) => write(connection, Some(&[key]), &mut out),
             Notice::Everything => write(connection, None, &mut out),

@@ -10,6 +10,7 @@
 //! (`tls`).
 #![forbid(unsafe_code)]
 
+mod acl;
 mod admin;
 mod args;
 mod backlog;
@@ -26,6 +27,7 @@ mod housekeeping;
 mod incoming;
 mod invalidation;
 mod keyspace;
+mod logins;
 mod map_log;
 mod members;
 mod monitor;
@@ -41,6 +43,7 @@ mod topology;
 mod tracking;
 mod turn;
 
+use std::error::Error;
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -52,8 +55,10 @@ use nix::sys::signal::{SigSet, Signal};
 use node::Clock;
 use node::tls::{Tls, warn_of_open_port};
 
+use crate::acl::{Acl, LoadError, Users};
 use crate::args::{Action, ClusterPlan, Flags, Plan};
 use crate::cluster::{Cluster, Stop};
+use crate::configuration::ConfigError;
 use crate::control::{Control, Event, Notify};
 use crate::server::{End, Server};
 
@@ -95,17 +100,16 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         Ok(plan) => plan,
         Err(why) => return complain(&why.to_string(), WRONG),
     };
-    if let Some(error) = &configuration.protected_mode
-        && plan.is_exposed()
-    {
-        return complain(&error.to_string(), WRONG);
-    }
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
     // Threads that are started from now on inherit this mask.
     if let Err(error) = signals.thread_block() {
         return complain(&format!("signals: {error}"), ELSE);
     }
     node::logs::start("info", node::logs::Format::Text);
+    let acl = match load_users(&plan, configuration.users, configuration.protected_mode) {
+        Ok(acl) => acl,
+        Err(why) => return complain(&why.to_string(), WRONG),
+    };
     for warning in &configuration.warnings {
         tracing::warn!("{warning}");
     }
@@ -115,7 +119,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     };
     server.limit(plan.limit);
     server.settings = configuration.settings;
-    server.password = plan.password.as_ref().map(|text| commands::Password::of(text.as_bytes()));
+    server.acl = acl;
     match Clock::open(plan.fault_dir.as_deref()) {
         Ok(clock) => server.read_time_of(clock),
         Err(error) => return complain(&format!("--fault-dir: {error}"), WRONG),
@@ -129,6 +133,29 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         }
         End::System(error) => complain(&error.to_string(), ELSE),
     }
+}
+
+/// Loads the users, and checks that no port lets clients bypass them. `protected_mode` is the error to report if other
+/// hosts could connect without a password.
+fn load_users(plan: &Plan, users: Users, protected_mode: Option<ConfigError>) -> Result<Acl, Box<dyn Error>> {
+    let has_users = users.iter().len() > 1 || plan.acl_file.is_some();
+    let options = acl::Options {
+        file: plan.acl_file.clone(),
+        requirepass: plan.password.as_ref().map(acl::Password::new),
+        peer_password: plan.cluster.as_ref().and_then(|cluster| cluster.peer_password),
+        forbids_anonymous: protected_mode.is_some() && plan.is_exposed(),
+    };
+    let acl = match (Acl::new(users, options), protected_mode) {
+        // Without users, the simplest fix is `requirepass`, which this error suggests.
+        (Err(LoadError::ProtectedMode), Some(error)) if !has_users => return Err(error.into()),
+        (loaded, _) => loaded?,
+    };
+    if let Some(cluster) = &plan.cluster
+        && acl.is_enabled()
+    {
+        cluster.check_peer_port()?;
+    }
+    Ok(acl)
 }
 
 /// Opens the ports for clients.
@@ -154,12 +181,16 @@ fn listen(plan: &Plan) -> Result<Server, String> {
 }
 
 /// Logs each port that is open to other hosts, or at which a node with a certificate admits callers that have none.
-fn warn_of_open_ports(plan: &Plan) {
+fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
     let has_peer_tls = plan.cluster.as_ref().is_some_and(|cluster| cluster.security.peers.is_some());
     if plan.tls.is_none() && !has_peer_tls {
-        if plan.password.is_none() {
-            let peers = plan.cluster.as_ref().map(|cluster| cluster.place.listen);
-            peers.into_iter().chain([plan.clients]).for_each(node::warn_if_exposed);
+        if let Some(cluster) = &plan.cluster
+            && cluster.peer_password.is_none()
+        {
+            node::warn_if_exposed(cluster.place.listen);
+        }
+        if acl.is_open() {
+            node::warn_if_exposed(plan.clients);
         }
         return;
     }
@@ -175,7 +206,7 @@ fn warn_of_open_ports(plan: &Plan) {
 }
 
 fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
-    warn_of_open_ports(plan);
+    warn_of_open_ports(plan, &server.acl);
     let listens = || {
         node::notify_ready();
         writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients)
@@ -200,7 +231,7 @@ fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
 }
 
 fn join(plan: &Plan, cluster: &ClusterPlan, server: &mut Server, signals: SigSet) -> Result<(), End> {
-    let control: Control = control::start(plan, cluster, server.waker())?;
+    let control: Control = control::start(plan, cluster, server.acl.is_enabled(), server.waker())?;
     end_when_asked(signals, Some(control.notify.clone()));
     server.join(Cluster::start(cluster, plan.clients, plan.tls.is_some(), control)?);
     server.limit(plan.limit);

@@ -10,7 +10,7 @@
 //! The kernel reports a change of a socket only once. So the server remembers what a turn leaves undone, and the next
 //! pass does not wait for events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::mem;
@@ -33,15 +33,17 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use node::Clock;
 use node::tls::{Stream, Tls};
 
+use crate::acl::{Acl, Login};
 use crate::backlog::{Backlog, Budget, STALL_TIMEOUT};
 use crate::blocking::Waiters;
 use crate::cluster::{Cluster, News, STREAMS, Stop};
-use crate::commands::{Busy, Password, Settings, Slowlog, Turn};
+use crate::commands::{Busy, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
 use crate::figures::Figures;
 use crate::invalidation;
+use crate::logins::Pause;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
 use crate::tls::{self, Admitted};
 use crate::turn;
@@ -119,7 +121,9 @@ pub struct Server {
     pub(crate) scripts: Option<Box<Scripts>>,
     /// Set while other clients have their turns during a script.
     pub(crate) busy_script: Option<Busy>,
-    pub(crate) password: Option<Password>,
+    pub(crate) acl: Acl,
+    /// The connections that are paused after a failed login, oldest first.
+    pub(crate) pauses: VecDeque<Pause>,
     pub(crate) settings: Settings,
     pub(crate) slowlog: Slowlog,
     pub(crate) counts: Counts,
@@ -184,7 +188,8 @@ impl Server {
             has_swapped_databases: false,
             scripts: None,
             busy_script: None,
-            password: None,
+            acl: Acl::default(),
+            pauses: VecDeque::new(),
             settings: Settings::default(),
             slowlog: Slowlog::default(),
             counts: Counts::default(),
@@ -284,7 +289,8 @@ impl Server {
                 Engine::Alone(_) => REST,
                 Engine::Cluster(cluster) => cluster.rest(),
             };
-            let rest = self.until_next_timeout().map_or(rest, |timeout| timeout.min(rest));
+            let timeouts = [self.until_next_timeout(), self.until_next_pause_ends()];
+            let rest = timeouts.into_iter().flatten().fold(rest, Duration::min);
             match self.poll.poll(&mut events, Some(rest)) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(End::System(error)),
                 _ => {}
@@ -309,6 +315,7 @@ impl Server {
             }
             is_left = self.hear(&mut turns)?;
             self.time_out_waiters();
+            self.end_pauses(&mut turns);
             turns.sort_unstable();
             turns.dedup();
             // Commands use the clock to decide which keys have expired.
@@ -574,7 +581,7 @@ impl Server {
             self.count += 1;
             let backlog = Backlog::new(Arc::clone(&self.backlogs));
             let mut connection = Connection::new(stream, self.count, self.now(), backlog);
-            connection.needs_password = self.password.is_some();
+            connection.login = Login::anonymous(self.acl.users());
             self.connections[place] = Some(connection);
             self.places.insert(self.count, place);
             self.busy.push(place);
@@ -611,6 +618,8 @@ impl Server {
     /// Gives a turn to all connections but that of a busy script. The events of the kernel stay for the next pass.
     pub(crate) fn serve_others(&mut self, now: Millis) {
         self.accept();
+        // A client that mistyped its password must still be able to log in and kill the script.
+        self.end_pauses(&mut Vec::new());
         for place in 0..self.connections.len() {
             if let Some(connection) = &mut self.connections[place] {
                 connection.readable = true;

@@ -145,6 +145,11 @@ impl TlsFlags {
         Ok(Ports { clients: (self.tls_port != 0).then_some((self.tls_port, clients)), node })
     }
 
+    /// True if clients present certificates. The same CA verifies nodes, so such a client could also pose as a node.
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.tls_port != 0 && self.tls_auth_clients != AuthClients::No
+    }
+
     /// `None` without a certificate.
     fn settings(&self) -> Result<Option<Settings>, BadTls> {
         let mut settings = Settings::default();

@@ -1,23 +1,18 @@
 //! The commands with which clients choose what they are told about changed keys: `CLIENT TRACKING` and its relatives.
 
-use std::collections::BTreeMap;
-
 use cache::command::{Client, Mode, TrackingOptions};
 use cache::reply::{self, Sink};
 use cache::tracking::{ClientId, Tracking};
 
 use crate::connection::Connection;
+use crate::server::Server;
 
 /// Answers a subcommand of `CLIENT` about tracking. All others are ignored.
-pub(crate) fn answer(
-    connection: &mut Connection,
-    asked: Client,
-    tracking: &mut Tracking,
-    places: &BTreeMap<ClientId, usize>,
-) {
+pub(crate) fn answer(connection: &mut Connection, asked: Client, server: &mut Server) {
     let number = connection.number;
+    let tracking = &mut server.tracking;
     let done = match asked {
-        Client::Tracking(options) => set(number, options, tracking, places),
+        Client::Tracking(options) => set(connection, options, server),
         Client::Caching(is_cached) => tracking.except(number, is_cached),
         Client::GetRedirect => {
             return reply::integer(&mut connection.replies, redirect(tracking, number));
@@ -31,16 +26,19 @@ pub(crate) fn answer(
     }
 }
 
-fn set(
-    number: ClientId,
-    options: TrackingOptions,
-    tracking: &mut Tracking,
-    places: &BTreeMap<ClientId, usize>,
-) -> Result<(), String> {
-    if options.redirect.is_some_and(|client| !places.contains_key(&client)) {
-        return Err("ERR The client ID you want redirect to does not exist".to_owned());
+fn set(connection: &Connection, options: TrackingOptions, server: &mut Server) -> Result<(), String> {
+    if let Some(target) = options.redirect {
+        let Some(place) = server.places.get(&target) else {
+            return Err("ERR The client ID you want redirect to does not exist".to_owned());
+        };
+        // A user must not be able to inject messages into another user's connection.
+        if server.connection(*place).is_some_and(|target| !target.login.is_same_user(&connection.login)) {
+            return Err(
+                "NOPERM invalidations can only be redirected to a connection of the same user".to_owned()
+            );
+        }
     }
-    tracking.set(number, options)
+    server.tracking.set(connection.number, options)
 }
 
 /// The connection that gets the invalidations: 0 is the client's own, and -1 means that it tracks no keys.

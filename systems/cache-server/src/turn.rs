@@ -35,7 +35,7 @@ pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
     let connection = &mut *turn.connection;
     if connection.needs_backlog() && connection.backlog.has_room() {
         // A client without the password gets no memory for a backlog.
-        if connection.needs_password || connection.read_ahead(piece).is_err() {
+        if connection.login.is_missing() || connection.read_ahead(piece).is_err() {
             return false;
         }
     }
@@ -124,10 +124,14 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
 
 /// Ends what has blocked the connection, if it can. Returns since when its next request waits for a handover.
 fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
-    match turn.connection.blocked.take_if(|blocked| !matches!(blocked, Blocked::Status | Blocked::Keys(_)))? {
+    match turn
+        .connection
+        .blocked
+        .take_if(|blocked| matches!(blocked, Blocked::Handover(_) | Blocked::Replicas(_)))?
+    {
         Blocked::Handover(since) => return Some(since),
         Blocked::Replicas(waiting) => waiting.answer(turn.connection, turn.server.engine.cluster()?),
-        Blocked::Status | Blocked::Keys(_) => {}
+        Blocked::Status | Blocked::Keys(_) | Blocked::FailedLogin => {}
     }
     None
 }
@@ -138,7 +142,7 @@ fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> 
     let (typed, mut words) =
         (request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?, SmallVec::<[&[u8]; 8]>::new());
     let longest =
-        if turn.connection.needs_password { LONGEST_OF_STRANGERS } else { turn.server.engine.longest() };
+        if turn.connection.login.is_missing() { LONGEST_OF_STRANGERS } else { turn.server.engine.longest() };
     let found = match &typed {
         Some(None) => return Ok(Found::Part(bytes.len() + 1)),
         Some(Some((line, length))) => {

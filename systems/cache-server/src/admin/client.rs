@@ -25,9 +25,11 @@ pub(super) enum ClientError {
     Io(io::Error),
     #[error("the node did not respond in time")]
     Timeout,
-    #[error("--requirepass: this node has a different password, or none")]
+    #[error("the login failed: this node has a different password for this user, or none")]
     WrongPassword,
-    #[error("this node requires a password: pass it with --requirepass")]
+    #[error(
+        "this node requires a password: pass it with --password-file or --requirepass, and the user with --user"
+    )]
     NeedsPassword,
     #[error("the response is not from a cache server; is this the client port, and does it need --cacert?")]
     Protocol,
@@ -87,9 +89,15 @@ impl Client {
         };
         let mut client = Client(BufReader::new(stream));
 
-        if let Some(password) = target.requirepass.as_ref().and_then(Secret::text) {
-            match client.call(&["AUTH", password]) {
+        let password = target.password_file.as_ref().or(target.requirepass.as_ref()).and_then(Secret::text);
+        if password.is_some() || target.user.is_some() {
+            // A `nopass` user accepts the empty password.
+            let mut request = vec!["AUTH"];
+            request.extend(target.user.as_deref());
+            request.push(password.unwrap_or_default());
+            match client.call(&request) {
                 Ok(_) => {}
+                Err(ClientError::Server(_)) if password.is_none() => return Err(ClientError::NeedsPassword),
                 // The error is not shown, because a server that doesn't know `AUTH` repeats its arguments.
                 Err(ClientError::Server(_)) => return Err(ClientError::WrongPassword),
                 Err(error) => return Err(error),

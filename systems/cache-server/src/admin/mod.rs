@@ -9,10 +9,12 @@ mod status;
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
 use std::process::ExitCode;
 
 use cache::command::Preview;
 use clap::{Args, Subcommand};
+use node::credentials::{PasswordFileError, read_password};
 use node::tls::ClientFlags;
 
 use self::client::{Client, ClientError};
@@ -79,9 +81,17 @@ pub(crate) struct Target {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379", value_parser = client::resolve)]
     node: Address,
 
-    /// Password for --node; empty means no password
+    /// User to log in as, who needs the permissions +info and +cache [default: default]
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+
+    /// Password of --user; empty means no password
     #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
     requirepass: Option<Secret>,
+
+    /// File with the password of --user; overrides --requirepass
+    #[arg(long, value_name = "FILE", value_parser = password_file)]
+    password_file: Option<Secret>,
 
     #[command(flatten)]
     tls: ClientFlags,
@@ -125,6 +135,10 @@ fn print(text: &str) -> ExitCode {
 
 fn to_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string_pretty(value).expect("numbers and strings can be serialized")
+}
+
+fn password_file(path: &str) -> Result<Secret, PasswordFileError> {
+    read_password(Path::new(path)).map(Secret::from)
 }
 
 /// Checks a weight, which may be followed by a zone.

@@ -19,7 +19,7 @@ use cache::slots::slot;
 
 use self::waiters::Waiter;
 pub(crate) use self::waiters::{Ticket, Waiters};
-use crate::commands::Turn;
+use crate::commands::{Turn, denied_request};
 use crate::connection::Blocked;
 use crate::server::Server;
 
@@ -146,6 +146,17 @@ impl Server {
         let database = waiter.database;
         for key in waiter.keys.clone() {
             self.wake(database, &key);
+        }
+    }
+
+    /// Ends a wait with an error if the client may no longer run its command.
+    pub(crate) fn reauthorize_waiter(&mut self, ticket: Ticket) {
+        let Some(waiter) = self.waiters.get_mut(ticket) else { return };
+        let Some(connection) = &self.connections[waiter.place] else { return };
+        let words: Vec<&[u8]> = waiter.words.iter().map(|word| &**word).collect();
+        if let Err(denied) = connection.login.check(waiter.spec, &words) {
+            let refusal = denied_request(denied, &words);
+            self.resume(ticket, |_| Err(refusal));
         }
     }
 

@@ -21,6 +21,7 @@ enum Filter {
     /// The kind of client. There are no replicas among them.
     Kind(&'static str),
     OlderThan(u64),
+    User(String),
 }
 
 impl Filter {
@@ -51,6 +52,7 @@ impl Filter {
             Filter::LocalAddress(wanted) => address(socket.local_addr()) == *wanted,
             Filter::Kind(kind) => *kind == if connection.is_subscribed { "pubsub" } else { "normal" },
             Filter::OlderThan(age) => seconds(connection.opened, now) >= *age,
+            Filter::User(name) => connection.login.name() == name,
         }
     }
 }
@@ -84,7 +86,7 @@ impl Turn<'_> {
         let subscriptions = |kind| self.server.subscriptions.count_of(connection.number, kind);
         let flags: String = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).collect();
         format!(
-            "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} qbuf={} omem={} cmd={} user=default resp={}\n",
+            "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} qbuf={} omem={} cmd={} user={} resp={}\n",
             connection.number,
             address(socket.peer_addr()),
             address(socket.local_addr()),
@@ -99,6 +101,7 @@ impl Turn<'_> {
             connection.input.len() + connection.backlog.len(),
             connection.unsent(),
             connection.last_command.0,
+            connection.login.name(),
             if connection.speaks_resp3 { 3 } else { 2 },
         )
     }
@@ -145,7 +148,9 @@ impl Turn<'_> {
                 spares_itself = is(value, "yes");
             } else if !is(name, "user") {
                 filters.push(Filter::parse(name, value)?);
-            } else if *value != b"default" {
+            } else if let Some(user) = self.server.acl.users().get(value) {
+                filters.push(Filter::User(user.name().to_owned()));
+            } else {
                 return Err(error(format_args!("ERR No such user '{}'", shown(value))));
             }
         }

@@ -6,11 +6,14 @@
 //! ```
 //!
 //! A transaction or a script calls [`Turn::execute`] for each of its commands, and no other client's comes between them.
+//! They check the user's permissions for each command first.
 
+mod acl;
 mod clients;
 mod info;
 mod operator;
 mod password;
+mod permissions;
 mod pubsub;
 mod role;
 mod script;
@@ -33,7 +36,7 @@ use crate::engine::Engine;
 use crate::features;
 use crate::server::Server;
 
-pub(crate) use password::Password;
+pub(crate) use permissions::denied_request;
 pub(crate) use script::Busy;
 pub(crate) use settings::Settings;
 pub(crate) use slowlog::Slowlog;
@@ -120,9 +123,7 @@ impl<'a> Turn<'a> {
     fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
         let spec = table::find(words).map_err(error)?;
         self.connection.last_command = (spec.name, self.now);
-        if self.connection.needs_password && !spec.has(table::NO_AUTH) {
-            return Err(error("NOAUTH Authentication required."));
-        }
+        self.connection.login.check(spec, words).map_err(|denied| denied_request(denied, words))?;
         if self.server.busy_script.is_some() && !script::is_allowed_meanwhile(spec, words) {
             return Err(error("BUSY Redis is busy running a script. You can only call SCRIPT KILL."));
         }
@@ -180,6 +181,11 @@ impl<'a> Turn<'a> {
             }
             Runner::Store(_) if spec.has(table::BLOCKS) && self.unit.is_none() => {
                 self.blocking_command(spec, words)
+            }
+            Runner::Store(_)
+                if !self.connection.login.is_unrestricted() && matches!(spec.name, "keys" | "scan") =>
+            {
+                self.list_readable_keys(spec, words)
             }
             Runner::Store(_) => self.store_command(spec, words),
             Runner::Transaction => self.transaction_command(spec, words),

@@ -1,56 +1,82 @@
-//! `AUTH`, also as a part of `HELLO`. The only user is `default`.
+//! `AUTH`, also as a part of `HELLO`.
 
-use std::fmt;
+use std::sync::Once;
 
+use bytes::Bytes;
+use cache::Command;
 use cache::command::Refused;
-use sha2::{Digest as _, Sha256};
+use cache::replication::Refusal;
 
 use super::{Done, Turn, error, is};
-
-/// The digest of a password. The time that it takes to compare two says nothing about the passwords.
-#[derive(PartialEq, Eq)]
-pub(crate) struct Password([u8; 32]);
-
-impl Password {
-    pub(crate) fn of(text: &[u8]) -> Password {
-        Password(Sha256::digest(text).into())
-    }
-}
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Password")
-    }
-}
+use crate::acl::{Acl, DEFAULT_USER, Login, Password};
 
 impl Turn<'_> {
-    /// Takes a password, or a user and a password.
+    /// Takes a password, or a user and a password. After a failure, the connection keeps its previous user.
     pub(super) fn log_in(&mut self, arguments: &[&[u8]]) -> Done {
-        match (arguments, &self.server.password) {
-            ([_], None) => return Err(error(Refused::NoPassword)),
-            ([b"default", _], None) => {}
-            ([given] | [b"default", given], Some(password)) if Password::of(given) == *password => {}
-            ([_] | [_, _], _) => return Err(error(Refused::Password)),
+        let users = self.server.acl.users();
+        let (name, password) = match *arguments {
+            [password] => (DEFAULT_USER.as_bytes(), password),
+            [name, password] => (name, password),
             _ => return Err(error(Refused::Syntax)),
+        };
+        let Some(login) = Login::authenticate(users, name, Some(Password::new(password))) else {
+            self.pause_after_failed_login();
+            return Err(error(Refused::Password));
+        };
+
+        if users.get(name).is_some_and(|user| user.accepts(None)) {
+            // Redis accepts any password for a `nopass` user, but only if the client names the user.
+            if arguments.len() == 1 {
+                return Err(error(Refused::NoPassword));
+            }
+            warn_ignored_password(&self.server.acl, &login);
         }
-        self.connection.needs_password = false;
+        self.connection.login = login;
         Ok(())
     }
 
-    /// Takes the options of a valid `HELLO`.
-    pub(super) fn log_in_by_hello(&mut self, mut options: &[&[u8]]) -> Done {
-        while let [option, rest @ ..] = options {
-            let (arguments, rest) = rest.split_at(if is(option, "auth") { 2 } else { 1 });
-            if is(option, "auth") {
-                self.log_in(arguments)?;
+    /// Parses `HELLO`, and executes its `AUTH` option.
+    pub(super) fn log_in_by_hello(&mut self, words: &[&[u8]]) -> Result<Command, Refusal> {
+        // The parser only knows the default user, so it gets the request without the credentials.
+        let (head, mut options) = words.split_at(words.len().min(2));
+        let mut other_words = head.to_vec();
+        let mut credentials = None;
+        while !options.is_empty() {
+            if let [option, name, password, rest @ ..] = options
+                && is(option, "auth")
+            {
+                credentials = Some([*name, *password]);
+                options = rest;
+            } else {
+                let (option, rest) = options.split_at(options.len().min(2));
+                other_words.extend(option);
+                options = rest;
             }
-            options = rest;
         }
-        if self.connection.needs_password {
+        let other_words: Vec<Bytes> = other_words.into_iter().map(Bytes::copy_from_slice).collect();
+        let command = Command::parse(&other_words, self.now).map_err(error)?;
+
+        if let Some(credentials) = credentials {
+            self.log_in(&credentials)?;
+        }
+        if self.connection.login.is_missing() {
             return Err(error(
                 "NOAUTH HELLO must be called with the client already authenticated, or with AUTH <user> <pass>",
             ));
         }
-        Ok(())
+        Ok(command)
     }
+}
+
+fn warn_ignored_password(acl: &Acl, login: &Login) {
+    static WARNING: Once = Once::new();
+    if !acl.is_enabled() {
+        return node::credentials::warn_ignored_password();
+    }
+    WARNING.call_once(|| {
+        tracing::warn!(
+            user = login.name(),
+            "a client sent a password, which was ignored because its user has `nopass`"
+        );
+    });
 }

@@ -6,7 +6,7 @@ use cache::command::{Refused, shown};
 use cache::{Command, Millis, pattern, reply};
 
 use super::{Done, Turn, error};
-use crate::pubsub::{Kind, Publication, confirm};
+use crate::pubsub::{Kind, Publication, confirm, may_receive};
 
 const MAX_PUBLISHED_BYTES: usize = 64 << 20;
 
@@ -90,7 +90,12 @@ impl Turn<'_> {
         match (name.as_str(), arguments) {
             ("channels" | "shardchannels", [] | [_]) => {
                 let matches = |channel: &&Bytes| arguments.iter().all(|glob| pattern::matches(glob, channel));
-                reply::texts(out, &subscriptions.names(kind).filter(matches).collect::<Vec<_>>());
+                let login = &self.connection.login;
+                let is_visible =
+                    |channel: &&Bytes| login.may_use_channel(channel) && may_receive(login, channel, None);
+                let channels: Vec<&Bytes> =
+                    subscriptions.names(kind).filter(matches).filter(is_visible).collect();
+                reply::texts(out, &channels);
             }
             ("numsub" | "shardnumsub", channels) => {
                 reply::list(out, 2 * channels.len());

@@ -12,6 +12,7 @@ use cache::reply;
 use cache::store::FULL;
 use cache_scripts::{Host, Script, Scripts};
 
+use super::permissions::denied_in_script;
 use super::{Done, Turn, Unit, error, is};
 use crate::engine::Engine;
 
@@ -200,6 +201,9 @@ impl Host for Running<'_, '_> {
             Ok(spec) if spec.has(table::NO_SCRIPT) => {
                 return reply::error(out, "ERR This Redis command is not allowed from script");
             }
+            Ok(spec) if let Err(denied) = self.turn.connection.login.check(spec, words) => {
+                return reply::error(out, &denied_in_script(denied));
+            }
             Ok(spec) if spec.writes() && !self.may_write => {
                 return reply::error(out, "ERR Write commands are not allowed from read-only scripts.");
             }
@@ -223,6 +227,11 @@ impl Host for Running<'_, '_> {
             turn.unit = turn.unit.map(|unit| Unit { has_room: Some(true), ..unit });
         }
         self.track_declared_keys(spec);
+    }
+
+    fn is_allowed(&self, words: &[&[u8]]) -> bool {
+        let login = &self.turn.connection.login;
+        login.is_unrestricted() || table::find(words).is_ok_and(|spec| login.check(spec, words).is_ok())
     }
 
     fn may_go_on(&mut self) -> Result<(), &'static str> {

@@ -11,6 +11,7 @@ use cache::reply::{self, Counts};
 use super::info::{REDIS, commands, info, mode};
 use super::role::Role;
 use super::{Done, Turn, error, is};
+use crate::acl::Login;
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::replicas::Waiting;
@@ -22,6 +23,8 @@ impl Turn<'_> {
         let has = |place: usize, name| words.get(place).is_some_and(|word| is(word, name));
         match spec.name {
             "auth" => return self.log_in(&words[1..]).and_then(|()| self.status("OK")),
+            "hello" => return self.log_in_by_hello(words).and_then(|command| self.answer(command)),
+            "acl" => return self.acl_command(words[1], &words[2..]),
             "select" => return self.select(words[1]),
             "role" => {
                 Role::from_engine(&self.server.engine).write(&mut self.connection.replies);
@@ -46,9 +49,6 @@ impl Turn<'_> {
         }
         let owned: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
         let command = Command::parse(&owned, self.now).map_err(error)?;
-        if let Command::Hello(_) = command {
-            self.log_in_by_hello(words.get(2..).unwrap_or_default())?;
-        }
         self.answer(command)
     }
 
@@ -83,7 +83,7 @@ impl Turn<'_> {
                 (connection.speaks_resp3, connection.is_subscribed, connection.name) =
                     (false, false, Bytes::new());
                 (connection.database, connection.refused_select) = (0, None);
-                connection.needs_password = server.password.is_some();
+                connection.login = Login::anonymous(server.acl.users());
                 server.tracking.remove(connection.number);
                 server.subscriptions.remove_client(connection.number);
                 self.end_transaction();
@@ -99,9 +99,7 @@ impl Turn<'_> {
             }
             Command::Client(Client::GetName) => reply::text(out, &connection.name),
             Command::Client(Client::SetInfo) | Command::Nothing => reply::status(out, "OK"),
-            Command::Client(asked) => {
-                tracking::answer(connection, asked, &mut server.tracking, &server.places);
-            }
+            Command::Client(asked) => tracking::answer(connection, asked, server),
             Command::Ping(text) => reply::texts(out, &["pong".into(), text.unwrap_or_default()]),
             Command::Quit => {
                 reply::status(out, "OK");

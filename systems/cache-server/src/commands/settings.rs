@@ -109,8 +109,9 @@ impl Settings {
 
 impl Turn<'_> {
     /// What clients ask for, and cannot change.
-    fn fixed(&self) -> [(&'static str, String); 3] {
+    fn fixed(&self) -> [(&'static str, String); 4] {
         [
+            ("aclfile", self.server.acl.file().map(|path| path.display().to_string()).unwrap_or_default()),
             ("appendonly", "no".to_owned()),
             ("databases", self.server.engine.databases().to_string()),
             ("save", String::new()),

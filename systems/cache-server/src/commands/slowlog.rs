@@ -12,6 +12,8 @@ use super::{Done, Turn, error, is};
 /// How many words of a request are kept, and how many bytes of each.
 const WORDS: usize = 32;
 const BYTES: usize = 128;
+/// The words after which a request may have a password, for example in `ACL SETUSER` or `COMMAND GETKEYS AUTH`.
+const SECRET_WORDS: [&str; 5] = ["acl", "auth", "masterauth", "requirepass", "tls-key-file-pass"];
 
 /// The entries as replies, the latest first.
 #[derive(Debug, Default)]
@@ -31,7 +33,8 @@ impl Turn<'_> {
             return;
         }
         // The arguments of such a command may be a password.
-        let is_secret = spec.has(table::NO_AUTH) || words.iter().any(|word| is(word, "requirepass"));
+        let names_secret = |word: &&[u8]| SECRET_WORDS.iter().any(|secret| is(word, secret));
+        let is_secret = spec.has(table::NO_AUTH) || words.iter().any(names_secret);
         let most = if is_secret { 1 } else { WORDS - usize::from(words.len() > WORDS) };
         let more =
             |count: usize, what: &str| (count > 0).then(|| format!("... ({count} more {what})").into_bytes());

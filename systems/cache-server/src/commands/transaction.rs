@@ -13,6 +13,7 @@ use cache::tracking::ClientId;
 use cache::watches::Watches;
 use raft::Index;
 
+use super::permissions::denied_in_transaction;
 use super::{Done, Turn, error, is};
 use crate::engine::Engine;
 
@@ -190,7 +191,11 @@ impl Turn<'_> {
         if is_intact && !is_changed {
             reply::list(&mut self.connection.replies, commands.len());
             for (spec, words) in &commands {
-                self.execute_within(spec, words);
+                // `ACL LOAD` or `AUTH` may have changed the permissions since the command was queued.
+                match self.connection.login.check(spec, words) {
+                    Ok(()) => self.execute_within(spec, words),
+                    Err(denied) => self.refuse(&denied_in_transaction(denied)),
+                }
             }
         } else {
             self.connection.write_null_array();

@@ -26,11 +26,16 @@ pub(super) struct CommandLine {
 pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine {
     let mut rest = arguments.into_iter().peekable();
     let mut own: Vec<OsString> = rest.next().into_iter().collect();
+    // A subcommand has its own flags. For example, `status --user` isn't the `user` directive.
+    if rest.peek().is_some_and(|word| command.find_subcommand(word).is_some()) {
+        own.extend(rest);
+        return CommandLine { arguments: own, files: Vec::new(), directives: Vec::new() };
+    }
+
     // As with Redis, the file may come first.
     let is_file = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-") && Path::new(word).is_file();
     let is_meant_as_file = |word: &OsString| Path::new(word).extension().is_some_and(|end| end == "conf");
-    let first = rest
-        .next_if(|word| command.find_subcommand(word).is_none() && (is_file(word) || is_meant_as_file(word)));
+    let first = rest.next_if(|word| is_file(word) || is_meant_as_file(word));
     let mut files = Vec::from_iter(first.map(PathBuf::from));
 
     let mut directives = Vec::new();

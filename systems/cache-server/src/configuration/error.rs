@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
+use crate::acl::UserError;
+
 /// A line in a configuration file.
 #[derive(Clone, Debug)]
 pub(super) struct Location {
@@ -73,21 +75,16 @@ pub(super) enum Problem {
     Replication,
     #[error("this server has no Unix socket, and needs `port` or `tls-port`")]
     NoPort,
-    #[error("this server cannot restrict users or commands; it supports only `requirepass`")]
-    AccessControl,
+    #[error("this server cannot rename commands; deny them with an ACL rule such as `-flushall` instead")]
+    RenamedCommand,
+    #[error(transparent)]
+    User(UserError),
     #[error(
-        "this server cannot restrict users; it supports only `user default on nopass ~* &* +@all`, with \
-         `>PASSWORD` instead of `nopass` to set a password"
+        "users can come from an ACL file or from `user` lines, but not both; move the lines into the file"
     )]
-    RestrictedUser,
-    #[error("the default user is already defined; remove one of the two lines")]
-    DuplicateUser,
+    TwoUserSources,
     #[error("--requirepass or CACHE_REQUIREPASS also sets the password; remove that setting or this line")]
     TwoPasswords,
-    #[error(
-        "this server can't use a password hash on its own; add a `requirepass` line with the same password"
-    )]
-    PasswordHash,
     #[error(
         "this server would accept clients from other hosts without a password; set `requirepass`, bind to a \
          loopback address, or change this setting to `no`"

@@ -17,8 +17,8 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 pub(super) struct Reader {
     pub(super) directives: Vec<Directive>,
     pub(super) warnings: Vec<String>,
-    /// The base of relative `include` paths. Redis changes its working directory as soon as it reads `dir`.
-    directory: PathBuf,
+    /// The base of relative `include` and `aclfile` paths. Redis changes its working directory as soon as it reads `dir`.
+    pub(super) directory: PathBuf,
 }
 
 impl Reader {

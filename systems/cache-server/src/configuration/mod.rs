@@ -7,7 +7,6 @@
 //! Files are checked as strictly as Redis 7.0 checks them wherever security is at stake. For example, Redis rejects
 //! `requirepass sesame # shop`, and so do we, because guessing the password's extent could lock out clients.
 
-mod acl;
 mod command_line;
 mod error;
 mod file;
@@ -24,10 +23,11 @@ use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 use node::settings::{flag_named, is_given};
 
-use self::acl::Credential;
 use self::command_line::CommandLine;
-use self::error::{ConfigError, Location, Problem};
+pub(crate) use self::error::ConfigError;
+use self::error::{Location, Problem};
 use self::syntax::Syntax;
+use crate::acl::{DEFAULT_USER, Password, Users};
 use crate::args::PASSWORD;
 use crate::commands::Settings;
 
@@ -37,6 +37,8 @@ pub(crate) struct Configuration {
     /// A command line with only this server's flags.
     pub(crate) arguments: Vec<OsString>,
     pub(crate) settings: Settings,
+    /// The users of the `user` directives.
+    pub(crate) users: Users,
     /// The error to report if other hosts could connect without authentication. `None` if protected mode is off.
     pub(crate) protected_mode: Option<ConfigError>,
     pub(crate) warnings: Vec<String>,
@@ -82,19 +84,26 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
 
     // Check every directive, but apply only the last one with each name.
     let mut directives = Directives::new();
+    let mut default_user = None;
     for mut directive in reader.directives.into_iter().chain(from_flags) {
         if directive.location.is_some() && !configuration.check(command, &mut directive)? {
             continue;
         }
         if directive.name == "user" {
-            acl::parse_default_user(&directive.arguments).map_err(|problem| directive.error(problem))?;
-            if directives.contains_key("user") {
-                return Err(directive.error(Problem::DuplicateUser));
+            let defined = configuration.users.define(&directive.arguments);
+            defined.map_err(|error| directive.error(Problem::User(error)))?;
+            if directive.arguments[0] == DEFAULT_USER {
+                default_user = Some(directive);
             }
+            continue;
+        }
+        // Redis opens the ACL file after it has changed to the directory in `dir`.
+        if directive.name == "aclfile" && directive.location.is_some() && !directive.value().is_empty() {
+            directive.arguments = vec![reader.directory.join(directive.value()).display().to_string()];
         }
         directives.insert(directive.name.clone(), directive);
     }
-    configuration.resolve_password(command, &mut directives)?;
+    configuration.resolve_password(command, default_user, &mut directives)?;
     configuration.check_port(command, &directives)?;
 
     // A file gets Redis's defaults. Flags alone don't, so `cache-server --bind 0.0.0.0` starts.
@@ -152,6 +161,7 @@ impl Configuration {
             "bind" => Ok(()),
             // These flags reject values that mean "not set" to Redis, and a single node ignores them.
             _ if name.starts_with("cluster-") => Ok(()),
+            "aclfile" => Ok(()),
             _ if Settings::has(name) => Settings::default().set(name, &value).map_err(Problem::InvalidValue),
             _ if flag.is_some() => check_flag_value(command, name, &value),
             _ => Ok(()),
@@ -174,43 +184,34 @@ impl Configuration {
         Ok(())
     }
 
-    /// Replaces the `user` directive with the `requirepass` directive that has the same effect.
+    /// Decides between the sources of `requirepass`: the flag, the environment, its directive and the default user.
     fn resolve_password(
         &mut self,
         command: &Command,
+        default_user: Option<Directive>,
         directives: &mut Directives,
     ) -> Result<(), ConfigError> {
-        let user = directives.remove("user");
         let is_in_environment = std::env::var_os(PASSWORD).is_some_and(|password| !password.is_empty());
-        if is_in_environment || self.has_flag(command, "requirepass") {
-            // In Redis, `user` would win. Dropping it would leave the server open if the flag is empty.
-            if let Some(user) = user
-                && !matches!(acl::parse_default_user(&user.arguments), Ok(Credential::NoPassword))
-            {
-                return Err(user.error(Problem::TwoPasswords));
-            }
+        let is_overridden = is_in_environment || self.has_flag(command, "requirepass");
+        if is_overridden {
             directives.remove("requirepass");
-            return Ok(());
         }
-        let Some(user) = user else { return Ok(()) };
-        let password = directives.get("requirepass").map(Directive::value).unwrap_or_default();
-        match acl::parse_default_user(&user.arguments).map_err(|problem| user.error(problem))? {
-            // In Redis, `user` overrides `requirepass` in whichever order they appear.
-            Credential::Password(password) => {
-                let name = "requirepass".to_owned();
-                directives.insert(name.clone(), Directive { name, arguments: vec![password], ..user });
-            }
-            // Nodes need the password itself to authenticate to each other.
-            Credential::Hash(hash) if password.is_empty() || hash != acl::hash(&password) => {
-                return Err(user.error(Problem::PasswordHash));
-            }
-            // Someone who adds `requirepass` to a rewritten file wants a password, although Redis would drop it.
-            Credential::NoPassword if !password.is_empty() => {
-                let message =
-                    "`nopass` is ignored because `requirepass` is set; Redis would not require the password";
-                self.warnings.push(user.describe(message));
-            }
-            Credential::Hash(_) | Credential::NoPassword => {}
+        let Some((directive, user)) = default_user.zip(self.users.default_user()) else { return Ok(()) };
+        if is_overridden && !user.passwords().is_empty() {
+            // Flags take precedence everywhere else, but in Redis the `user` directive would win.
+            return Err(directive.error(Problem::TwoPasswords));
+        }
+
+        // An unrestricted default user with a single plaintext password is another way to write `requirepass`, so nodes
+        // also use that password with each other. As in Redis, it overrides `requirepass` in whichever order they appear.
+        let mut plaintexts = directive.arguments.iter().filter_map(|rule| rule.strip_prefix('>'));
+        if let Some(password) = plaintexts.find(|text| user.passwords() == [Password::new(text)])
+            && user.accepts(Some(Password::new(password)))
+            && user.is_unrestricted()
+        {
+            let name = "requirepass".to_owned();
+            let arguments = vec![password.to_owned()];
+            directives.insert(name.clone(), Directive { name, arguments, ..directive });
         }
         Ok(())
     }
@@ -246,7 +247,8 @@ impl Configuration {
             ("replicaof" | "slaveof" | "min-replicas-to-write" | "min-slaves-to-write", _) => {
                 return Err(Problem::Replication);
             }
-            ("aclfile" | "rename-command", _) => return Err(Problem::AccessControl),
+            ("aclfile", _) if self.users.iter().len() > 0 => return Err(Problem::TwoUserSources),
+            ("rename-command", _) => return Err(Problem::RenamedCommand),
             ("protected-mode", _) => self.set_protected_mode(directive),
             ("databases", count) => return Ok(count == if is_alone { "16" } else { "1" }),
             ("cluster-enabled", is_on) => return Ok(is_alone == (is_on == "no")),

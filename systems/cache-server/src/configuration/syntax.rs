@@ -94,7 +94,7 @@ impl Syntax {
 }
 
 fn is_comment(argument: &str) -> bool {
-    argument.strip_prefix('#').is_some_and(|rest| rest.len() != super::acl::HASH_DIGITS)
+    argument.strip_prefix('#').is_some_and(|rest| rest.len() != crate::acl::HASH_DIGITS)
 }
 
 pub(super) fn parse_boolean(value: &str) -> Option<bool> {

@@ -47,7 +47,10 @@ fn invalid_or_unsupported_line_is_rejected_with_its_location() {
     for (line, expected) in [
         ("save 60 1", "`save`: this server never writes"),
         ("appendonly yes", "`appendonly`: this server never writes"),
-        ("rename-command KEYS ''", "`rename-command`: this server cannot restrict"),
+        ("rename-command KEYS ''", "`rename-command`: this server cannot rename"),
+        ("user shop on sesame +@all", "`user`: rule 2: unknown rule"),
+        ("user shop on >sesame +select|0", "`user`: rule 3: `select` has no subcommands"),
+        ("aclfile users.acl\nuser shop on", "`aclfile`: users can come from an ACL file or from"),
         ("replicaof a 1", "`replicaof`: this server does not replicate"),
         ("port 0\ntls-port 0", "`port`: this server has no Unix socket"),
         ("port \"7", "unbalanced quotes"),
@@ -100,7 +103,7 @@ fn encodings_are_read_correctly_or_rejected() {
 }
 
 #[test]
-fn unrestricted_default_user_is_accepted() {
+fn password_of_unrestricted_default_user_becomes_requirepass() {
     let hashed = format!("user default on sanitize-payload #{SESAME_HASH} ~* &* +@all");
     for (file, expected) in [
         ("user default on nopass ~* &* +@all", None),
@@ -108,24 +111,25 @@ fn unrestricted_default_user_is_accepted() {
         ("user default on >sesame ~* &* +@all\nrequirepass other", Some("sesame")),
         ("requirepass sesame\nuser default on nopass ~* &* +@all", Some("sesame")),
         (&format!("requirepass sesame\n{hashed}"), Some("sesame")),
+        ("user shop on >other\nuser default on >sesame ~* &* +@all", Some("sesame")),
+        ("user default on >sesame ~* &* +@all -flushall", None),
+        ("user default on >sesame ~* &* +@all off", None),
+        ("user default on >sesame >other ~* &* +@all", None),
+        ("user default on >other resetpass >sesame ~* &* +@all", Some("sesame")),
+        (&hashed, None),
     ] {
         assert_eq!(password(&resolved(file, &[]).unwrap()).as_deref(), expected, "{file}");
     }
-    for file in [
-        &hashed,
-        &format!("requirepass other\n{hashed}"),
-        "user bob on nopass ~* &* +@all\nuser default on nopass ~* &* +@all",
-        "user default on >sesame ~* &* +@all\nuser default on nopass ~* &* +@all",
-        "user default on nopass ~* &* +@all -flushall",
-        "user default on nopass ~app:* &* +@all",
-        "user default on nopass ~* &* +@all off",
-        "user default on ~* &* +@all",
-        "user default on >a >b ~* &* +@all",
-    ] {
-        assert!(resolved(file, &[]).unwrap_err().contains("`user`: "), "{file}");
-    }
     let error = resolved("user default on >sesame ~* &* +@all", &["--requirepass", ""]).unwrap_err();
     assert!(error.contains("also sets the password"), "{error}");
+}
+
+#[test]
+fn acl_file_is_relative_to_dir() {
+    let found = resolved("aclfile users.acl\ndir /etc/cache", &[]).unwrap();
+    assert_eq!(found.arguments[1..], ["--aclfile=/etc/cache/users.acl"]);
+    let found = resolved("aclfile users.acl\ndir /etc/cache", &["--aclfile", "other.acl"]).unwrap();
+    assert_eq!(found.arguments[1..], ["--aclfile=other.acl"]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use cache::reply;
 
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::subscriptions::{Kind, Subscriptions};
+use crate::acl::Login;
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::server::Server;
@@ -24,6 +25,24 @@ pub(crate) struct Publication {
     pub(crate) kind: Kind,
     pub(crate) channel: Bytes,
     pub(crate) message: Bytes,
+}
+
+/// True unless the channel or the message is a keyspace notification about a key that the user may not read.
+///
+/// Other nodes forward notifications as ordinary messages, so only the channel's name identifies them.
+pub(crate) fn may_receive(login: &Login, channel: &[u8], message: Option<&[u8]>) -> bool {
+    if login.is_unrestricted() {
+        return true;
+    }
+    let key = if let Some(rest) = channel.strip_prefix(b"__keyspace@") {
+        // The key follows the database number, as in `__keyspace@0__:cart:1`.
+        rest.splitn(2, |byte| *byte == b':').nth(1)
+    } else if channel.starts_with(b"__keyevent@") {
+        message
+    } else {
+        None
+    };
+    key.is_none_or(|key| login.may_read(key))
 }
 
 /// Begins a message with `count` elements. In RESP3, it is a push.
@@ -83,7 +102,7 @@ impl Server {
             let Some(connection) = self.connections[place].as_mut().or(current.as_deref_mut()) else {
                 continue;
             };
-            if connection.has_overflowed {
+            if connection.has_overflowed || !may_receive(&connection.login, channel, Some(message)) {
                 continue;
             }
             if !std::mem::replace(&mut connection.is_woken, true) {

@@ -1,6 +1,6 @@
 //! A connection that sends one command at a time, and parses the reply.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use crate::running::PATIENCE;
@@ -46,6 +46,13 @@ impl Client {
             _ => 0,
         };
         Reply(line, (0..elements).map(|_| self.receive()).collect())
+    }
+
+    /// True if the server closes the connection without sending anything more.
+    pub(crate) fn is_closed(&mut self) -> bool {
+        self.0
+            .read(&mut [0])
+            .map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |length| length == 0)
     }
 
     /// The reply to the last of these commands, which `; ` separates.

@@ -1,6 +1,7 @@
 //! Tests of the program from outside: processes, sockets, signals and exit codes.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
+mod acl;
 mod against_redis;
 mod alone;
 mod async_mode;

@@ -50,7 +50,7 @@ const HELP: [Help; 10] = [
             ["INFO", "The description of this connection, as in LIST."],
             ["LIST [TYPE <type> | ID <id>...]", "One line for each connection."],
             [
-                "KILL [ID <id>] [ADDR <ip:port>] [LADDR <ip:port>] [TYPE <type>] [MAXAGE <seconds>] [SKIPME YES|NO]",
+                "KILL [ID <id>] [ADDR <ip:port>] [LADDR <ip:port>] [TYPE <type>] [USER <name>] [MAXAGE <seconds>] [SKIPME YES|NO]",
                 "Close the connections that match all filters.",
             ],
             ["UNBLOCK <id> [TIMEOUT|ERROR]", "End the wait of a client that is in a blocking command."],

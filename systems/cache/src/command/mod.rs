@@ -246,7 +246,7 @@ pub enum Refused {
     /// `HELLO` has no such option.
     #[error("ERR Syntax error in HELLO option '{0}'")]
     Hello(String),
-    /// The only user is `default`.
+    /// The user name or the password is wrong.
     #[error("WRONGPASS invalid username-password pair or user is disabled.")]
     Password,
     /// There are no passwords.
@@ -396,7 +396,7 @@ impl Command {
                 }
                 _ => Command::FlushAll,
             },
-            (b"role", []) => Command::Other { words: words.to_vec(), keys: Vec::new() },
+            (b"role" | b"acl", _) => Command::Other { words: words.to_vec(), keys: Vec::new() },
             _ if matches!(spec.runner, Runner::Server) && !spec.has(table::PUBSUB)
                 || matches!(spec.name, "ping" | "echo" | "mset" | "subscribe" | "unsubscribe") =>
             {

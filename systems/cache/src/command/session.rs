@@ -174,7 +174,7 @@ pub(super) fn hello(words: &[Bytes]) -> Result<Hello, Refused> {
                 hello.name = Some(client_name(name)?);
                 rest
             }
-            // The only user is `default`. The server checks the password.
+            // A server with other users removes this option first, and checks the credentials itself.
             [option, user, _, rest @ ..] if option.eq_ignore_ascii_case(b"auth") => {
                 if user != "default" {
                     return Err(Refused::Password);

@@ -123,6 +123,7 @@ pub const TABLE: &[Spec] = &[
     spec("wait", 3, NO_KEY, NO_SCRIPT, Runner::Server),
     // New commands go below, because `COMMANDS` is a fixed-size prefix of this table.
     spec("role", 1, NO_KEY, FAST | NO_SCRIPT, Runner::Server),
+    spec("acl", -2, NO_KEY, NO_SCRIPT, Runner::Server),
     // Bitmaps
     store("bitcount", -2, ONE_KEY, READS, bitmaps::bitcount),
     store("bitfield_ro", -2, ONE_KEY, READS | FAST, bits::bitfield_ro),
