@@ -73,6 +73,16 @@ fn etcd_service(image: &str, name: &str, members: &str) -> String {
     )
 }
 
+/// A step that waits for the cluster instead of the clock, because the engine can be very slow on a busy machine. The
+/// run ends soon after its last step.
+fn step_until_failover(fault: &str) -> String {
+    let target = if fault == "partition" { "shape = 'isolate-leader'" } else { "nodes = 'leader'" };
+    format!(
+        "[[step]]\nwhen = 'serving'\ndelay = '500ms'\nfault = '{fault}'\n{target}\n\
+         lasting = '30s'\nheal-when = 'failover'\nlinger = '500ms'\n"
+    )
+}
+
 #[test]
 fn etcd_survives_faults_and_the_users_data_is_untouched() {
     let Some(image) = TestImage::import() else { return };
@@ -100,9 +110,12 @@ volumes:
     in_volume("echo kept >/live/file");
 
     let faults = ["partition", "kill", "pause", "restart"];
-    let flags =
-        format!("--system compose.yaml --nemesis {} --interval 1,1 --rate 100 --seed 1", faults.join(","));
-    survives(&directory, &format!("{flags} --time-limit 24"), &faults);
+    fs::write(directory.path().join("schedule.toml"), faults.map(step_until_failover).concat()).unwrap();
+    survives(
+        &directory,
+        "--system compose.yaml --schedule schedule.toml --rate 100 --time-limit 300",
+        &faults,
+    );
 
     assert_eq!(in_volume("read line </live/file; echo $line"), "kept");
     for file in ["files/file", "single"] {
