@@ -58,7 +58,7 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
     requirepass: Option<Secret>,
 
-    /// File with the users and their permissions, in the ACL format of Redis; `ACL LOAD` reads it again
+    /// File with the users and their permissions, in the ACL format of Redis; `ACL LOAD` and SIGHUP read it again
     #[arg(long, value_name = "FILE")]
     aclfile: Option<PathBuf>,
 

@@ -101,8 +101,12 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         Err(why) => return complain(&why.to_string(), WRONG),
     };
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
+    let mut blocked = signals;
+    if plan.acl_file.is_some() {
+        blocked.add(Signal::SIGHUP);
+    }
     // Threads that are started from now on inherit this mask.
-    if let Err(error) = signals.thread_block() {
+    if let Err(error) = blocked.thread_block() {
         return complain(&format!("signals: {error}"), ELSE);
     }
     node::logs::start("info", node::logs::Format::Text);
@@ -120,6 +124,9 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     server.limit(plan.limit);
     server.settings = configuration.settings;
     server.acl = acl;
+    if plan.acl_file.is_some() {
+        server.load_users_on_hangup();
+    }
     match Clock::open(plan.fault_dir.as_deref()) {
         Ok(clock) => server.read_time_of(clock),
         Err(error) => return complain(&format!("--fault-dir: {error}"), WRONG),

@@ -3,12 +3,16 @@
 //! A request is checked when it is executed, so most revocations need no further action. This module handles the access
 //! that outlasts a request: the login itself, subscriptions, blocked commands and key tracking.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use cache::command::table;
 use cache::tracking::ClientId;
+use nix::sys::signal::{SigSet, Signal};
 
-use crate::acl::Login;
+use crate::acl::{LoadError, Login};
 use crate::commands::Turn;
 use crate::connection::{Blocked, Connection};
 use crate::pubsub::Kind;
@@ -35,37 +39,70 @@ impl Turn<'_> {
         }
     }
 
-    /// Gives every connection the new permissions of its user, and closes the connections that can't continue with them.
-    pub(crate) fn renew_logins(&mut self) {
-        let server = &mut *self.server;
-        for place in 0..server.connections.len() {
-            let Some(connection) = server.connection(place) else { continue };
-            let Some(login) = server.renewed_login(connection) else {
-                server.close(place);
-                continue;
-            };
-            let ticket = connection.ticket();
-            if let Some(connection) = &mut server.connections[place] {
-                connection.login = login;
-            }
-            if let Some(ticket) = ticket {
-                server.reauthorize_waiter(ticket);
-            }
-        }
+    /// Executes `ACL LOAD`.
+    pub(crate) fn load_users(&mut self) -> Result<(), LoadError> {
+        self.server.load_users(self.connection.login.name())?;
 
-        // The connection that sent `ACL LOAD` isn't in its place. It gets its reply before it is closed.
-        if let Some(login) = server.renewed_login(self.connection) {
+        // During its turn, this connection isn't in its place. It gets its reply before it is closed.
+        if let Some(login) = self.server.renewed_login(self.connection) {
             self.connection.login = login;
         } else {
             self.connection.login = Login::default();
-            server.subscriptions.remove_client(self.connection.number);
-            server.tracking.remove(self.connection.number);
+            self.server.subscriptions.remove_client(self.connection.number);
+            self.server.tracking.remove(self.connection.number);
             self.connection.quit();
         }
+        Ok(())
     }
 }
 
 impl Server {
+    /// Makes SIGHUP load the ACL file, so that an operator who has lost the admin's password can set a new one without a
+    /// restart, which would lose the data. The signal must be blocked in all threads.
+    pub(crate) fn load_users_on_hangup(&self) {
+        let is_requested = Arc::clone(&self.is_load_requested);
+        let waker = self.waker();
+        thread::spawn(move || {
+            while SigSet::from(Signal::SIGHUP).wait().is_ok() {
+                is_requested.store(true, Ordering::SeqCst);
+                // If the event loop has ended, the process is about to exit.
+                let _ = waker.wake();
+            }
+        });
+    }
+
+    pub(crate) fn load_users_if_requested(&mut self) {
+        if self.is_load_requested.swap(false, Ordering::SeqCst) {
+            // The error is logged, and there is no client to report it to.
+            let _ = self.load_users("SIGHUP");
+        }
+    }
+
+    /// Reads the ACL file again. Gives every connection the new permissions of its user, and closes the connections that
+    /// can't continue with them.
+    fn load_users(&mut self, requested_by: &str) -> Result<(), LoadError> {
+        if let Err(error) = self.acl.reload() {
+            tracing::warn!(requested_by, "failed to load the ACL file, so the users are unchanged: {error}");
+            return Err(error);
+        }
+        for place in 0..self.connections.len() {
+            let Some(connection) = self.connection(place) else { continue };
+            let Some(login) = self.renewed_login(connection) else {
+                self.close(place);
+                continue;
+            };
+            let ticket = connection.ticket();
+            if let Some(connection) = &mut self.connections[place] {
+                connection.login = login;
+            }
+            if let Some(ticket) = ticket {
+                self.reauthorize_waiter(ticket);
+            }
+        }
+        tracing::info!(requested_by, users = self.acl.users().iter().len(), "loaded the ACL file");
+        Ok(())
+    }
+
     /// Returns a connection's login under the current users, or `None` if the connection must be closed.
     fn renewed_login(&self, connection: &Connection) -> Option<Login> {
         let login = connection.login.renew(self.acl.users())?;

@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::num::NonZero;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use cache::effect::Changes;
@@ -122,6 +123,8 @@ pub struct Server {
     /// Set while other clients have their turns during a script.
     pub(crate) busy_script: Option<Busy>,
     pub(crate) acl: Acl,
+    /// True if SIGHUP has asked to load the ACL file.
+    pub(crate) is_load_requested: Arc<AtomicBool>,
     /// The connections that are paused after a failed login, oldest first.
     pub(crate) pauses: VecDeque<Pause>,
     pub(crate) settings: Settings,
@@ -189,6 +192,7 @@ impl Server {
             scripts: None,
             busy_script: None,
             acl: Acl::default(),
+            is_load_requested: Arc::default(),
             pauses: VecDeque::new(),
             settings: Settings::default(),
             slowlog: Slowlog::default(),
@@ -303,6 +307,7 @@ impl Server {
                 } else if event.token() == WAKER {
                     // Every pass handles the events of the Raft thread.
                     self.waiting |= self.admitted.is_some();
+                    self.load_users_if_requested();
                 } else if place >= STREAMS {
                     if let Engine::Cluster(cluster) = &mut self.engine {
                         cluster.event(place);

@@ -40,7 +40,11 @@ impl Turn<'_> {
                 reply::texts(out, &commands.iter().map(|command| command.name).collect::<Vec<_>>());
             }
             ("dryrun", [user, request @ ..]) if !request.is_empty() => return self.dry_run(user, request),
-            ("load", []) => return self.load_users(),
+            ("load", []) => {
+                self.load_users()
+                    .map_err(|why| error(format_args!("ERR {why}. The users have not changed.")))?;
+                return self.status("OK");
+            }
             ("help", []) => HELP.write(out),
             ("whoami" | "users" | "list" | "cat" | "dryrun" | "load" | "help", _) => {
                 return Err(error(Refused::Count(format!("acl|{name}"))));
@@ -70,16 +74,5 @@ impl Turn<'_> {
                 Ok(())
             }
         }
-    }
-
-    fn load_users(&mut self) -> Done {
-        if let Err(why) = self.server.acl.reload() {
-            tracing::warn!("ACL LOAD failed, so the previous users stay: {why}");
-            return Err(error(format_args!("ERR {why}. The users have not changed.")));
-        }
-        let users = self.server.acl.users().iter().len();
-        tracing::info!(users, by = self.connection.login.name(), "loaded the ACL file");
-        self.renew_logins();
-        self.status("OK")
     }
 }

@@ -6,6 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use nemesis_net::Port;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 use super::{BASE_USERS, Node, expect};
 use crate::client::Client;
@@ -73,6 +75,21 @@ fn admin_can_inspect_users_and_disconnect_them() {
 }
 
 #[test]
+fn lost_password_can_be_reset_without_losing_data() {
+    let node = Node::start("");
+    let mut admin = node.log_in("admin");
+    assert_eq!(admin.ask("SET a 1"), "+OK");
+
+    fs::write(&node.file, BASE_USERS.replace("admin-sesame", "new-sesame")).unwrap();
+    kill(Pid::from_raw(node.running.process.pid().try_into().unwrap()), Signal::SIGHUP).unwrap();
+    assert!(admin.is_closed());
+    expect(
+        &mut node.anonymous(),
+        &[("AUTH admin admin-sesame", "-WRONGPASS"), ("AUTH admin new-sesame; GET a", "1")],
+    );
+}
+
+#[test]
 fn failed_logins_are_slowed_down() {
     let node = Node::start("");
     let started = Instant::now();
@@ -107,7 +124,7 @@ fn passwords_appear_in_no_reply_or_log() {
         assert!(!reply.contains("sesame"), "{command}: {reply}");
     }
     assert!(admin.ask("SLOWLOG GET -1").contains("HELLO ... (4 more arguments)"));
-    node.running.until_logged("ACL LOAD failed");
+    node.running.until_logged("failed to load the ACL file");
     assert!(!node.running.log().contains("sesame"), "{}", node.running.log());
 }
 
@@ -118,7 +135,7 @@ fn ignored_password_is_logged_once() {
     assert_eq!(client.ask("AUTH default sesame; HELLO 2 AUTH default sesame; AUTH default sesame"), "+OK");
     // The log is written in order, so a later line shows that it is complete.
     expect(&mut client, &[("ACL LOAD", "-ERR this server has no ACL file")]);
-    running.until_logged("ACL LOAD failed");
+    running.until_logged("failed to load the ACL file");
     assert_eq!(running.log().matches("a client sent a password, which was ignored").count(), 1);
     assert!(!running.log().contains("sesame"));
 }
