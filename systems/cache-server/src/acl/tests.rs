@@ -96,7 +96,7 @@ fn catalog_agrees_with_the_command_table() {
         match command.needs {
             // The check takes a shortcut for commands that seem to have one key.
             catalog::Needs::Keys(_) => {
-                assert!(keys == 1 || keys > 1 && spec.positions != [1, 1, 1], "{command:?}")
+                assert!(keys == 1 || keys > 1 && spec.positions != [1, 1, 1], "{command:?}");
             }
             catalog::Needs::FirstAndRest(..) => assert!(keys > 1, "{command:?}"),
             catalog::Needs::Set | catalog::Needs::Bitfield => assert_eq!(keys, 1, "{command:?}"),

@@ -25,7 +25,9 @@ fn run(directory: &Path, arguments: &[&str]) -> (i32, String) {
 /// Asserts that no file under this path has a password.
 fn assert_no_password_in(path: &Path) {
     if path.is_dir() {
-        fs::read_dir(path).unwrap().for_each(|entry| assert_no_password_in(&entry.unwrap().path()));
+        for entry in fs::read_dir(path).unwrap() {
+            assert_no_password_in(&entry.unwrap().path());
+        }
     } else {
         assert!(!String::from_utf8_lossy(&fs::read(path).unwrap()).contains("sesame"), "{}", path.display());
     }
