@@ -92,6 +92,13 @@ pub mod event_store {
             include!("generated/event_store.client.projections.rs");
         }
 
+        /// User management.
+        pub mod users {
+            #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+            #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+            include!("generated/event_store.client.users.rs");
+        }
+
         /// The part of [`groups`] that earlier releases had.
         #[doc(hidden)]
         pub mod persistent_subscriptions {

@@ -82,6 +82,8 @@ pub struct StreamDeleted {
     pub stream_identifier: ::core::option::Option<StreamIdentifier>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessDenied {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Timeout {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MaximumAppendSizeExceeded {

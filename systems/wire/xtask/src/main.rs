@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 
 mod schema;
 
-const SOURCES: [&str; 13] = [
+const SOURCES: [&str; 14] = [
     "election.proto",
     "lock.proto",
     "events.proto",
@@ -26,6 +26,7 @@ const SOURCES: [&str; 13] = [
     "kurrent/projections.proto",
     "kurrent/server_features.proto",
     "kurrent/streams.proto",
+    "kurrent/users.proto",
 ];
 
 fn main() -> Result<ExitCode> {
