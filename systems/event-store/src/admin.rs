@@ -14,6 +14,7 @@ use axum::http::uri::PathAndQuery;
 use axum::routing::post;
 use bytes::Bytes;
 use events::Store;
+use events::access::Caller;
 use futures_util::stream;
 use node::Handle;
 use prost::Message;
@@ -21,9 +22,11 @@ use raft::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
+
+use crate::auth::caller;
+use crate::client::Channel;
 
 /// The request of a call.
 pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -55,14 +58,14 @@ where
 }
 
 /// Serves a call on the client port.
-pub(crate) fn route<S, C, F>(router: Router, state: &Arc<S>, handler: fn(Arc<S>, C) -> F) -> Router
+pub(crate) fn route<S, C, F>(router: Router, state: &Arc<S>, handler: fn(Arc<S>, Caller, C) -> F) -> Router
 where
     S: Send + Sync + 'static,
     C: Call,
     F: Future<Output = Result<C::Response, Status>> + Send + 'static,
 {
-    grpc_route(router, &path::<C>(), state, move |state, call: Bytes| async move {
-        execute(&call, |call| handler(state, call)).await
+    grpc_route(router, &path::<C>(), state, move |state, caller, call: Bytes| async move {
+        execute(&call, |call| handler(state, caller, call)).await
     })
 }
 
@@ -71,7 +74,7 @@ pub(crate) fn grpc_route<S, Q, R, F>(
     router: Router,
     path: &str,
     state: &Arc<S>,
-    handler: impl Fn(Arc<S>, Q) -> F + Copy + Send + Sync + 'static,
+    handler: impl Fn(Arc<S>, Caller, Q) -> F + Copy + Send + Sync + 'static,
 ) -> Router
 where
     S: Send + Sync + 'static,
@@ -84,7 +87,7 @@ where
         // A stream with one message looks like a unary response, but its headers are sent immediately. The timeout of a
         // subcommand's channel ends there, so each call can have its own.
         let method = tower::service_fn(move |request: tonic::Request<Q>| {
-            let response = stream::once(handler(Arc::clone(&state), request.into_inner()));
+            let response = stream::once(handler(Arc::clone(&state), caller(&request), request.into_inner()));
             std::future::ready(Ok::<_, Status>(tonic::Response::new(response)))
         });
         let mut grpc = tonic::server::Grpc::new(ProstCodec::<R, Q>::default());

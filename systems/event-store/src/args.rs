@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand, ValueEnum};
 use events::Bugs;
 use node::cluster::{Cluster, ClusterFlags};
+use node::credentials::{CredentialsError, hash_password};
 use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
-use node::{DiskKind, Security};
+use node::{DiskKind, Password, Security};
 
+use crate::auth::{AdminSetup, PeerPort, PeerPortError, Secret};
 use crate::client;
 use crate::tls::{self, TlsFlags};
 
@@ -30,7 +32,8 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
 
-    /// Address to listen on. Without --certificate-file, anyone who can connect can read and write
+    /// Address to listen on. Without authentication or client certificates, anyone who can connect can read and
+    /// write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
@@ -79,6 +82,35 @@ pub(crate) struct Flags {
 
     #[command(flatten)]
     tls: TlsFlags,
+
+    #[command(flatten)]
+    auth: AuthFlags,
+}
+
+#[derive(clap::Args, Clone, Debug)]
+#[command(next_help_heading = "Authentication", about = None, long_about = None)]
+struct AuthFlags {
+    /// If authentication is off, turn it on for the whole cluster, and create the user `admin` with the password
+    /// in this file
+    #[arg(long, value_name = "FILE", value_parser = Secret::from_file)]
+    admin_password_file: Option<Secret>,
+
+    /// Apply --admin-password-file even if authentication is already on, to replace a lost password
+    #[arg(long, requires = "admin_password_file")]
+    reset_admin_password: bool,
+
+    /// File with the password that nodes use to connect to each other; the same on every node [default: none]
+    #[arg(long, value_name = "FILE", value_parser = Secret::from_file)]
+    peer_password_file: Option<Secret>,
+}
+
+impl AuthFlags {
+    fn admin_setup(&self, peer_port: &PeerPort) -> Result<Option<AdminSetup>, BadFlags> {
+        let Some(password) = &self.admin_password_file else { return Ok(None) };
+        peer_port.check()?;
+        let password_hash = Secret(hash_password(&password.0)?);
+        Ok(Some(AdminSetup { password_hash, is_reset: self.reset_admin_password }))
+    }
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -135,6 +167,8 @@ pub(crate) struct Plan {
     /// The TLS at the port for clients.
     pub(crate) tls: Option<Tls>,
     pub(crate) security: Security,
+    pub(crate) peer_port: PeerPort,
+    pub(crate) admin_setup: Option<AdminSetup>,
     pub(crate) data_dir: PathBuf,
     pub(crate) max_append_size: usize,
     pub(crate) cluster: Cluster,
@@ -154,6 +188,10 @@ pub(crate) enum BadFlags {
     Tls(#[from] BadTls),
     #[error("--advertise-client-url {url}: {why}")]
     Url { url: String, why: String },
+    #[error("--admin-password-file: {0}")]
+    AdminPassword(#[from] CredentialsError),
+    #[error("--admin-password-file: {0}")]
+    PeerPort(#[from] PeerPortError),
     #[error("--bug: {0}")]
     Bug(String),
 }
@@ -162,7 +200,10 @@ impl Flags {
     pub(crate) fn plan(&self) -> Result<Plan, BadFlags> {
         let folder = || PathBuf::from(format!("{}.events", self.cluster.name()));
         let clients = SocketAddr::new(self.bind, self.port);
-        let (tls, security) = self.tls.load(&self.cluster)?;
+        let (tls, mut security) = self.tls.load(&self.cluster)?;
+        if let Some(password) = &self.auth.peer_password_file {
+            security.password = Password::new(&password.0);
+        }
         let scheme = if tls.is_some() { "https" } else { "http" };
         let client_url = self.advertise_client_url.clone().unwrap_or_else(|| format!("{scheme}://{clients}"));
         let bad = |why| BadFlags::Url { url: client_url.clone(), why };
@@ -172,11 +213,14 @@ impl Flags {
         }
         let mut cluster = self.cluster.cluster_of_any_scheme()?;
         cluster.is_new = self.initial_cluster_state == ClusterState::New;
+        let peer_port = PeerPort::new(&security, cluster.listen, self.tls.clients_can_act_as_peers());
         Ok(Plan {
             clients,
             client_url,
             tls,
             security,
+            admin_setup: self.auth.admin_setup(&peer_port)?,
+            peer_port,
             data_dir: self.data_dir.clone().unwrap_or_else(folder),
             max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(LARGEST_APPEND),
             cluster,
@@ -214,6 +258,23 @@ fn bugs(names: &[String]) -> Result<Bugs, BadFlags> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn admin_password_needs_a_protected_peer_port() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file, b"hunter2").unwrap();
+        let file = file.path().to_str().unwrap();
+        let plan = |more: &[&str]| {
+            let cluster = "--initial-cluster=default=http://127.0.0.1:2380";
+            let flags = [&["event-store", cluster, "--admin-password-file", file], more].concat();
+            Flags::try_parse_from(flags).unwrap().plan()
+        };
+        let exposed = "--listen-peer-urls=http://0.0.0.0:2380";
+        assert!(matches!(plan(&[exposed]), Err(BadFlags::PeerPort(_))));
+        assert!(plan(&[]).is_ok());
+        let protected = plan(&[exposed, "--peer-password-file", file]).unwrap();
+        assert!(!format!("{protected:?}").contains("hunter2"));
+    }
 
     #[test]
     fn sizes_have_units_and_limits() {

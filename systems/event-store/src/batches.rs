@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use events::access::{AccessError, Caller};
 use events::append::{Invalid, LONGEST_NAME};
 use events::{EventId, Expected};
 use futures_util::{Stream, StreamExt as _, future, stream};
@@ -40,12 +41,13 @@ type Answer = Result<BatchAppendResp, Status>;
 
 /// Carries out the appends of a call, and returns the answers. They end when the client is gone.
 pub(crate) fn answers(
+    caller: Caller,
     messages: Streaming<BatchAppendReq>,
     writer: Writer,
     redirect: Redirect,
 ) -> impl Stream<Item = Answer> {
     let (sender, receiver) = mpsc::channel(AT_ONCE);
-    let call = AbortOnDropHandle::new(tokio::spawn(carry_out(messages, writer, redirect, sender)));
+    let call = AbortOnDropHandle::new(tokio::spawn(carry_out(caller, messages, writer, redirect, sender)));
     ReceiverStream::new(receiver).map(move |answer| {
         let _call = &call;
         answer
@@ -53,6 +55,7 @@ pub(crate) fn answers(
 }
 
 async fn carry_out(
+    caller: Caller,
     messages: Streaming<BatchAppendReq>,
     writer: Writer,
     redirect: Redirect,
@@ -67,7 +70,7 @@ async fn carry_out(
     // Appends are sent to the log in the order in which they arrived. An error is the last item.
     let mut error = None;
     let appends = appends.filter_map(|next| future::ready(next.map_err(|why| error = Some(why)).ok()));
-    appends.for_each_concurrent(None, |ready| Box::pin(answer(writer, redirect, ready))).await;
+    appends.for_each_concurrent(None, |ready| Box::pin(answer(&caller, writer, redirect, ready))).await;
     // An error ends the call, so it comes after the answers to all appends before it.
     if let Some(why) = error {
         // The client may be gone.
@@ -76,8 +79,8 @@ async fn carry_out(
 }
 
 /// Carries out an append, and queues its answer.
-async fn answer(writer: &Writer, redirect: &Redirect, (batch, place, memory): Ready) {
-    let answer = match append(writer, batch).await {
+async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, place, memory): Ready) {
+    let answer = match append(caller, writer, batch).await {
         Ok(answer) => Ok(answer),
         Err(why) => Err(Box::pin(redirect.apply(why)).await),
     };
@@ -133,8 +136,9 @@ impl Call {
 ///
 /// # Errors
 /// Nothing was appended, since no leader is known. This must end the call: clients then look for another node, but
-/// stay here if the error is a part of a response.
-async fn append(writer: &Writer, batch: Batch) -> Answer {
+/// stay here if the error is a part of a response. An invalid login also ends the call, because clients only send their
+/// credentials when they open one.
+async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
     use batch_append_resp::ExpectedStreamPosition as Echo;
     use batch_append_resp::success::{CurrentRevisionOption, PositionOption};
     let options = batch.options.unwrap_or_default();
@@ -164,7 +168,7 @@ async fn append(writer: &Writer, batch: Batch) -> Answer {
         for sent in batch.sent {
             events.push(convert::new_event(sent)?);
         }
-        let appended = pin!(writer.append(stream, expected, events));
+        let appended = pin!(writer.append(caller, stream, expected, events));
         let late = |why: &str| Error::Cluster { why: why.to_owned(), is_unknown: true };
         match options.deadline.map(convert::duration) {
             Some(Duration::ZERO) => Err(late("the deadline had passed, so nothing was appended")),
@@ -185,6 +189,9 @@ async fn append(writer: &Writer, batch: Batch) -> Answer {
     let result = match done.await {
         Ok(appended) => batch_append_resp::Result::Success(success(appended)),
         Err(error @ Error::Cluster { is_unknown: false, .. }) if !writer.has_leader() => {
+            return Err(error.into());
+        }
+        Err(error @ Error::Access(AccessError::NotLoggedIn | AccessError::LoginRevoked)) => {
             return Err(error.into());
         }
         Err(error) => batch_append_resp::Result::Error(error.into_part()),

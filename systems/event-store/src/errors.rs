@@ -4,6 +4,7 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
+use events::access::AccessError;
 use events::append::Invalid;
 use events::file::Damaged;
 use events::{Expected, Refusal};
@@ -13,9 +14,12 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 use wire::event_store::client::gossip::EndPoint;
 use wire::event_store::client::{
-    self as shared, Any, BadRequest, Empty, MaximumAppendSizeExceeded, StreamDeleted, StreamIdentifier,
-    Timeout, WrongExpectedVersion, wrong_expected_version as wrong,
+    self as shared, AccessDenied, Any, BadRequest, Empty, MaximumAppendSizeExceeded, StreamDeleted,
+    StreamIdentifier, Timeout, WrongExpectedVersion, wrong_expected_version as wrong,
 };
+
+/// The trailer that tells our own subcommands to suggest their login flags.
+pub(crate) const LOGIN_REQUIRED: &str = "login-required";
 
 /// Why a request failed, or may have failed.
 #[derive(Debug)]
@@ -24,6 +28,8 @@ pub(crate) enum Error {
     Refused(Refusal, Expected),
     /// The append is invalid, and was not sent to the store.
     Invalid(Invalid),
+    /// Access control rejected the request.
+    Access(AccessError),
     /// The request is malformed.
     Request(String),
     /// The events are in a damaged file.
@@ -35,6 +41,12 @@ pub(crate) enum Error {
 impl From<Invalid> for Error {
     fn from(why: Invalid) -> Error {
         Error::Invalid(why)
+    }
+}
+
+impl From<AccessError> for Error {
+    fn from(why: AccessError) -> Error {
+        Error::Access(why)
     }
 }
 
@@ -126,6 +138,23 @@ pub(crate) fn deleted(stream: &Bytes) -> Status {
     exception(Code::FailedPrecondition, "stream-deleted", message, [("stream-name", stream)])
 }
 
+fn access_status(error: AccessError) -> Status {
+    let message = error.to_string();
+    match error {
+        AccessError::LoginRevoked => Status::unauthenticated(message),
+        AccessError::InvalidAcl | AccessError::InvalidUser => Status::invalid_argument(message),
+        AccessError::UserNotFound => Status::not_found(message),
+        AccessError::UserExists | AccessError::LastAdmin => Status::failed_precondition(message),
+        AccessError::TooManyUsers => Status::resource_exhausted(message),
+        AccessError::SettingsChanged => Status::aborted(message),
+        // As in `KurrentDB`, a client without credentials is denied access rather than told to authenticate.
+        AccessError::NotLoggedIn => {
+            exception(Code::PermissionDenied, "access-denied", message, [(LOGIN_REQUIRED, "true".to_owned())])
+        }
+        _ => exception(Code::PermissionDenied, "access-denied", message, []),
+    }
+}
+
 impl From<Error> for Status {
     fn from(error: Error) -> Status {
         match error {
@@ -152,6 +181,7 @@ impl From<Error> for Status {
                 exception(Code::InvalidArgument, name, message, more)
             }
             Error::Invalid(why) => Status::invalid_argument(why.to_string()),
+            Error::Access(why) => access_status(why),
             Error::Request(why) => Status::invalid_argument(why),
             Error::Damaged(why) => Status::data_loss(why.to_string()),
             Error::Cluster { why, is_unknown: false } => Status::unavailable(why),
@@ -202,7 +232,13 @@ impl Error {
             }
             Error::Cluster { .. } => (Code::Unavailable, Any::default()),
             Error::Damaged(_) => (Code::DataLoss, Any::default()),
-            Error::Refused(Refusal::Malformed(_), _) | Error::Invalid(_) | Error::Request(_) => {
+            Error::Access(why) if *why != AccessError::InvalidAcl => {
+                (Code::PermissionDenied, packed("AccessDenied", &AccessDenied {}))
+            }
+            Error::Refused(Refusal::Malformed(_), _)
+            | Error::Invalid(_)
+            | Error::Access(_)
+            | Error::Request(_) => {
                 let message = Status::from(self).message().to_owned();
                 let details = packed("BadRequest", &BadRequest { message: message.clone() });
                 return shared::Status {

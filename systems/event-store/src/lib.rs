@@ -4,6 +4,7 @@
 //! [`events`] is the state machine, and [`node`] replicates it. This crate adds the API and the command line:
 //!
 //! - `streams` is the main service. It delegates requests to `writing`, `batches` and `reading`.
+//! - `auth` checks passwords and manages users.
 //! - `convert` and `errors` translate between the store's types and the API's types.
 //! - `multi_appends` writes to multiple streams, and `groups` serves persistent subscriptions.
 //! - `indexing` builds the indexes for reading categories.
@@ -15,6 +16,7 @@
 mod admin;
 mod ahead;
 mod args;
+mod auth;
 mod backup;
 mod batches;
 mod client;

@@ -1,6 +1,7 @@
 //! Appends to several streams in one step: the service `StreamsService` of the second version of the API.
 
 use bytes::Bytes;
+use events::access::Caller;
 use events::append::Invalid;
 use events::{Condition, EventId, Expected, MultiAppend, NewEvent, Refusal, Reply, State, View};
 use prost::Message;
@@ -13,6 +14,7 @@ use wire::event_store::client::appends::{
 };
 use wire::event_store::client::{self as shared, Any};
 
+use crate::auth::caller;
 use crate::convert::signed;
 use crate::errors::{Error, missing_part, received};
 use crate::streams::Service;
@@ -85,13 +87,14 @@ impl Service {
     /// Appends to several streams. If the store refuses that, returns at least one violation.
     async fn append_to_several(
         &self,
+        caller: &Caller,
         decoded: &Decoded,
     ) -> Result<Result<AppendResponse, Vec<violations::Violation>>, Status> {
         let append = &decoded.append;
         if append.events.is_empty() {
             return Err(missing_part("events"));
         }
-        let (stream, actual_state) = match self.writer.append_to_several(append).await {
+        let (stream, actual_state) = match self.writer.append_to_several(caller, append).await {
             Ok(Reply::Done { revisions, position }) => {
                 let written = |(stream, revision): (Bytes, Option<u64>)| append_response::Stream {
                     stream: String::from_utf8_lossy(&stream).into_owned(),
@@ -122,6 +125,7 @@ impl StreamsService for Service {
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<AppendResponse>, Status> {
+        let caller = caller(&request);
         let mut requests = request.into_inner();
         let mut decoded = Decoded::default();
         let mut size = 0;
@@ -149,7 +153,7 @@ impl StreamsService for Service {
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
 
-        let appended = self.append_to_several(&decoded).await?;
+        let appended = self.append_to_several(&caller, &decoded).await?;
         appended.map(Response::new).map_err(|violations| {
             let conflict =
                 violations.into_iter().find_map(|violation| violation.stream_state).unwrap_or_default();
@@ -166,6 +170,7 @@ impl StreamsService for Service {
         &self,
         request: Request<AppendRecordsRequest>,
     ) -> Result<Response<AppendResponse>, Status> {
+        let caller = caller(&request);
         let (AppendRecordsRequest { records, checks }, mut decoded) =
             (request.into_inner(), Decoded::default());
         for check in checks {
@@ -186,7 +191,7 @@ impl StreamsService for Service {
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
 
-        let appended = self.append_to_several(&decoded).await?;
+        let appended = self.append_to_several(&caller, &decoded).await?;
         appended.map(Response::new).map_err(|mut violations| {
             // Details travel in a header, whose size clients limit.
             let mut size = 0;

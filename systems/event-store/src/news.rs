@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use events::cursor::Source;
+use events::group::STREAM_PREFIX;
 use events::{Event, Filter, Store};
 use tokio::sync::watch;
 
@@ -121,18 +122,36 @@ impl News {
         }
         // A subscription that has ended is removed when it would be woken.
         let Some(events) = new_events(store, after) else {
-            streams.retain(|_, waiting| waiting.send(()).is_ok());
-            filtered.wake(u64::MAX, |_| true);
+            drop((streams, filtered));
+            self.wake_all();
             return;
         };
+        let mut wakes_all_filters = events.len() > MANY_FILTERED;
         for Event { stream, .. } in &events {
-            if streams.get(stream).is_some_and(|waiting| waiting.send(()).is_err()) {
-                streams.remove(stream);
+            // New metadata may revoke a subscriber's permission, so wake the subscribers of its stream too.
+            let described = stream.strip_prefix(b"$$");
+            for name in std::iter::once(&stream[..]).chain(described) {
+                if streams.get(name).is_some_and(|waiting| waiting.send(()).is_err()) {
+                    streams.remove(name);
+                }
             }
+            // The subscribers of `$all` and of categories wait with a filter.
+            wakes_all_filters |= described
+                .is_some_and(|name| name.starts_with(b"$") && !name.starts_with(STREAM_PREFIX.as_bytes()));
         }
-        let are_many = events.len() > MANY_FILTERED;
-        filtered
-            .wake(store.position() + 1, |filter| are_many || events.iter().any(|event| filter.wants(event)));
+        filtered.wake(store.position() + 1, |filter| {
+            wakes_all_filters || events.iter().any(|event| filter.wants(event))
+        });
+    }
+
+    /// Wakes every subscription, for example so that it checks its permissions again.
+    pub(crate) fn wake_all(&self) {
+        self.all.send_replace(());
+        self.streams
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|_, waiting| waiting.send(()).is_ok());
+        self.filtered.lock().unwrap_or_else(PoisonError::into_inner).wake(u64::MAX, |_| true);
     }
 }
 

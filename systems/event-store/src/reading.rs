@@ -9,12 +9,15 @@
 //! read triggers another read. Filtered subscriptions also send *checkpoints*, which tell the client how far the
 //! server has scanned.
 //!
+//! Each page is authorized against the view that it is read from, so a read ends once its permission is revoked.
+//!
 //! The `groups` module implements persistent subscriptions.
 
 use std::collections::BTreeMap;
 use std::iter;
 use std::time::Duration;
 
+use events::access::Caller;
 use events::cursor::{Absent, Begin, Request, Source};
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
@@ -238,8 +241,9 @@ impl Reader {
     }
 
     /// Reads one page of events, starting at the cursor.
-    async fn page(self, cursor: Cursor) -> Result<Read, Error> {
+    async fn page(self, caller: Caller, cursor: Cursor) -> Result<Read, Error> {
         let view = self.view(false).await?;
+        view.authorize_read(&caller, cursor.source())?;
         // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it has
         // delivered the remaining events.
         let end = match tombstone(&view, cursor.source()).filter(|_| !cursor.is_computed()) {
@@ -279,12 +283,16 @@ impl Reader {
     /// Handles a read or subscription request, and returns the stream of responses.
     pub(crate) async fn read(
         self,
+        caller: Caller,
         request: ReadReq,
         is_fresh: bool,
     ) -> Result<impl Stream<Item = Result<ReadResp, Status>> + Send + use<>, Status> {
-        let ReadOptions { request, ids_in_halves, interval, wants_last } = ReadOptions::new(request)?;
+        let ReadOptions { mut request, ids_in_halves, interval, wants_last } = ReadOptions::new(request)?;
         let view = self.view(is_fresh).await?;
         let source = request.source.clone();
+        // This check comes first, because the other errors reveal the state of the stream.
+        view.authorize_read(&caller, &source).map_err(Error::from)?;
+        request.caller = caller.clone();
         // Fail early if the stream is unsupported or permanently deleted.
         check_served(&view, &source)?;
         if let Some(end) = tombstone(&view, &source).filter(|_| !links::is_computed(&view, &source)) {
@@ -322,8 +330,15 @@ impl Reader {
             }
         };
         // Produce the pages lazily, so that the client sets the pace.
-        let reading =
-            cursor.map(|cursor| Reading { reader: self, cursor, ahead: None, follower, ids_in_halves, last });
+        let reading = cursor.map(|cursor| Reading {
+            reader: self,
+            caller,
+            cursor,
+            ahead: None,
+            follower,
+            ids_in_halves,
+            last,
+        });
         let pages = stream::unfold(reading, |reading| async move {
             let mut reading = reading?;
             match reading.next().await {
@@ -361,6 +376,7 @@ fn absent(why: Absent, source: &Source) -> Result<Content, Status> {
 /// A read or a subscription in progress.
 struct Reading {
     reader: Reader,
+    caller: Caller,
     cursor: Cursor,
     /// The task that prefetches the next page while the current page is sent.
     ahead: Option<AbortOnDropHandle<Result<Read, Error>>>,
@@ -410,7 +426,7 @@ impl Reading {
         if let Some(follower) = &mut self.follower {
             follower.news.mark_unchanged();
         }
-        self.reader.clone().page(self.cursor.clone())
+        self.reader.clone().page(self.caller.clone(), self.cursor.clone())
     }
 
     /// Returns the next responses, and a flag that is true if more may follow.

@@ -11,6 +11,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::map_request;
+use axum::response::Response;
 use axum::routing::{get, post};
 use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
@@ -28,11 +29,13 @@ use wire::event_store::client::groups::persistent_subscriptions_server::Persiste
 use wire::event_store::client::projections::projections_server::ProjectionsServer as SystemProjectionsServer;
 use wire::event_store::client::server_features::server_features_server::ServerFeaturesServer;
 use wire::event_store::client::streams::streams_server::StreamsServer;
+use wire::event_store::client::users::users_server::UsersServer;
 use wire::read_models::projections_server::ProjectionsServer;
 use wire::read_models::queries_server::QueriesServer;
 
 use crate::ahead::Ahead;
 use crate::args::Plan;
+use crate::auth::{Auth, LocalAccess, PeerPortError};
 use crate::backup;
 use crate::deadlines;
 use crate::extension::Extension;
@@ -42,6 +45,7 @@ use crate::file_size::FileSize;
 use crate::files::Shelf;
 use crate::gossip::Members;
 use crate::groups::{self, Groups};
+use crate::incomplete::Incomplete;
 use crate::indexing;
 use crate::news::News;
 use crate::projections;
@@ -74,12 +78,14 @@ pub(crate) enum Failure {
     System(#[from] std::io::Error),
     #[error("the client port: {0}")]
     Clients(#[from] tonic::transport::Error),
+    #[error("authentication is on, but {0}")]
+    PeerPort(#[from] PeerPortError),
 }
 
 impl Failure {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Failure::Listen { .. } => crate::WRONG,
+            Failure::Listen { .. } | Failure::PeerPort(_) => crate::WRONG,
             Failure::Join(why) => why.exit_code(),
             Failure::System(_) | Failure::Clients(_) => 1,
         }
@@ -103,8 +109,13 @@ fn empty_store(plan: &Plan) -> Store {
 }
 
 /// Logs who can reach this node without a certificate, and an address that clients cannot use.
-fn warn_of_addresses(plan: &Plan) {
+fn warn_of_addresses(plan: &Plan, has_auth: bool) {
+    let is_exposed = !plan.clients.ip().to_canonical().is_loopback();
     match &plan.tls {
+        None if has_auth && is_exposed => {
+            tracing::warn!(address = %plan.clients, "there is no TLS, so passwords and events are sent unencrypted");
+        }
+        _ if has_auth => {}
         Some(tls) if tls.admits_anonymous() => {
             warn_of_open_port(&format!("--port {}", plan.clients.port()), "remove --client-cert-auth=false");
         }
@@ -115,6 +126,42 @@ fn warn_of_addresses(plan: &Plan) {
         let url = &plan.client_url;
         tracing::warn!(url, "clients on other hosts cannot use this address; set --advertise-client-url");
     }
+}
+
+/// Returns the function that runs whenever the node has applied entries.
+fn on_applied(
+    news: News,
+    figures: Figures,
+    file_size: FileSize,
+    access: LocalAccess,
+    mut ahead: Ahead,
+) -> impl FnMut(&Store) + Send {
+    let mut last = 0;
+    move |store| {
+        let before = std::mem::replace(&mut last, store.position());
+        if before != last {
+            ahead.update(store);
+            news.spread(store, before);
+        }
+        // An idle subscription only notices a revoked permission when it wakes up.
+        if access.update(store) {
+            news.wake_all();
+        }
+        figures.update(store);
+        file_size.update(store);
+    }
+}
+
+/// Passes each request through the gate, and then limits the memory of its messages.
+fn with_gate(router: Router, auth: Arc<Auth>, incomplete: Incomplete, largest: usize) -> Router {
+    router.layer(map_request(move |request: Request| {
+        let auth = Arc::clone(&auth);
+        let share = incomplete.share();
+        async move {
+            let request = auth.admit(request).await?;
+            Ok::<_, Response>(request.map(|body| receiving::whole_messages(body, share, largest)))
+        }
+    }))
 }
 
 /// The pages of the port for clients.
@@ -176,18 +223,11 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let shelf = Shelf::new(&plan.data_dir);
     let figures = Figures::default();
     let file_size = FileSize::new(plan.event_file_size);
-    let (spread, counted, sized, mut last) = (news.clone(), figures.clone(), file_size.clone(), 0);
-    let mut ahead = Ahead::new(figures.clone());
+    let access = LocalAccess::default();
+    let ahead = Ahead::new(figures.clone());
     let clock = Arc::clone(&ahead.clock);
-    let applied = Box::new(move |store: &Store| {
-        let before = std::mem::replace(&mut last, store.position());
-        if before != last {
-            ahead.update(store);
-            spread.spread(store, before);
-        }
-        counted.update(store);
-        sized.update(store);
-    });
+    let applied =
+        Box::new(on_applied(news.clone(), figures.clone(), file_size.clone(), access.clone(), ahead));
     let (told, read) = (figures.clone(), shelf.clone());
     let more = Arc::new(move || told.read(read.damaged()));
     let hooks = Hooks { applied, more: more.clone(), ..Hooks::default() };
@@ -197,20 +237,36 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, empty_store(plan), hooks, tune)
             .await?;
     clock.get_or_init(|| handle.clock().clone());
+    // The hook may not have run yet, and the gate must never see the empty initial state.
+    let local = access.clone();
+    handle.inspect(move |store| local.update(store)).await;
+    let has_auth = access.is_enabled();
+    if has_auth && let Err(why) = plan.peer_port.check() {
+        handle.stop().await;
+        return Err(why.into());
+    }
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");
     node::notify_ready();
-    warn_of_addresses(plan);
+    warn_of_addresses(plan, has_auth || plan.admin_setup.is_some());
 
     // A larger message ends its call, and not only the append that it has.
     let largest = plan.max_append_size.saturating_mul(2).max(16 << 20);
     let sizes = (plan.max_append_size, file_size);
-    let writer = Writer::new(handle.clone(), sizes, shelf.clone(), figures.clone(), plan.bugs);
+    let writer =
+        Writer::new(handle.clone(), sizes, shelf.clone(), figures.clone(), plan.bugs, access.clone());
     let incomplete = writer.incomplete.clone();
     let reader = Reader::new(handle.clone(), news.clone(), shelf.clone(), figures.clone());
     tokio::spawn(indexing::extend_index(reader.clone(), figures.clone()));
     let ids = Ids::of(plan.cluster.members.token());
     let redirect = Redirect::new(handle.clone(), ids.clone(), plan.tls.clone());
     let streams = Service { writer: writer.clone(), reader: reader.clone(), redirect };
+    let auth = Auth::start(
+        handle.clone(),
+        streams.clone(),
+        access,
+        plan.peer_port.clone(),
+        plan.admin_setup.clone(),
+    );
     let groups = Arc::new(Groups::new(groups::Node {
         handle: handle.clone(),
         streams: streams.clone(),
@@ -241,12 +297,11 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(SystemProjectionsServer::new(SystemProjections))
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
+        .add_service(UsersServer::from_arc(Arc::clone(&auth)))
         .into_axum_router()
         .route(deadlines::PATH, post(batch_append));
-    let routes = with_pages(routes, extension).layer(map_request(move |request: Request| {
-        let share = incomplete.share();
-        async move { request.map(|body| receiving::whole_messages(body, share, largest)) }
-    }));
+    let routes = with_pages(auth.add_routes(routes), extension);
+    let routes = with_gate(routes, Arc::clone(&auth), incomplete, largest);
     let closing = CancellationToken::new();
     let incoming = accept(clients, plan)?.into_stream();
     let http = Http { name: "event-store", accepts_http1: true, window: None };
@@ -254,6 +309,10 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
         end = handle.ended() => Some(end),
+        why = auth.supervise(has_auth) => {
+            handle.stop().await;
+            return Err(why.into());
+        }
         closed = &mut server => return closed.map(|()| End::Broken).map_err(Failure::from),
     };
     closing.cancel();

@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use events::Expected;
+use events::access::Caller;
 use events::append::Invalid;
 use futures_util::Stream;
 use tonic::{Request, Response, Status, Streaming};
@@ -15,6 +16,7 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{AllStreamPosition, Empty};
 
+use crate::auth::caller;
 use crate::batches::{self, weight};
 use crate::convert;
 use crate::errors::{Error, missing_part, received};
@@ -37,11 +39,12 @@ pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send
 impl Service {
     async fn delete_stream(
         &self,
+        caller: &Caller,
         stream: Bytes,
         expected: Expected,
         is_final: bool,
     ) -> Result<AllStreamPosition, Status> {
-        match self.writer.delete(stream, expected, is_final).await {
+        match self.writer.delete(caller, stream, expected, is_final).await {
             Ok(position) => Ok(position),
             Err(why) => Err(self.redirect.apply(why.into()).await),
         }
@@ -55,13 +58,15 @@ impl Streams for Service {
 
     async fn read(&self, request: Request<ReadReq>) -> Result<Response<Self::ReadStream>, Status> {
         let is_fresh = requires_leader(&request);
-        match self.reader.clone().read(request.into_inner(), is_fresh).await {
+        let caller = caller(&request);
+        match self.reader.clone().read(caller, request.into_inner(), is_fresh).await {
             Ok(answers) => Ok(Response::new(Box::pin(answers))),
             Err(why) => Err(self.redirect.apply(why).await),
         }
     }
 
     async fn append(&self, request: Request<Streaming<AppendReq>>) -> Result<Response<AppendResp>, Status> {
+        let caller = caller(&request);
         let mut messages = request.into_inner();
         let first = messages.message().await?.and_then(|first| first.content);
         let Some(append_req::Content::Options(options)) = first else { return Err(missing_part("options")) };
@@ -88,7 +93,7 @@ impl Streams for Service {
         // The memory is reserved until there is a response.
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
-        let result = match self.writer.append(stream, expected, events).await {
+        let result = match self.writer.append(&caller, stream, expected, events).await {
             Ok((revision, position)) => {
                 use append_resp::success::{CurrentRevisionOption, PositionOption};
                 append_resp::Result::Success(append_resp::Success {
@@ -108,6 +113,7 @@ impl Streams for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
+        let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let expected = expected!(
             options.expected_stream_revision,
@@ -115,12 +121,13 @@ impl Streams for Service {
             Revision
         )?;
         let stream = convert::stream_name(options.stream_identifier.as_ref())?;
-        let position = self.delete_stream(stream, expected, false).await?;
+        let position = self.delete_stream(&caller, stream, expected, false).await?;
         let position_option = Some(delete_resp::PositionOption::Position(position));
         Ok(Response::new(DeleteResp { position_option }))
     }
 
     async fn tombstone(&self, request: Request<TombstoneReq>) -> Result<Response<TombstoneResp>, Status> {
+        let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let expected = expected!(
             options.expected_stream_revision,
@@ -128,7 +135,7 @@ impl Streams for Service {
             Revision
         )?;
         let stream = convert::stream_name(options.stream_identifier.as_ref())?;
-        let position = self.delete_stream(stream, expected, true).await?;
+        let position = self.delete_stream(&caller, stream, expected, true).await?;
         let position_option = Some(tombstone_resp::PositionOption::Position(position));
         Ok(Response::new(TombstoneResp { position_option }))
     }
@@ -137,7 +144,9 @@ impl Streams for Service {
         &self,
         request: Request<Streaming<BatchAppendReq>>,
     ) -> Result<Response<Self::BatchAppendStream>, Status> {
-        let answers = batches::answers(request.into_inner(), self.writer.clone(), self.redirect.clone());
+        let caller = caller(&request);
+        let answers =
+            batches::answers(caller, request.into_inner(), self.writer.clone(), self.redirect.clone());
         Ok(Response::new(Box::pin(answers)))
     }
 }

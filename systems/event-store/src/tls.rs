@@ -1,6 +1,6 @@
 //! `KurrentDB`'s flags for TLS. As there, one certificate serves clients and other nodes.
 //!
-//! `KurrentDB` identifies clients by user and password. There are no users here, so clients need a certificate.
+//! Authentication is off by default, so clients need a certificate unless `--client-cert-auth=false` is given.
 
 use std::path::PathBuf;
 
@@ -46,6 +46,13 @@ pub(crate) struct TlsFlags {
 }
 
 impl TlsFlags {
+    /// True if clients have certificates, and the peer port would accept them.
+    pub(crate) fn clients_can_act_as_peers(&self) -> bool {
+        self.certificate_file.is_some()
+            && self.client_cert_auth
+            && self.certificate_reserved_node_common_name.is_none()
+    }
+
     /// Checks the flags, and reads the files. Returns the TLS for clients, and the security of the other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
         let mut settings = Settings::default();

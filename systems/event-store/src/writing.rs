@@ -9,6 +9,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use bytes::Bytes;
+use events::access::{AccessError, Caller};
 use events::append::check_name;
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
@@ -22,6 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wire::event_store::client::AllStreamPosition;
 
 use crate::args::LARGEST_APPEND;
+use crate::auth::LocalAccess;
 use crate::deletion_links::DeletionLinks;
 use crate::errors::{Error, answered};
 use crate::figures::{Figures, Metric};
@@ -52,6 +54,7 @@ pub(crate) struct Writer {
     /// Streams that clients cannot change.
     pub(crate) outputs: Outputs,
     deletion_links: DeletionLinks,
+    access: LocalAccess,
 }
 
 /// The operation that looks for the events of a refused append, which may have been applied before.
@@ -80,11 +83,24 @@ impl Writer {
         shelf: Shelf,
         figures: Figures,
         bugs: Bugs,
+        access: LocalAccess,
     ) -> Writer {
         let (room, outputs) = (Arc::new(Semaphore::new(ROOM as usize)), Outputs::default());
         let incomplete = Incomplete::default();
         let deletion_links = DeletionLinks::default();
-        Writer { handle, most, files, room, incomplete, shelf, figures, bugs, outputs, deletion_links }
+        Writer {
+            handle,
+            most,
+            files,
+            room,
+            incomplete,
+            shelf,
+            figures,
+            bugs,
+            outputs,
+            deletion_links,
+            access,
+        }
     }
 
     /// Waits until there is memory for an append of this size.
@@ -93,13 +109,23 @@ impl Writer {
         Arc::clone(&self.room).acquire_many_owned(size).await.ok()
     }
 
-    /// Puts a command into the log, and returns the store's reply.
-    pub(crate) async fn propose(&self, command: Bytes) -> Result<Reply, Error> {
-        let written = self.handle.write(command, None).await;
+    /// The identity for the server's own writes. They record no caller while authentication is off, because older
+    /// releases can't read one. If this node lags behind the switch, the store rejects the write, and it is sent again.
+    pub(crate) fn system_caller(&self) -> Caller {
+        if self.access.is_enabled() { Caller::System } else { Caller::Anonymous }
+    }
+
+    /// Puts a caller's command into the log, and returns the store's reply.
+    pub(crate) async fn propose(&self, caller: &Caller, command: Bytes) -> Result<Reply, Error> {
+        let written = self.handle.write(caller.attach(command), None).await;
         if let Some(why) = self.handle.needs_upgrade(&written) {
             return Err(Error::Cluster { why, is_unknown: false });
         }
-        answered(written)
+        let reply = answered(written)?;
+        match AccessError::from_reply(&reply) {
+            Some(why) => Err(why.into()),
+            None => Ok(reply),
+        }
     }
 
     async fn encode(&self, command: &Command) -> Result<Bytes, Error> {
@@ -132,25 +158,26 @@ impl Writer {
     /// Appends events to a stream.
     pub(crate) async fn append(
         &self,
+        caller: &Caller,
         stream: Bytes,
         expected: Expected,
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
-        warn_of_access_rules(&stream, &events);
+        self.warn_of_ignored_acl(&stream, &events);
         // A client can also delete a stream by writing its metadata.
         if events.iter().any(|event| deleted_stream(&stream, event).is_some()) {
             Box::pin(self.deletion_links.enable(&self.handle)).await?;
         }
         let write = Write { stream, expected, events };
         if expected == Expected::Exists {
-            return Box::pin(self.append_to_existing(write)).await;
+            return Box::pin(self.append_to_existing(caller, write)).await;
         }
-        self.append_within(self.most, write, Vec::new()).await
+        self.append_within(caller, self.most, write, Vec::new()).await
     }
 
-    async fn append_to_existing(&self, write: Write) -> Result<Place, Error> {
+    async fn append_to_existing(&self, caller: &Caller, write: Write) -> Result<Place, Error> {
         loop {
-            let place = self.append_within(self.most, write.clone(), Vec::new()).await;
+            let place = self.append_within(caller, self.most, write.clone(), Vec::new()).await;
             if !matches!(place, Err(Error::Refused(Refusal::Unexpected { last: None, .. }, _))) {
                 return place;
             }
@@ -158,7 +185,7 @@ impl Writer {
             let Reply::View(view) = answered(self.handle.read(()).await)? else { return place };
             let Some(check) = unchanged_metadata(&view, &write.stream) else { return place };
             let first = Write { expected: Expected::NoStream, ..write.clone() };
-            match self.append_within(self.most, first, vec![check]).await {
+            match self.append_within(caller, self.most, first, vec![check]).await {
                 // Another client has written the stream or its metadata meanwhile.
                 Err(Error::Refused(Refusal::Unexpected { .. }, _)) => {}
                 Err(Error::Refused(refusal, _)) => return Err(Error::Refused(refusal, write.expected)),
@@ -168,11 +195,15 @@ impl Writer {
     }
 
     /// Appends events to several streams, and returns the store's reply.
-    pub(crate) async fn append_to_several(&self, append: &MultiAppend) -> Result<Reply, Error> {
+    pub(crate) async fn append_to_several(
+        &self,
+        caller: &Caller,
+        append: &MultiAppend,
+    ) -> Result<Reply, Error> {
         append.check(self.most)?;
         for (stream, event) in &append.events {
             self.outputs.check_client(stream)?;
-            warn_of_access_rules(stream, slice::from_ref(event));
+            self.warn_of_ignored_acl(stream, slice::from_ref(event));
         }
         if append.events.iter().any(|(stream, event)| deleted_stream(stream, event).is_some()) {
             Box::pin(self.deletion_links.enable(&self.handle)).await?;
@@ -188,7 +219,7 @@ impl Writer {
                 }
                 other => other,
             };
-            reply = Some(self.propose(entry.encode(limits)).await.map_err(in_doubt)?);
+            reply = Some(self.propose(caller, entry.encode(limits)).await.map_err(in_doubt)?);
         }
         match reply {
             Some(Reply::Done { .. }) => self.figures.add(Metric::Appended, append.events.len()),
@@ -204,11 +235,18 @@ impl Writer {
         expected: Expected,
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
-        self.append_within(LARGEST_APPEND, Write { stream, expected, events }, Vec::new()).await
+        self.append_within(
+            &self.system_caller(),
+            LARGEST_APPEND,
+            Write { stream, expected, events },
+            Vec::new(),
+        )
+        .await
     }
 
     async fn append_within(
         &self,
+        caller: &Caller,
         most: usize,
         write: Write,
         checks: Vec<(Bytes, Expected)>,
@@ -220,7 +258,7 @@ impl Writer {
             Ok(append) => self.encode(&Command::Append(append)).await?,
             Err(refusal) => return Box::pin(self.again(&append, refusal, expected)).await,
         };
-        match self.propose(command).await? {
+        match self.propose(caller, command).await? {
             Reply::Done { revisions, position } => {
                 self.figures.add(Metric::Appended, append.writes[0].events.len());
                 Ok((revisions.first().copied().flatten(), position))
@@ -266,6 +304,7 @@ impl Writer {
     /// Deletes a stream, and returns the position from which on it is deleted.
     pub(crate) async fn delete(
         &self,
+        caller: &Caller,
         stream: Bytes,
         expected: Expected,
         is_final: bool,
@@ -281,7 +320,7 @@ impl Writer {
         }
         let id = EventId(rand::random());
         let delete = Delete { stream: stream.clone(), expected, is_final, id };
-        let refusal = match self.propose(self.encode(&Command::Delete(delete)).await?).await? {
+        let refusal = match self.propose(caller, self.encode(&Command::Delete(delete)).await?).await? {
             Reply::Done { position, .. } => return Ok(place(position)),
             Reply::Refused(refusal) => refusal,
             other => return Err(odd(&other)),
@@ -299,20 +338,21 @@ impl Writer {
         self.figures.add(Metric::Refused, 1);
         Err(Error::Refused(refusal, expected))
     }
-}
 
-/// Logs the first write of access rules since the start. They are stored like any other metadata.
-fn warn_of_access_rules(stream: &Bytes, events: &[NewEvent]) {
-    static WARNING: Once = Once::new();
-    let names_rules = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");
-    if stream == "$settings" || stream.starts_with(b"$$") && events.iter().any(names_rules) {
-        let stream = String::from_utf8_lossy(stream);
-        WARNING.call_once(|| {
-            tracing::warn!(
-                ?stream,
-                "$acl is stored, but not enforced: every client can read and write every stream"
-            );
-        });
+    /// Logs the first write of an ACL while authentication is off.
+    fn warn_of_ignored_acl(&self, stream: &Bytes, events: &[NewEvent]) {
+        static WARNING: Once = Once::new();
+        let has_acl = |event: &NewEvent| event.data.windows(6).any(|text| text == b"\"$acl\"");
+        let is_acl = stream == "$settings" || stream.starts_with(b"$$") && events.iter().any(has_acl);
+        if is_acl && !self.access.is_enabled() {
+            let stream = String::from_utf8_lossy(stream);
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    ?stream,
+                    "$acl is stored, but not enforced until you run `event-store auth enable`"
+                );
+            });
+        }
     }
 }
 

@@ -6,9 +6,13 @@
 //!
 //! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command that enables
 //! [links to deletions](crate::links::deletions) has level 2.
+//!
+//! Version 4 wraps a command of another version, and starts with its [caller](crate::access::Caller). It has level 3, and
+//! so do changes of users.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
+use crate::access::{self, Caller};
 use crate::append::{Append, Write};
 use crate::codec::{
     Malformed, at_end, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short,
@@ -24,6 +28,8 @@ const PLAIN: u8 = 1;
 const OLD_WITH_LIMITS: u8 = 2;
 /// With limits.
 const WITH_LIMITS: u8 = 3;
+/// A caller, followed by a command of another version.
+pub(crate) const WITH_CALLER: u8 = 4;
 
 /// A change to the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,14 +59,16 @@ pub(crate) enum AnyCommand {
     MultiAppend(MultiAppend),
     Group(Box<group::Command>),
     EnableDeletionLinks,
+    Access(Box<access::Change>),
 }
 
 impl AnyCommand {
-    pub(crate) fn level(&self) -> u32 {
+    fn level(&self) -> u32 {
         match self {
             AnyCommand::Level0(_) => 0,
             AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
             AnyCommand::EnableDeletionLinks => 2,
+            AnyCommand::Access(_) => access::LEVEL,
         }
     }
 }
@@ -68,10 +76,18 @@ impl AnyCommand {
 /// A decoded command, and what follows from its version.
 pub(crate) struct Logged {
     pub(crate) command: AnyCommand,
+    pub(crate) caller: Caller,
     /// The limits that apply from this command on, if it has any.
     pub(crate) limits: Option<Limits>,
     /// Whether events from before their stream was deleted count as new when they are appended again.
     pub(crate) renews_deleted: bool,
+}
+
+impl Logged {
+    /// The feature level that a node needs to apply the command.
+    pub(crate) fn level(&self) -> u32 {
+        if self.caller == Caller::Anonymous { self.command.level() } else { access::LEVEL }
+    }
 }
 
 const APPEND: u8 = 0;
@@ -79,6 +95,7 @@ const DELETE: u8 = 1;
 pub(crate) const MULTI_APPEND: u8 = 2;
 pub(crate) const GROUP: u8 = 3;
 pub(crate) const ENABLE_DELETION_LINKS: u8 = 4;
+pub(crate) const ACCESS: u8 = 5;
 
 /// Encodes what comes before the kind of a command that has about this size.
 pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
@@ -183,7 +200,7 @@ impl Command {
     /// The level of an encoded command. Fails if it has a version, a kind or a field that this build does not know.
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
         match Command::read(command.clone()) {
-            Ok(logged) => Ok(logged.command.level()),
+            Ok(logged) => Ok(logged.level()),
             // No version can execute a truncated command, so all nodes that know its kind refuse it alike.
             Err(Malformed::Short) => Ok(0),
             Err(why) => Err(why),
@@ -193,6 +210,7 @@ impl Command {
     /// Decodes a command of any level, and what follows from its version.
     pub(crate) fn read(mut from: Bytes) -> Result<Logged, Malformed> {
         let from = &mut from;
+        let caller = Caller::detach(from)?;
         let version = from.try_get_u8()?;
         let limits = match version {
             PLAIN => None,
@@ -218,8 +236,9 @@ impl Command {
             MULTI_APPEND => AnyCommand::MultiAppend(MultiAppend::decode(from)?),
             GROUP => AnyCommand::Group(Box::new(group::Command::decode(from)?)),
             ENABLE_DELETION_LINKS => AnyCommand::EnableDeletionLinks,
+            ACCESS => AnyCommand::Access(Box::new(access::Change::decode(from)?)),
             _ => return Err(Malformed::Unknown("kind")),
         };
-        at_end(Logged { command, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)
+        at_end(Logged { command, caller, limits, renews_deleted: version == OLD_WITH_LIMITS }, from)
     }
 }

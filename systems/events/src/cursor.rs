@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use raft::Wall;
 
+use crate::access::Caller;
 use crate::bug::{Bug, Bugs};
 use crate::event::Event;
 use crate::expected::State;
@@ -69,6 +70,7 @@ pub struct Cursor {
     /// The positions of the next events, as far as they were looked up.
     ahead: VecDeque<u64>,
     resolver: Resolver,
+    caller: Caller,
     bugs: Bugs,
 }
 
@@ -88,12 +90,23 @@ pub struct Request {
     pub filter: Option<Filter>,
     /// Whether the targets of links are read, too.
     pub resolves_links: bool,
+    /// The cursor skips the events of other streams that this caller may not read. To check the source itself, use
+    /// [`View::authorize_read`].
+    pub caller: Caller,
 }
 
 impl Request {
-    /// Follows a source.
+    /// Follows a source, without restrictions.
     pub fn new(source: Source, begin: Begin) -> Request {
-        Request { source, begin, is_back: false, most: None, filter: None, resolves_links: false }
+        Request {
+            source,
+            begin,
+            is_back: false,
+            most: None,
+            filter: None,
+            resolves_links: false,
+            caller: Caller::System,
+        }
     }
 }
 
@@ -130,7 +143,7 @@ impl Cursor {
         archive: &Archive<impl Files>,
         request: Request,
     ) -> Result<Result<Cursor, Absent>, Damaged> {
-        let Request { source, begin, is_back, most, filter, resolves_links } = request;
+        let Request { source, begin, is_back, most, filter, resolves_links, caller } = request;
         let resolver = Resolver::of(view, &source, resolves_links);
         let cursor = match (most, &resolver.computed) {
             (Some(most), None) => Cursor::read(view, source, begin, is_back, most, filter),
@@ -144,7 +157,7 @@ impl Cursor {
             }
             (None, _) => Ok(Cursor::follow(view, source, begin, filter)),
         };
-        Ok(cursor.map(|cursor| cursor.with(resolver)))
+        Ok(cursor.map(|cursor| Cursor { resolver, caller, ..cursor }))
     }
 
     pub(crate) fn with(self, resolver: Resolver) -> Cursor {
@@ -195,7 +208,18 @@ impl Cursor {
             }
         };
         let (ahead, resolver) = Default::default();
-        Cursor { source, filter, is_back, next, end: Some(end), left, ahead, resolver, bugs: view.bugs }
+        Cursor {
+            source,
+            filter,
+            is_back,
+            next,
+            end: Some(end),
+            left,
+            ahead,
+            resolver,
+            caller: Caller::System,
+            bugs: view.bugs,
+        }
     }
 
     /// Reads the events after `begin`, and then follows new events, without an end.
@@ -214,7 +238,18 @@ impl Cursor {
         let left = u64::MAX;
         let ahead = VecDeque::new();
         let resolver = Resolver::default();
-        Cursor { source, filter, is_back: false, next, end: None, left, ahead, resolver, bugs: view.bugs }
+        Cursor {
+            source,
+            filter,
+            is_back: false,
+            next,
+            end: None,
+            left,
+            ahead,
+            resolver,
+            caller: Caller::System,
+            bugs: view.bugs,
+        }
     }
 
     /// What the cursor reads.
@@ -317,7 +352,8 @@ impl Cursor {
                     // A computed link is small, but its whole target was read.
                     let read = event.size();
                     let event = if has_filter { Copies::copy(&event) } else { event };
-                    let item = self.resolver.item(view, archive, (place, event), now)?;
+                    let mut item = self.resolver.item(view, archive, (place, event), now)?;
+                    view.hide_forbidden_target(&self.caller, &mut item);
                     size += item.size().max(read);
                     items.push(item);
                     self.left = self.left.saturating_sub(1);
@@ -367,8 +403,11 @@ impl Cursor {
         match &self.source {
             // Only `Bug::RefusedTakesPosition` creates events without a stream.
             Source::All if event.stream.is_empty() => false,
-            Source::All => self.filter.as_ref().is_none_or(|filter| filter.wants(event)),
-            Source::Stream(_) if self.is_computed() => true,
+            Source::All => {
+                self.filter.as_ref().is_none_or(|filter| filter.wants(event))
+                    && view.may_see(&self.caller, event)
+            }
+            Source::Stream(_) if self.is_computed() => view.may_see_link_to(&self.caller, event),
             Source::Stream(name) => {
                 !view.rules(name).is_some_and(|rules: &Rules| rules.is_old(event.stamp, now))
             }

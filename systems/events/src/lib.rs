@@ -13,10 +13,12 @@
 //! Recent events are kept in memory. Once they reach a [size limit](Limits), they are written to an event
 //! [file](mod@file), which is identical on every node. Each stream category and each event type has an index stream,
 //! which holds [`links`] to the matching events. A [`group`] distributes events among competing consumers.
+//! [`access`] has the users, and decides which streams they may read and change.
 //!
 //! This crate's API is not stable yet.
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod append;
 pub mod audit;
 pub mod bug;

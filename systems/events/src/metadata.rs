@@ -1,12 +1,15 @@
-//! The metadata of a stream, which decides which of its events are visible.
+//! The metadata of a stream, which decides which of its events are visible, and who may access them.
 //!
 //! The metadata of the stream `orders` is the last event of the stream `$$orders`, a JSON object.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::Wall;
 use serde_json::value::{RawValue, to_raw_value};
+
+use crate::access::Acl;
 
 /// The prefix that turns the name of a stream into the name of its metadata stream.
 const METADATA: &[u8] = b"$$";
@@ -25,6 +28,15 @@ pub(crate) fn describing(stream: &[u8]) -> Bytes {
     [METADATA, stream].concat().into()
 }
 
+/// The value of `$acl`. Invalid ACLs are accepted while authentication is off, so they don't invalidate the other keys.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) enum StreamAcl {
+    #[default]
+    Missing,
+    Valid(Arc<Acl>),
+    Invalid,
+}
+
 /// Which events of a stream are visible, by its metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Rules {
@@ -34,6 +46,7 @@ pub(crate) struct Rules {
     pub(crate) max_count: Option<u64>,
     /// `$maxAge`: only events younger than this are visible, in seconds.
     pub(crate) max_age: Option<u64>,
+    pub(crate) acl: StreamAcl,
     /// The metadata as JSON.
     text: Bytes,
 }
@@ -53,10 +66,17 @@ impl Rules {
             serde_json::from_str(value.get())
                 .map_err(|_| format!("has {name}: {value}, which is not a count"))
         };
+        let acl = match all.get("$acl") {
+            None => StreamAcl::Missing,
+            Some(json) => {
+                Acl::parse(json.get()).map_or(StreamAcl::Invalid, |acl| StreamAcl::Valid(Arc::new(acl)))
+            }
+        };
         Ok(Rules {
             truncate_before: number("$tb")?.unwrap_or(0),
             max_count: number("$maxCount")?,
             max_age: number("$maxAge")?,
+            acl,
             text: text.clone(),
         })
     }

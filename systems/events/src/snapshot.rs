@@ -10,6 +10,7 @@
 //! 3 ids       id (16), hash of the stream's name u64, revision u64, position u64; of the latest events, oldest first
 //! 4 events    records of the events that have no file yet
 //! 5 groups    JSON u32 + bytes
+//! 6 access    JSON u32 + bytes; one item with all users and the default ACLs
 //! ```
 //!
 //! In version 3, the first piece also has the number of full tails without a file (u32), and their last positions (u64
@@ -21,6 +22,8 @@
 //!
 //! Version 5 is written at level 2. Its first piece continues with the first position at which deletions get links (u64,
 //! 0 if they don't), and the gaps in positions: a count (u32), and for each gap the positions on both sides (u64 each).
+//!
+//! Version 6 is written at level 3. It is like 5, and has a piece for access control.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,6 +33,7 @@ use chunks::Chunk;
 use raft::machine::Attachment;
 use rustc_hash::FxHashMap;
 
+use crate::access::{self, AccessControl};
 use crate::codec::{Malformed, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short};
 use crate::event::{Event, EventId};
 use crate::file::Stored;
@@ -45,6 +49,7 @@ const PLAIN: u8 = 2;
 const WITH_ENDS: u8 = 3;
 const LEVEL_1: u8 = 4;
 const LEVEL_2: u8 = 5;
+const LEVEL_3: u8 = 6;
 /// The size after which a piece gets no more items, in bytes.
 const PIECE: usize = 64 << 10;
 
@@ -54,6 +59,7 @@ const METADATA: u8 = 2;
 const IDS: u8 = 3;
 const EVENTS: u8 = 4;
 const GROUPS: u8 = 5;
+const ACCESS: u8 = 6;
 
 /// A frozen copy of the store, which is encoded piece by piece.
 #[derive(Debug)]
@@ -67,6 +73,7 @@ pub struct Frozen {
     /// How many events of the first chunk were encoded.
     written: usize,
     groups: VecDeque<Arc<Chunk<Arc<Group>>>>,
+    access: Option<Arc<AccessControl>>,
 }
 
 impl Frozen {
@@ -75,7 +82,8 @@ impl Frozen {
             0 if view.sealed.is_empty() && !view.tail.is_full(view.limits) => PLAIN,
             0 => WITH_ENDS,
             1 => LEVEL_1,
-            _ => LEVEL_2,
+            2 => LEVEL_2,
+            _ => LEVEL_3,
         };
         let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
@@ -100,6 +108,7 @@ impl Frozen {
             events: tails.flat_map(|tail| tail.events.chunks().0).collect(),
             written: 0,
             groups: view.groups.chunks(),
+            access: (version >= LEVEL_3).then(|| Arc::clone(&view.access)),
         }
     }
 
@@ -134,6 +143,7 @@ impl Frozen {
                     group.encode(out);
                 }
             }),
+            ACCESS => self.access.take().map(|access| access.encode(out)),
             _ => self.events.front().cloned().map(|chunk| {
                 if let Some(kept) = chunk.get(self.written) {
                     out.put_slice(&kept.record);
@@ -156,7 +166,7 @@ impl Iterator for Frozen {
         if let Some(first) = self.first.take() {
             return Some(first);
         }
-        (FILES..=GROUPS).find_map(|kind| {
+        (FILES..=ACCESS).find_map(|kind| {
             let mut out = vec![kind];
             while out.len() < PIECE && self.put(kind, &mut out) {}
             (out.len() > 1).then(|| out.into())
@@ -169,7 +179,7 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2) => {
+        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3) => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
             let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
@@ -189,6 +199,9 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
                 view.gaps = get_list(&mut first, |from| {
                     Ok(Gap { before: from.try_get_u64_le()?, after: from.try_get_u64_le()? })
                 })?;
+            }
+            if version >= LEVEL_3 {
+                view.level = access::LEVEL;
             }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;
@@ -284,6 +297,7 @@ impl Thawing {
                 }
             }
             GROUPS => self.store.put_group(Group::decode(from)?),
+            ACCESS => view.access = Arc::new(AccessControl::decode(from)?),
             _ => return Err(Malformed::Unknown("kind of piece")),
         }
         Ok(())

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use raft::machine::{Attachment, Content, Unreadable};
 use raft::{Entry, Membership, StateMachine, Wall};
 
+use crate::access::{self, AccessControl, AccessError};
 use crate::append::{Append, Write};
 use crate::bug::{Bug, Bugs, Local};
 use crate::command::{AnyCommand, Command, Delete, Logged};
@@ -94,6 +95,14 @@ impl Store {
         if let Some(position) = self.view.deletion_links_from {
             position.hash(state);
         }
+        if self.view.level >= access::LEVEL {
+            self.view.access.hash(state);
+        }
+    }
+
+    /// The users and default ACLs. The pointer changes whenever they do.
+    pub fn access(&self) -> &Arc<AccessControl> {
+        &self.view.access
     }
 
     /// Returns the replicated limits that determine when an event file is full. Returns `None` if no command or
@@ -125,6 +134,29 @@ impl Store {
     /// Returns the name of the stream that contains the event at `position`, if that event is in memory.
     pub fn stream_at(&self, position: u64) -> Option<Bytes> {
         self.view.event(position).map(|event| event.stream)
+    }
+
+    /// Authorizes and executes a command.
+    fn execute(&mut self, entry: &Entry, logged: Logged) -> Result<Reply, Refusal> {
+        self.view.level = self.view.level.max(logged.level());
+        let Logged { command, caller, limits, renews_deleted } = logged;
+        // Limits are replicated with the commands, so that all nodes split their event files at the same points.
+        if let Some(limits) = limits {
+            self.view.limits = limits;
+            self.view.has_common_limits = Common(true);
+        }
+        // The node that accepted the request may have had outdated permissions, so only this check is authoritative.
+        self.view.authorize_command(&caller, &command).map_err(AccessError::into_refusal)?;
+        match command {
+            AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, renews_deleted),
+            AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
+            AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
+            AnyCommand::Group(command) => self.change_group(entry, *command),
+            AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
+            AnyCommand::Access(change) => {
+                self.change_access(entry.stamp, *change).map_err(AccessError::into_refusal)
+            }
+        }
     }
 
     /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can append the
@@ -336,6 +368,7 @@ impl Store {
     /// Adds an event at the end of the store. Commands add all of their events through this function.
     pub(crate) fn add(&mut self, event: &Event) {
         self.view.add(event);
+        self.view.update_default_acls(event);
         self.recent.add(event);
     }
 }
@@ -352,7 +385,7 @@ impl StateMachine for Store {
     }
 
     fn level(&self) -> u32 {
-        2
+        access::LEVEL
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
@@ -365,21 +398,7 @@ impl StateMachine for Store {
             self.view.seal();
         }
         let reply = match Command::read(command.clone()) {
-            Ok(Logged { command, limits, renews_deleted }) => {
-                // Limits are replicated with the commands, so that all nodes split their event files at the same
-                // points.
-                if let Some(limits) = limits {
-                    (self.view.limits, self.view.has_common_limits) = (limits, Common(true));
-                }
-                self.view.level = self.view.level.max(command.level());
-                match command {
-                    AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, renews_deleted),
-                    AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
-                    AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
-                    AnyCommand::Group(command) => self.change_group(entry, *command),
-                    AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
-                }
-            }
+            Ok(logged) => self.execute(entry, logged),
             Err(why) => Err(Refusal::Malformed(why)),
         };
         reply.unwrap_or_else(|refusal| self.refuse(entry, refusal))

@@ -9,6 +9,7 @@ use chunks::{List, Map};
 use raft::Wall;
 use raft::machine::Attachment;
 
+use crate::access::AccessControl;
 use crate::append::Write;
 use crate::bug::{Bug, Bugs};
 use crate::event::Event;
@@ -34,6 +35,7 @@ pub struct View {
     /// The consumer groups, by the texts of their ids.
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
+    pub(crate) access: Arc<AccessControl>,
     /// The highest level of the commands that were applied.
     pub(crate) level: u32,
     /// The first position at which a deletion gets a link. `None` until those links are enabled.
@@ -94,6 +96,7 @@ impl View {
             rules: Map::default(),
             groups: Map::default(),
             last_group_version: 0,
+            access: Arc::default(),
             level: 0,
             deletion_links_from: None,
             gaps: Vec::new(),

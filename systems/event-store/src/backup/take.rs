@@ -9,7 +9,6 @@ use clap::Args;
 use events::Store;
 use raft::StateMachine as _;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use wal::Identity;
 use wal::attachment::file_name;
@@ -18,7 +17,7 @@ use wire::backup::{FileRequest, Piece, StateRequest};
 
 use super::{at, check_file, event_at, state};
 use crate::args::LARGEST_APPEND;
-use crate::client::{Failure, Node, connect, told};
+use crate::client::{Channel, Failure, Node, connect, told};
 
 /// How long the node may take for the next piece.
 const TIMEOUT: Duration = Duration::from_mins(1);

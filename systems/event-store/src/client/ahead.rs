@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use tonic::transport::Channel;
 use wire::event_store::client::Empty;
 use wire::event_store::client::streams::read_req::options::{CountOption, FilterOption, StreamOption};
 use wire::event_store::client::streams::read_req::{self, ReadDirection, all_options};
@@ -12,6 +11,7 @@ use wire::event_store::client::streams::streams_client::StreamsClient;
 use wire::event_store::client::streams::{ReadReq, ReadResp};
 use wire::read_models::moment::At;
 
+use super::Channel;
 use super::events::created;
 use super::time::shown;
 

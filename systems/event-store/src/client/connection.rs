@@ -5,22 +5,56 @@ use std::time::Duration;
 use clap::Args;
 use node::tls::{self, ClientFlags, Tls};
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{self, Endpoint, Uri};
+use tonic::{Request, Status};
 use wire::event_store::client::Empty;
 use wire::event_store::client::gossip::gossip_client::GossipClient;
 
-use super::url::{self, NodeList};
+use super::url::{NodeList, UrlParser};
 use super::{PATIENCE, innermost, told};
+use crate::auth::{Login, Secret};
 
 /// The time that a node has to connect, and then to name a leader, before the next node is tried.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The environment variables that stand in for `--user` and `--password-file`.
+pub(crate) const USER_VARIABLE: &str = "EVENT_STORE_USER";
+pub(crate) const PASSWORD_FILE_VARIABLE: &str = "EVENT_STORE_PASSWORD_FILE";
+
+/// A connection that sends the command's credentials with every call.
+pub(crate) type Channel = InterceptedService<transport::Channel, Authorization>;
+
+/// The `authorization` header, if the command has credentials.
+#[derive(Clone)]
+pub(crate) struct Authorization(Option<AsciiMetadataValue>);
+
+impl Interceptor for Authorization {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(header) = &self.0 {
+            request.metadata_mut().insert("authorization", header.clone());
+        }
+        Ok(request)
+    }
+}
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Node {
     /// Client address of any node, a comma-separated list of nodes to try in order, or a connection string
     /// such as kurrentdb://host1:2113,host2:2113?tls=false
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = url::parse)]
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = UrlParser)]
     url: NodeList,
+
+    /// User to log in as [default: the user in the connection string, if any]
+    #[arg(long, value_name = "NAME", env = USER_VARIABLE, requires = "password_file")]
+    user: Option<String>,
+
+    /// File that contains the password of --user
+    #[arg(long, value_name = "FILE", env = PASSWORD_FILE_VARIABLE, requires = "user")]
+    #[arg(value_parser = Secret::from_file)]
+    password_file: Option<Secret>,
 
     #[command(flatten)]
     certificates: ClientFlags,
@@ -36,12 +70,20 @@ impl Node {
         self.certificates.tls().or(self.url.tls.as_ref())
     }
 
+    /// The credentials of the flags, or else those of the connection string.
+    pub(super) fn login(&self) -> Option<Login> {
+        match (&self.user, &self.password_file) {
+            (Some(user), Some(password)) => Some(Login { user: user.clone(), password: password.clone() }),
+            _ => self.url.login.clone(),
+        }
+    }
+
     /// True if there is another node to try when one fails.
     pub(super) fn has_alternatives(&self) -> bool {
         self.url.addresses.len() > 1
     }
 
-    /// Connects to one address, with this command's certificates.
+    /// Connects to one address, with this command's certificates and credentials.
     pub(super) async fn connect_to(&self, uri: &Uri) -> Result<Channel, String> {
         let tls = self.tls();
         if uri.scheme_str() == Some("https") && tls.is_none() {
@@ -52,7 +94,8 @@ impl Node {
         }
         let endpoint = Endpoint::from(uri.clone()).connect_timeout(PATIENCE).timeout(PATIENCE);
         let connected = tls::channel(endpoint, tls).await;
-        connected.map_err(|why| format!("cannot connect to {uri}: {}", innermost(&*why)))
+        let channel = connected.map_err(|why| format!("cannot connect to {uri}: {}", innermost(&*why)))?;
+        Ok(Channel::new(channel, Authorization(self.login().as_ref().map(Login::to_header))))
     }
 }
 

@@ -15,7 +15,6 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use wire::event_store::client::streams::append_req::options::ExpectedStreamRevision;
 use wire::event_store::client::streams::read_req::options::{CountOption, FilterOption, StreamOption};
@@ -30,7 +29,7 @@ use wire::read_models::queries_client::QueriesClient;
 use wire::read_models::{LocateRequest, Moment};
 
 use super::time::{moment, shown};
-use super::{Node, PATIENCE, ahead, connect, print, told};
+use super::{Channel, Node, PATIENCE, ahead, connect, print, told};
 use crate::convert;
 
 /// All events.

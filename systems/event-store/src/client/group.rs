@@ -4,9 +4,8 @@ use clap::{Args, Subcommand};
 use events::group::GroupId;
 use history::printable;
 use serde_json::json;
-use tonic::transport::Channel;
 
-use super::{Failure, Node, connect, told};
+use super::{Channel, Failure, Node, connect, told};
 use crate::admin;
 use crate::groups::{ChangeParked, GroupReport, GroupStatus, ListGroups, ParkedAction};
 

@@ -11,6 +11,7 @@ mod snapshots;
 mod status;
 mod time;
 mod url;
+mod users;
 mod verify;
 
 use std::error::Error;
@@ -24,8 +25,9 @@ use history::{printable, printable_lines};
 use projections::Codes;
 use tonic::Status;
 
-pub(crate) use self::connection::{Node, connect};
+pub(crate) use self::connection::{Channel, Node, PASSWORD_FILE_VARIABLE, USER_VARIABLE, connect};
 use crate::backup::{Backup, Restore};
+use crate::errors::LOGIN_REQUIRED;
 
 /// How long a node may take to answer.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -58,6 +60,18 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Create the data directory for a node of a new cluster from a backup
     Restore(Restore),
+    /// Manage users, their groups and their passwords
+    #[command(after_help = users::USER_EXAMPLES)]
+    User {
+        #[command(subcommand)]
+        action: users::UserAction,
+    },
+    /// Turn authentication on or off for the whole cluster
+    #[command(after_help = users::AUTH_EXAMPLES)]
+    Auth {
+        #[command(subcommand)]
+        action: users::AuthAction,
+    },
 }
 
 /// Why a subcommand failed.
@@ -112,6 +126,8 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
         Command::Verify(verify) => verify.run(codes).await,
         Command::Backup(backup) => backup.run().await,
         Command::Restore(restore) => restore.run(),
+        Command::User { action } => action.run().await,
+        Command::Auth { action } => action.run().await,
     }
 }
 
@@ -128,6 +144,9 @@ pub(crate) fn told(status: &Status) -> String {
     // That is how HTTP/2 reads the alert of a port with TLS.
     if cause.as_ref().is_some_and(|cause| cause.contains("frame with invalid size")) {
         return "the node did not respond with gRPC; if it uses TLS, use https:// and --cacert".to_owned();
+    }
+    if status.metadata().contains_key(LOGIN_REQUIRED) {
+        return "access denied: log in with --user and --password-file".to_owned();
     }
     match cause.filter(|cause| !status.message().contains(cause.as_str())) {
         // In TLS 1.3, a client learns only after its handshake that its certificate is refused.

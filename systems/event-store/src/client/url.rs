@@ -1,12 +1,15 @@
 //! Parses `--url`: a list of `http://` or `https://` addresses, or a `KurrentDB` connection string.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use clap::builder::TypedValueParser;
 use node::tls::{BadTls, File, Identity, Settings, Tls};
 use percent_encoding::percent_decode_str;
 use tonic::transport::Uri;
 
 use crate::args::DEFAULT_PORT;
+use crate::auth::{Login, Secret};
 
 const CONNECTION_STRING_SCHEMES: [&str; 6] =
     ["kurrentdb", "kurrentdb+discover", "kurrent", "kurrent+discover", "esdb", "esdb+discover"];
@@ -18,6 +21,8 @@ pub(super) struct NodeList {
     pub(super) addresses: Vec<Uri>,
     /// The certificates that a connection string names.
     pub(super) tls: Option<Tls>,
+    /// The credentials in a connection string.
+    pub(super) login: Option<Login>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -30,14 +35,45 @@ pub(super) enum UrlError {
     Address(String),
     #[error("the option `tls` must be `true` or `false`")]
     TlsOption,
+    #[error("credentials need the form kurrentdb://USER:PASSWORD@HOST, with any `?` or `%` percent-encoded")]
+    Credentials,
     #[error(transparent)]
     Certificates(#[from] BadTls),
 }
 
-pub(super) fn parse(url: &str) -> Result<NodeList, UrlError> {
+/// The value parser of `--url`. clap quotes an invalid value in its error, so this parser removes the password first.
+#[derive(Clone)]
+pub(super) struct UrlParser;
+
+impl TypedValueParser for UrlParser {
+    type Value = NodeList;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<NodeList, clap::Error> {
+        let url = value.to_string_lossy();
+        let Some((before, after)) = url.rsplit_once('@') else { return parse.parse_ref(command, arg, value) };
+        if let Ok(nodes) = parse(&url) {
+            return Ok(nodes);
+        }
+        // If the URL is valid without its credentials, then they were the problem.
+        let scheme = before.split_inclusive("://").next().filter(|scheme| scheme.ends_with("://"));
+        let redacted = format!("{}USER:PASSWORD@{after}", scheme.unwrap_or_default());
+        let explain = |url: &str| parse(url).and(Err::<NodeList, _>(UrlError::Credentials));
+        explain.parse_ref(command, arg, OsStr::new(&redacted))
+    }
+}
+
+fn parse(url: &str) -> Result<NodeList, UrlError> {
     let (scheme, rest) = url.split_once("://").ok_or(UrlError::Scheme)?;
     if CONNECTION_STRING_SCHEMES.contains(&scheme) {
         return parse_connection_string(rest);
+    }
+    if rest.contains('@') {
+        return Err(UrlError::Credentials);
     }
     let address = |item: &str| match item.trim().split_once("://") {
         Some((scheme @ ("http" | "https"), host)) => uri(scheme, host),
@@ -45,13 +81,17 @@ pub(super) fn parse(url: &str) -> Result<NodeList, UrlError> {
         // In `http://a:1,b:2`, the first scheme applies to every node.
         None => uri(scheme, item.trim()),
     };
-    Ok(NodeList { addresses: url.split(',').map(address).collect::<Result<_, _>>()?, tls: None })
+    Ok(NodeList { addresses: url.split(',').map(address).collect::<Result<_, _>>()?, tls: None, login: None })
 }
 
-/// Parses `[USER:PASSWORD@]HOST[:PORT],…[/][?OPTION=VALUE&…]`. The server has no users, so the credentials are ignored.
+/// Parses `[USER:PASSWORD@]HOST[:PORT],…[/][?OPTION=VALUE&…]`.
 fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
     let (authority, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let hosts = authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts).trim_end_matches('/');
+    let (login, hosts) = match authority.rsplit_once('@') {
+        Some((credentials, hosts)) => (parse_credentials(credentials), hosts),
+        None => (None, authority),
+    };
+    let hosts = hosts.trim_end_matches('/');
 
     // Other options tune client libraries, and don't apply here.
     let option = |name: &str| {
@@ -79,7 +119,14 @@ fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
         }
         _ => None,
     };
-    Ok(NodeList { addresses, tls })
+    Ok(NodeList { addresses, tls, login })
+}
+
+/// Parses `USER:PASSWORD`. A user without a password can't log in, so that is the same as no credentials.
+fn parse_credentials(credentials: &str) -> Option<Login> {
+    let (user, password) = credentials.split_once(':')?;
+    let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
+    Some(Login { user: decode(user), password: Secret(decode(password)) })
 }
 
 fn uri(scheme: &str, host: &str) -> Result<Uri, UrlError> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
+use events::access::{Caller, Role};
 use events::group::{Group, GroupId};
 use raft::Term;
 use serde::{Deserialize, Serialize};
@@ -87,18 +88,37 @@ impl Call for ChangeParked {
     type Response = u64;
 }
 
+/// A call and its caller, as a follower forwards them to the leader. Only the peer port decodes this type, so a client
+/// can't choose its own identity.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct WithCaller<C> {
+    #[serde(flatten)]
+    pub(super) call: C,
+    /// Older releases neither send nor read this field.
+    #[serde(default)]
+    pub(super) caller: Caller,
+}
+
+impl<C: Call> Call for WithCaller<C> {
+    const NAME: &'static str = C::NAME;
+    type Response = C::Response;
+}
+
 impl Groups {
     /// Adds the routes that the generated gRPC service doesn't have.
     pub(crate) fn add_routes(self: &Arc<Self>, router: Router) -> Router {
-        let router = admin::route(router, self, |groups, call| async move { groups.list_groups(call).await });
-        let router = admin::route(router, self, |groups, call: ChangeParked| async move {
+        let router = admin::route(router, self, |groups, caller, call| async move {
+            groups.list_groups(WithCaller { call, caller }).await
+        });
+        let router = admin::route(router, self, |groups, caller, call: ChangeParked| async move {
+            let call = WithCaller { call, caller };
             match groups.forward(&call).await? {
                 Some(count) => Ok(count),
                 None => groups.change_parked_here(call).await,
             }
         });
-        let router = admin::grpc_route(router, TRUNCATE_PARKED, self, |groups, request| async move {
-            groups.serve_parked(ParkedAction::Truncate, request).await
+        let router = admin::grpc_route(router, TRUNCATE_PARKED, self, |groups, caller, request| async move {
+            groups.serve_parked(&caller, ParkedAction::Truncate, request).await
         });
         router.merge(http::routes(Arc::clone(self)))
     }
@@ -113,7 +133,7 @@ impl Groups {
     }
 
     /// Lists a page of groups. If the leader has just failed, this waits for the election and asks the new leader.
-    pub(super) async fn list_groups(&self, call: ListGroups) -> Result<GroupPage, Status> {
+    pub(super) async fn list_groups(&self, call: WithCaller<ListGroups>) -> Result<GroupPage, Status> {
         let term = self.node.handle.replica_status().term;
         let page = self.list_at_leader(call.clone()).await;
         let is_unavailable = page.as_ref().is_err_and(|why| why.code() == Code::Unavailable);
@@ -134,7 +154,7 @@ impl Groups {
         }
     }
 
-    async fn list_at_leader(&self, call: ListGroups) -> Result<GroupPage, Status> {
+    async fn list_at_leader(&self, call: WithCaller<ListGroups>) -> Result<GroupPage, Status> {
         match self.forward(&call).await? {
             Some(page) => Ok(page),
             None => self.list_here(call).await,
@@ -166,8 +186,11 @@ impl Groups {
         }
     }
 
-    async fn list_here(&self, call: ListGroups) -> Result<GroupPage, Status> {
-        let (view, term) = self.node.lead().await.map_err(without_redirect)?;
+    async fn list_here(
+        &self,
+        WithCaller { call, caller }: WithCaller<ListGroups>,
+    ) -> Result<GroupPage, Status> {
+        let (view, term) = self.node.lead(&caller, Role::Ops).await.map_err(without_redirect)?;
         let groups: Vec<&Group> =
             view.groups().filter(|group| call.matches(&group.definition().id)).collect();
         let deadline = scan_deadline();
@@ -185,9 +208,12 @@ impl Groups {
         Ok(page)
     }
 
-    async fn change_parked_here(&self, call: ChangeParked) -> Result<u64, Status> {
+    async fn change_parked_here(
+        &self,
+        WithCaller { call, caller }: WithCaller<ChangeParked>,
+    ) -> Result<u64, Status> {
         let extent = Extent::Oldest(call.limit.unwrap_or(u64::MAX));
-        self.change_parked(&call.id, call.action, extent).await.map_err(without_redirect)
+        self.change_parked(&caller, &call.id, call.action, extent).await.map_err(without_redirect)
     }
 }
 

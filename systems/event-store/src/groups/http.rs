@@ -5,15 +5,21 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use events::access::Caller;
 use events::group::Start;
 use serde_json::{Value, json};
+use tonic::Code;
 
+use super::admin::WithCaller;
 use super::info::start_text;
 use super::report::ConsumerReport;
 use super::{GroupReport, Groups, ListGroups};
 
 type Response = Result<Json<Value>, (StatusCode, Json<Value>)>;
+
+/// The gate attaches no caller to an anonymous request.
+type Login = Option<Extension<Caller>>;
 
 pub(super) fn routes(groups: Arc<Groups>) -> Router {
     Router::new()
@@ -23,13 +29,17 @@ pub(super) fn routes(groups: Arc<Groups>) -> Router {
         .with_state(groups)
 }
 
-async fn all_groups(State(groups): State<Arc<Groups>>) -> Response {
-    let reports = list(&groups, ListGroups::default()).await?;
+async fn all_groups(State(groups): State<Arc<Groups>>, login: Login) -> Response {
+    let reports = list(&groups, login, ListGroups::default()).await?;
     Ok(Json(reports.iter().map(summary).collect()))
 }
 
-async fn groups_of_stream(State(groups): State<Arc<Groups>>, Path(stream): Path<String>) -> Response {
-    let reports = list(&groups, ListGroups { stream: Some(stream), ..ListGroups::default() }).await?;
+async fn groups_of_stream(
+    State(groups): State<Arc<Groups>>,
+    login: Login,
+    Path(stream): Path<String>,
+) -> Response {
+    let reports = list(&groups, login, ListGroups { stream: Some(stream), ..ListGroups::default() }).await?;
     if reports.is_empty() {
         return Err(error(StatusCode::NOT_FOUND, "this stream has no groups"));
     }
@@ -38,16 +48,26 @@ async fn groups_of_stream(State(groups): State<Arc<Groups>>, Path(stream): Path<
 
 async fn one_group(
     State(groups): State<Arc<Groups>>,
+    login: Login,
     Path((stream, group)): Path<(String, String)>,
 ) -> Response {
-    let reports = list(&groups, ListGroups { stream: Some(stream), group: Some(group), after: None }).await?;
+    let reports =
+        list(&groups, login, ListGroups { stream: Some(stream), group: Some(group), after: None }).await?;
     let report = reports.first().ok_or_else(|| error(StatusCode::NOT_FOUND, "this group does not exist"))?;
     Ok(Json(details(report)))
 }
 
-async fn list(groups: &Groups, call: ListGroups) -> Result<Vec<GroupReport>, (StatusCode, Json<Value>)> {
-    let reports = call.collect(|call| groups.list_groups(call)).await;
-    reports.map_err(|status| error(StatusCode::SERVICE_UNAVAILABLE, status.message()))
+async fn list(
+    groups: &Groups,
+    login: Login,
+    call: ListGroups,
+) -> Result<Vec<GroupReport>, (StatusCode, Json<Value>)> {
+    let caller = login.map(|Extension(caller)| caller).unwrap_or_default();
+    let reports = call.collect(|call| groups.list_groups(WithCaller { call, caller: caller.clone() })).await;
+    reports.map_err(|status| match status.code() {
+        Code::Unauthenticated | Code::PermissionDenied => error(StatusCode::FORBIDDEN, status.message()),
+        _ => error(StatusCode::SERVICE_UNAVAILABLE, status.message()),
+    })
 }
 
 fn error(code: StatusCode, message: &str) -> (StatusCode, Json<Value>) {

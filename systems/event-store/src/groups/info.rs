@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use events::access::Caller;
 use events::group::Start;
 use tonic::Request;
 use wire::event_store::client::groups::SubscriptionInfo;
 use wire::event_store::client::groups::subscription_info::{ConnectionInfo, Measurement};
 
 use super::report::{ConsumerReport, GroupReport};
+use crate::auth::{Login, caller};
 use crate::convert::signed;
 
 /// The names that clients know for quantiles, and each quantile in thousandths.
@@ -29,9 +29,10 @@ const QUANTILES: [(&str, usize); 13] = [
     ("Highest", 1000),
 ];
 
-/// What a consumer has said about itself. Nothing of it is verified.
+/// The identity of a consumer. While authentication is off, the user name is unverified.
 #[derive(Clone)]
 pub(super) struct Client {
+    pub(super) caller: Caller,
     pub(super) address: String,
     pub(super) user: String,
     pub(super) name: String,
@@ -40,12 +41,11 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn of<T>(request: &Request<T>) -> Client {
         let header = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
-        let login =
-            header("authorization").and_then(|value| STANDARD.decode(value.strip_prefix("Basic ")?).ok());
-        let login = String::from_utf8_lossy(login.as_deref().unwrap_or_default());
+        let login = header("authorization").and_then(|value| Login::from_header(value.as_bytes()));
         Client {
+            caller: caller(request),
             address: request.remote_addr().map(|address| address.to_string()).unwrap_or_default(),
-            user: login.split_once(':').map_or("", |(user, _password)| user).to_owned(),
+            user: login.map(|login| login.user).unwrap_or_default(),
             name: header("connection-name").unwrap_or_default().to_owned(),
         }
     }

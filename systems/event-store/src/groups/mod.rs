@@ -22,6 +22,7 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use events::access::{Caller, Role};
 use events::group::{BacklogMeter, Dispatcher, Group, GroupId};
 use events::{Store, View};
 use node::Handle;
@@ -32,7 +33,7 @@ pub(crate) use self::admin::{ChangeParked, ListGroups};
 pub(crate) use self::parked::ParkedAction;
 pub(crate) use self::report::{GroupReport, GroupStatus};
 use self::task::Running;
-use crate::errors::{exception, not_leader};
+use crate::errors::{Error, exception, not_leader};
 use crate::figures::Figures;
 use crate::gossip::member_end_point;
 use crate::news::News;
@@ -61,14 +62,17 @@ impl Node {
         Err(leader.map_or_else(|| Status::unavailable("no leader"), |leader| not_leader(&leader)))
     }
 
-    /// The latest state, and the term in which this node leads.
-    async fn lead(&self) -> Result<(View, Term), Status> {
+    /// The latest state, and the term in which this node leads. The caller must have the role in that state.
+    async fn lead(&self, caller: &Caller, role: Role) -> Result<(View, Term), Status> {
         // Without a leader, the read waits for an election.
         if self.handle.replica_status().leader.is_some() {
             self.leadership()?;
         }
         match self.streams.reader.view(true).await {
-            Ok(view) => Ok((view, self.leadership()?)),
+            Ok(view) => {
+                view.access().require(caller, role).map_err(Error::from)?;
+                Ok((view, self.leadership()?))
+            }
             Err(why) => Err(self.streams.redirect.apply(why.into()).await),
         }
     }

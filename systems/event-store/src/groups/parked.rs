@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use events::access::{Caller, Role};
 use events::group::{Change, GroupId};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
@@ -38,6 +39,7 @@ impl Groups {
     /// Serves `ReplayParked` or `TruncateParked`.
     pub(super) async fn serve_parked(
         &self,
+        caller: &Caller,
         action: ParkedAction,
         request: ReplayParkedReq,
     ) -> Result<Empty, Status> {
@@ -45,18 +47,19 @@ impl Groups {
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
         let stop = options.stop_at.map_or(Ok(u64::MAX), u64::try_from);
         let stop = stop.map_err(|_| Status::invalid_argument("stop_at must not be negative"))?;
-        self.change_parked(&id, action, Extent::Before(stop)).await?;
+        self.change_parked(caller, &id, action, Extent::Before(stop)).await?;
         Ok(Empty {})
     }
 
     /// Replays or discards parked events, and returns their number.
     pub(super) async fn change_parked(
         &self,
+        caller: &Caller,
         id: &GroupId,
         action: ParkedAction,
         extent: Extent,
     ) -> Result<u64, Status> {
-        let (view, term) = self.node.lead().await?;
+        let (view, term) = self.node.lead(caller, Role::Ops).await?;
         let group = view.group(id).ok_or_else(|| missing(id))?;
         let parked = group.parked(&view);
         let until = match extent {
@@ -81,7 +84,7 @@ impl Groups {
             }
         };
         drop(view);
-        match self.change(command).await? {
+        match self.change(caller, command).await? {
             Ok(()) => self.wake(id),
             Err(None) => return Err(missing(id)),
             Err(Some(_)) => return Err(Status::aborted("the group was updated concurrently; try again")),

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use events::access::{AccessError, Caller, Role};
 use events::group::{Change, Definition, Group, GroupId, MAX_GROUPS, Start};
-use events::{Refusal, Reply};
+use events::{Refusal, Reply, View};
 use tonic::{Code, Request, Response, Status, Streaming};
 use wire::event_store::client::Empty;
 use wire::event_store::client::groups::persistent_subscriptions_server::PersistentSubscriptions;
@@ -17,7 +18,8 @@ use super::info::{Client, describe};
 use super::report::scan_deadline;
 use super::requests::{definition, group_id};
 use super::{Groups, ParkedAction, consumer, missing, refusal};
-use crate::errors::missing_part;
+use crate::auth::caller;
+use crate::errors::{Error, missing_part};
 use crate::reading::check_served;
 use crate::streams::Answers;
 
@@ -25,8 +27,12 @@ type Answer<T> = Result<Response<T>, Status>;
 
 impl Groups {
     /// Puts a change into the log. If that is refused, returns the version of the group, if it has one.
-    pub(super) async fn change(&self, command: Bytes) -> Result<Result<(), Option<u64>>, Status> {
-        match self.node.streams.writer.propose(command).await {
+    pub(super) async fn change(
+        &self,
+        caller: &Caller,
+        command: Bytes,
+    ) -> Result<Result<(), Option<u64>>, Status> {
+        match self.node.streams.writer.propose(caller, command).await {
             Ok(Reply::Done { .. }) => Ok(Ok(())),
             Ok(Reply::Refused(Refusal::Unexpected { last, .. })) => Ok(Err(last)),
             Ok(other) => Err(Status::internal(format!("unexpected response to a group change: {other:?}"))),
@@ -35,16 +41,16 @@ impl Groups {
     }
 
     /// Updates or deletes a group, and drops its consumers.
-    async fn replace(&self, id: &GroupId, change: Change) -> Answer<Empty> {
-        self.change(change.encode()).await?.map_err(|_| missing(id))?;
+    async fn replace(&self, caller: &Caller, id: &GroupId, change: Change) -> Answer<Empty> {
+        self.change(caller, change.encode()).await?.map_err(|_| missing(id))?;
         // A task for an earlier version sees that in its next step, and ends.
         self.wake(id);
         Ok(Response::new(Empty {}))
     }
 
     /// The position or revision at which a group with this definition begins.
-    async fn first_place(&self, definition: &Definition) -> Result<u64, Status> {
-        let (view, _) = self.node.lead().await?;
+    async fn first_place(&self, caller: &Caller, definition: &Definition) -> Result<u64, Status> {
+        let (view, _) = self.node.lead(caller, Role::Ops).await?;
         check_served(&view, &definition.id.source())?;
         if let Start::At(place) = definition.settings.start {
             return Ok(place);
@@ -54,15 +60,21 @@ impl Groups {
     }
 }
 
+/// Checks that a caller may see the state of a group: operators may, and so may the readers of its stream.
+fn authorize_info(view: &View, caller: &Caller, id: &GroupId) -> Result<(), AccessError> {
+    view.access().require(caller, Role::Ops).or_else(|_| view.authorize_read(caller, &id.source()))
+}
+
 #[tonic::async_trait]
 impl PersistentSubscriptions for Groups {
     type ReadStream = Answers<ReadResp>;
 
     async fn create(&self, request: Request<DefineReq>) -> Answer<Empty> {
+        let caller = caller(&request);
         let definition = definition(request.into_inner())?;
         let id = definition.id.clone();
-        let first = self.first_place(&definition).await?;
-        match self.change(Change::Create { definition, start: first }.encode()).await? {
+        let first = self.first_place(&caller, &definition).await?;
+        match self.change(&caller, Change::Create { definition, start: first }.encode()).await? {
             Ok(()) => Ok(Response::new(Empty {})),
             Err(Some(_)) => {
                 Err(refusal(Code::AlreadyExists, "persistent-subscription-exists", &id, "exists"))
@@ -74,18 +86,20 @@ impl PersistentSubscriptions for Groups {
     }
 
     async fn update(&self, request: Request<DefineReq>) -> Answer<Empty> {
+        let caller = caller(&request);
         let definition = definition(request.into_inner())?;
-        let first = self.first_place(&definition).await?;
+        let first = self.first_place(&caller, &definition).await?;
         let Definition { id, settings, .. } = definition;
-        self.replace(&id, Change::Update { id: id.clone(), settings, start: first }).await
+        self.replace(&caller, &id, Change::Update { id: id.clone(), settings, start: first }).await
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Answer<Empty> {
+        let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
-        let (view, _) = self.node.lead().await?;
+        let (view, _) = self.node.lead(&caller, Role::Ops).await?;
         view.group(&id).ok_or_else(|| missing(&id))?;
-        self.replace(&id, Change::Delete { id: id.clone() }).await
+        self.replace(&caller, &id, Change::Delete { id: id.clone() }).await
     }
 
     async fn read(&self, request: Request<Streaming<ReadReq>>) -> Answer<Self::ReadStream> {
@@ -96,7 +110,8 @@ impl PersistentSubscriptions for Groups {
         let id =
             group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name.clone())?;
         let task = {
-            let (view, term) = self.node.lead().await?;
+            let (view, term) = self.node.lead(&client.caller, Role::User).await?;
+            view.authorize_read(&client.caller, &id.source()).map_err(Error::from)?;
             let task = self.start(&view, view.group(&id).ok_or_else(|| missing(&id))?, term)?;
             (task.inbox.clone(), Arc::clone(&task.wake))
         };
@@ -104,19 +119,24 @@ impl PersistentSubscriptions for Groups {
     }
 
     async fn get_info(&self, request: Request<GetInfoReq>) -> Answer<GetInfoResp> {
+        let caller = caller(&request);
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let id = group_id(options.all.is_some(), options.stream_identifier.as_ref(), options.group_name)?;
-        let (view, term) = self.node.lead().await?;
+        let (view, term) = self.node.lead(&caller, Role::User).await?;
+        authorize_info(&view, &caller, &id).map_err(Error::from)?;
         let group = view.group(&id).ok_or_else(|| missing(&id))?;
         let info = describe(self.report(&view, group, term, scan_deadline()).await?);
         Ok(Response::new(GetInfoResp { subscription_info: Some(info) }))
     }
 
     async fn replay_parked(&self, request: Request<ReplayParkedReq>) -> Answer<Empty> {
-        self.serve_parked(ParkedAction::Replay, request.into_inner()).await.map(Response::new)
+        self.serve_parked(&caller(&request), ParkedAction::Replay, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn list(&self, request: Request<ListReq>) -> Answer<ListResp> {
+        let caller = caller(&request);
         let source = request.into_inner().options.and_then(|options| options.list_for_stream);
         let of_source =
             source.map(|source| group_id(source.all.is_some(), source.stream.as_ref(), String::new()));
@@ -129,10 +149,11 @@ impl PersistentSubscriptions for Groups {
         if view.groups().next().is_none() && of_source.is_none() && self.node.leadership().is_err() {
             return Ok(Response::new(ListResp::default()));
         }
-        let (view, term) = self.node.lead().await?;
+        let (view, term) = self.node.lead(&caller, Role::User).await?;
+        let is_allowed = |group: &&Group| authorize_info(&view, &caller, &group.definition().id).is_ok();
         let deadline = scan_deadline();
         let mut subscriptions = Vec::new();
-        for group in view.groups().filter(is_wanted).collect::<Vec<_>>() {
+        for group in view.groups().filter(is_wanted).filter(is_allowed).collect::<Vec<_>>() {
             subscriptions.push(describe(self.report(&view, group, term, deadline).await?));
         }
         match of_source {
@@ -141,8 +162,8 @@ impl PersistentSubscriptions for Groups {
         }
     }
 
-    async fn restart_subsystem(&self, _: Request<Empty>) -> Answer<Empty> {
-        self.node.lead().await?;
+    async fn restart_subsystem(&self, request: Request<Empty>) -> Answer<Empty> {
+        self.node.lead(&caller(&request), Role::Ops).await?;
         self.running().clear();
         Ok(Response::new(Empty {}))
     }

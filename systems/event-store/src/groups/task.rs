@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use events::EventId;
+use events::access::AccessError;
 use events::cursor::Source;
 use events::file::Damaged;
 use events::group::{Action, ConsumerId, Delivery, Dispatcher, Group, GroupId, Statistics, Step};
@@ -158,7 +159,7 @@ impl Task {
                 let writer = self.node.streams.writer.clone();
                 let wake = Arc::clone(&self.wake);
                 tokio::spawn(async move {
-                    if let Err(why) = writer.propose(command).await {
+                    if let Err(why) = writer.propose(&writer.system_caller(), command).await {
                         tracing::warn!(
                             ?group,
                             ?why,
@@ -195,28 +196,52 @@ impl Task {
             return Err(dropped(&self.id));
         }
         self.position = view.position();
+        // Check every consumer, including those that aren't ready for a page, so that none keeps its events.
+        let source = self.id.source();
+        let revoked = |(id, consumer): (&ConsumerId, &Consumer)| {
+            view.authorize_read(&consumer.client.caller, &source).err().map(|why| (*id, why))
+        };
+        for (id, why) in self.consumers.iter().filter_map(revoked).collect::<Vec<_>>() {
+            self.reject(&mut dispatcher, id, why);
+        }
         let with_permit = |(id, consumer): (&ConsumerId, &Consumer)| {
-            Some((*id, consumer.pages.clone().try_reserve_owned().ok()?))
+            Some((*id, consumer.client.caller.clone(), consumer.pages.clone().try_reserve_owned().ok()?))
         };
         let ready: Vec<_> = self.consumers.iter().filter_map(with_permit).collect();
         let now = self.node.handle.clock().now();
         let stepped = self.node.streams.reader.shelf().on_thread(dispatcher.uses_index(), move |archive| {
             let step = dispatcher.step(&view, archive, now)?;
             let mut sent = Vec::new();
-            for (consumer, permit) in ready {
-                let page = dispatcher.take(consumer, &view, archive, now)?;
-                if !page.is_empty() {
-                    sent.push((consumer, page.len()));
-                    permit.send(page);
+            for (consumer, caller, permit) in ready {
+                match dispatcher.take_as(&caller, consumer, &view, archive, now)? {
+                    Ok(page) if page.is_empty() => {}
+                    Ok(page) => {
+                        sent.push((consumer, Ok(page.len())));
+                        permit.send(page);
+                    }
+                    Err(why) => sent.push((consumer, Err(why))),
                 }
             }
             Ok::<_, Damaged>((dispatcher, step, sent))
         });
-        let (dispatcher, step, sent) = stepped.await?.map_err(Error::from)?;
-        for (consumer, events) in sent {
-            self.count_sent(consumer, events);
+        let (mut dispatcher, step, sent) = stepped.await?.map_err(Error::from)?;
+        for (consumer, result) in sent {
+            match result {
+                Ok(events) => self.count_sent(consumer, events),
+                Err(why) => self.reject(&mut dispatcher, consumer, why),
+            }
         }
         Ok((dispatcher, step))
+    }
+
+    /// Disconnects a consumer that lacks a permission. Its unfinished events go to the other consumers.
+    fn reject(&mut self, dispatcher: &mut Dispatcher, id: ConsumerId, why: AccessError) {
+        dispatcher.disconnect(id, self.node.handle.clock().now().mono);
+        if let Some(consumer) = self.consumers.remove(&id) {
+            // The consumer may be gone.
+            let _ = consumer.error.send(Error::from(why).into());
+        }
+        self.wake.notify_one();
     }
 
     fn count_sent(&mut self, consumer: ConsumerId, events: usize) {
@@ -270,6 +295,8 @@ impl Task {
                     self.handle(dispatcher, Message::Disconnect(id));
                 }
             }
+            // A rejected consumer's call can stay open for a while, and must not finish any more events.
+            Message::Answer(consumer, ..) if !self.consumers.contains_key(&consumer) => {}
             Message::Answer(consumer, events, action) => dispatcher.answer(consumer, &events, &action, now),
             Message::Disconnect(consumer) => {
                 dispatcher.disconnect(consumer, now);

@@ -92,13 +92,17 @@ impl Known {
 impl Service {
     /// Adds the routes for rebuilds and snapshots.
     pub(crate) fn add_routes(self: &Arc<Self>, router: Router) -> Router {
+        let router = admin::route(router, self, |service, caller, call| async move {
+            service.start_rebuild(&caller, call).await
+        });
         let router =
-            admin::route(router, self, |service, call| async move { service.start_rebuild(call).await });
-        let router =
-            admin::route(router, self, |service, call| async move { service.watch_rebuild(call).await });
-        let router =
-            admin::route(router, self, |service, call| async move { service.take_snapshot(call).await });
-        admin::route(router, self, |service, call| async move { service.list_snapshots(call).await })
+            admin::route(router, self, |service, _, call| async move { service.watch_rebuild(call).await });
+        let router = admin::route(router, self, |service, caller, call| async move {
+            service.take_snapshot(&caller, call).await
+        });
+        admin::route(router, self, |service, caller, call| async move {
+            service.list_snapshots(&caller, call).await
+        })
     }
 
     /// Executes a call from another node. None if the topic is unknown.

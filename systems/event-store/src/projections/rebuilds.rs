@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use events::access::Caller;
 use events::{EventId, Expected};
 use futures_util::future::join_all;
 use projections::registry::{Named, STREAM};
@@ -75,15 +76,16 @@ pub(crate) enum NodeProgress {
 impl Service {
     pub(super) async fn start_rebuild(
         &self,
+        caller: &Caller,
         StartRebuild { name }: StartRebuild,
     ) -> Result<WatchRebuild, Status> {
-        let registry = self.latest_registry().await?;
+        let registry = self.latest_registry(caller).await?;
         let entry = registry.entries().get(&name).ok_or_else(|| unknown(&name, &registry))?;
         let version = entry.current.number;
 
         // The event names the version, so it has no effect if a concurrent command replaces or deletes the projection.
         let event = Named { name: name.clone(), version }.rebuild_request(EventId(rand::random()));
-        let (_, request) = self.writer.append(STREAM.into(), Expected::Any, vec![event]).await?;
+        let (_, request) = self.writer.append(caller, STREAM.into(), Expected::Any, vec![event]).await?;
         Ok(WatchRebuild { name, version, request })
     }
 

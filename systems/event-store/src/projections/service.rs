@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use events::access::{Caller, Role};
+use events::cursor::Source;
 use events::{Archive, EventId, Expected, Files, Refusal, State, Store, View};
 use node::Handle;
 use projections::past::{Moment, state_at};
@@ -25,6 +27,7 @@ use wire::read_models::{
 use super::definitions::ReadRegistry;
 use super::state_files::StateFiles;
 use super::{Known, Listings, Projections, Shown};
+use crate::auth::caller;
 use crate::errors::{Error, broken};
 use crate::figures::Figures;
 use crate::reading::{Reader, requires_leader};
@@ -63,6 +66,7 @@ pub(crate) struct Service {
 #[tonic::async_trait]
 impl projections_server::Projections for Service {
     async fn create(&self, request: Request<CreateRequest>) -> Result<Response<CreateResponse>, Status> {
+        let caller = caller(&request);
         let text = request.into_inner().definition;
         let name = parsed(&text)?.name().to_owned();
         let decide = |registry: &Registry| match registry.entries().get(&name) {
@@ -73,12 +77,13 @@ impl projections_server::Projections for Service {
                  new version"
             ))),
         };
-        let (is_new, _) = self.change_registry(decide).await?;
-        let (existed, output) = (!is_new, self.output(&name).await?);
+        let (is_new, _) = self.change_registry(&caller, decide).await?;
+        let (existed, output) = (!is_new, self.output(&caller, &name).await?);
         Ok(Response::new(CreateResponse { name, existed, output }))
     }
 
     async fn replace(&self, request: Request<ReplaceRequest>) -> Result<Response<ReplaceResponse>, Status> {
+        let caller = caller(&request);
         let ReplaceRequest { definition: text, version } = request.into_inner();
         let definition = parsed(&text)?;
         let name = definition.name().to_owned();
@@ -93,7 +98,7 @@ impl projections_server::Projections for Service {
         // The checks need the latest state.
         self.projections.latest(self.figures.position(), u64::MAX).await;
         let (is_new, since) = self
-            .change_registry(|registry| {
+            .change_registry(&caller, |registry| {
                 let entry = registry.entries().get(&name).ok_or_else(|| unknown(&name, registry))?;
                 let versions = [Some(&entry.current), entry.next.as_ref()].into_iter().flatten();
                 let is_there = versions.into_iter().any(|known| Some(known.number) == version);
@@ -130,7 +135,7 @@ impl projections_server::Projections for Service {
                     if position >= last_position {
                         let named = Named { name: name.clone(), version };
                         // If it is not the next version any more, this changes nothing.
-                        self.change_registry(|registry| {
+                        self.change_registry(&caller, |registry| {
                             check(registry)?;
                             let next = registry.entries().get(&name).and_then(|entry| entry.next.as_ref());
                             let is_next = next.is_some_and(|next| next.number == version);
@@ -144,13 +149,14 @@ impl projections_server::Projections for Service {
             }
             self.projections.ask(u64::MAX);
             if response.done || timeout_at(deadline, progress.changed()).await.is_err() {
-                response.output = if response.done { self.output(&name).await? } else { None };
+                response.output = if response.done { self.output(&caller, &name).await? } else { None };
                 return Ok(Response::new(response));
             }
         }
     }
 
     async fn change(&self, request: Request<ChangeRequest>) -> Result<Response<ChangeResponse>, Status> {
+        let caller = caller(&request);
         let request = request.into_inner();
         let (name, action) = (&request.name, request.action());
         if action == Action::Resume
@@ -172,7 +178,7 @@ impl projections_server::Projections for Service {
                 Action::Unspecified => return Err(Status::invalid_argument("the request has no action")),
             })
         };
-        self.change_registry(decide).await?;
+        self.change_registry(&caller, decide).await?;
         Ok(Response::new(ChangeResponse {}))
     }
 
@@ -261,10 +267,11 @@ impl Service {
     /// registry is as wanted. `decide` is asked again if another change came first.
     async fn change_registry(
         &self,
+        caller: &Caller,
         decide: impl Fn(&Registry) -> Result<Option<Change>, Status>,
     ) -> Result<(bool, u64), Status> {
         for _ in 0..TRIES {
-            let view = self.view(true).await?;
+            let view = self.admin_view(caller).await?;
             let position = view.position();
             let expected = match view.state(STREAM.as_bytes()) {
                 State::Present(last) => Expected::Exactly(last),
@@ -274,7 +281,7 @@ impl Service {
             let Some(change) = decide(&registry)? else { return Ok((false, position)) };
             let append = change.append(EventId(rand::random()), expected);
             let events = append.writes.into_iter().flat_map(|write| write.events).collect();
-            match self.writer.append(STREAM.into(), expected, events).await {
+            match self.writer.append(caller, STREAM.into(), expected, events).await {
                 Ok((_, position)) => return Ok((true, position)),
                 Err(Error::Refused(Refusal::Unexpected { .. }, _)) => {}
                 Err(why) => return Err(why.into()),
@@ -284,16 +291,23 @@ impl Service {
     }
 
     /// The output stream of a projection, if it emits events.
-    async fn output(&self, name: &str) -> Result<Option<String>, Status> {
-        let registry = self.latest_registry().await?;
+    async fn output(&self, caller: &Caller, name: &str) -> Result<Option<String>, Status> {
+        let registry = self.latest_registry(caller).await?;
         let current = registry.entries().get(name).map(|entry| &entry.current);
         Ok(current.filter(|current| current.definition.emits()).map(Version::output))
     }
 
     /// The projections that exist, including every change that was acknowledged before the call.
-    pub(super) async fn latest_registry(&self) -> Result<Registry, Status> {
-        let view = self.view(true).await?;
+    pub(super) async fn latest_registry(&self, caller: &Caller) -> Result<Registry, Status> {
+        let view = self.admin_view(caller).await?;
         Ok(self.reader.shelf().read(&mut ReadRegistry(view)).await?)
+    }
+
+    /// The latest state, if the caller is an admin in that state.
+    pub(super) async fn admin_view(&self, caller: &Caller) -> Result<View, Status> {
+        let view = self.view(true).await?;
+        view.access().require(caller, Role::Admin).map_err(Error::from)?;
+        Ok(view)
     }
 
     /// The state of this node. While there is no leader, this waits for a while.
@@ -336,18 +350,20 @@ impl Service {
 #[tonic::async_trait]
 impl Queries for Service {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+        let caller = caller(&request);
         let is_fresh = requires_leader(&request);
         let GetRequest { state, key } = request.into_inner();
-        let (fold, found, _room) = self.state(state, is_fresh, Scope::Key(key.clone())).await?;
+        let (fold, found, _room) = self.state(&caller, state, is_fresh, Scope::Key(key.clone())).await?;
         let record = fold.record(&key).map(json).transpose()?;
         Ok(Response::new(GetResponse { state: Some(found), record }))
     }
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
+        let caller = caller(&request);
         let is_fresh = requires_leader(&request);
         let RangeRequest { state, prefix, behind, limit } = request.into_inner();
         let scope = Scope::Prefix(prefix);
-        let (fold, found, _room) = self.state(state, is_fresh, scope.clone()).await?;
+        let (fold, found, _room) = self.state(&caller, state, is_fresh, scope.clone()).await?;
         let state = fold.clone();
         let read = move |_: &_, _: &_| {
             let mut rows = Vec::new();
@@ -371,10 +387,12 @@ impl Queries for Service {
     }
 
     async fn locate(&self, request: Request<LocateRequest>) -> Result<Response<LocateResponse>, Status> {
+        let caller = caller(&request);
         let is_fresh = requires_leader(&request);
         let at = request.into_inner().moment.and_then(|moment| moment.at);
         let at = at.ok_or_else(|| Status::invalid_argument("the request has no moment"))?;
         let view = self.view(is_fresh).await?;
+        view.access().require(&caller, Role::User).map_err(Error::from)?;
         let now = self.reader.now();
         let position = self.reader.shelf().run(move |archive, _| locate(at, &view, archive, now)).await??;
         Ok(Response::new(LocateResponse { position }))
@@ -422,12 +440,16 @@ impl Service {
     /// that was acknowledged before. The permit stands for the memory of a state of the past.
     async fn state(
         &self,
+        caller: &Caller,
         wanted: Option<Wanted>,
         is_fresh: bool,
         scope: Scope,
     ) -> Result<(Fold, Found, Option<OwnedSemaphorePermit>), Status> {
         let Wanted { projection, after, as_of } = wanted.unwrap_or_default();
         let view = self.view(is_fresh).await?;
+        // A projection's state has no stream, so the ACL of this name stands for it.
+        let name = Source::Stream(format!("{STREAM}-{projection}").into());
+        view.authorize_read(caller, &name).map_err(Error::from)?;
         let last = view.position();
         let Some(at) = as_of.and_then(|moment| moment.at) else {
             drop(view);

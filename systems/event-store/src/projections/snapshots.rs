@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use events::access::Caller;
 use projections::{Id, SnapshotError, StateFile, Storage as _, Version};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -62,10 +63,11 @@ pub(super) struct SnapshotRequest {
 impl Service {
     pub(super) async fn take_snapshot(
         &self,
+        caller: &Caller,
         TakeSnapshot { name }: TakeSnapshot,
     ) -> Result<Snapshot, Status> {
         // Like a query, the snapshot includes every event that was acknowledged before.
-        let last = self.view(true).await?.position();
+        let last = self.admin_view(caller).await?.position();
         let (entry, _) = self.known(&name, Some(last), last).await?;
 
         let (reply, position) = oneshot::channel();
@@ -84,9 +86,10 @@ impl Service {
 
     pub(super) async fn list_snapshots(
         &self,
+        caller: &Caller,
         ListSnapshots { name }: ListSnapshots,
     ) -> Result<Vec<Snapshot>, Status> {
-        let registry = self.latest_registry().await?;
+        let registry = self.latest_registry(caller).await?;
         let entry = registry.entries().get(&name).ok_or_else(|| unknown(&name, &registry))?;
         let version = entry.current.clone();
         let files = self.files.clone();

@@ -35,6 +35,13 @@ fn define(stream: &str, settings: Settings) -> DefineReq {
     DefineReq { options: Some(options) }
 }
 
+/// A group with the default settings.
+pub(super) fn define_named(stream: &str, group: &str) -> DefineReq {
+    let mut request = define(stream, Settings::default());
+    group.clone_into(&mut request.options.as_mut().unwrap().group_name);
+    request
+}
+
 struct Consumer {
     answers: mpsc::Sender<groups::ReadReq>,
     events: Streaming<groups::ReadResp>,

@@ -11,6 +11,7 @@ use super::settings::{FilterText, Strategy};
 use super::statistics::Statistics;
 use super::window::{Action, ConsumerId, Key, Parking, Unfinished, Window};
 use super::{Group, is_of_a_group, visible_revisions};
+use crate::access::{AccessError, Caller};
 use crate::bug::{AddedBug, Bugs};
 use crate::cursor::{Begin, Cursor, PAGE, Source};
 use crate::event::{Event, EventId};
@@ -199,6 +200,28 @@ impl Dispatcher {
         archive: &Archive<impl Files>,
         now: Now,
     ) -> Result<Vec<Delivery>, Damaged> {
+        let page = self.take_as(&Caller::System, consumer, view, archive, now)?;
+        Ok(page.expect("the server itself may read every stream"))
+    }
+
+    /// Like [`take`](Dispatcher::take), for a consumer that has this caller's permissions.
+    ///
+    /// The inner result is an error if the caller may not read the next event. Skipping the event would lose it for the
+    /// whole group, so disconnect the consumer instead.
+    ///
+    /// # Errors
+    /// The first event cannot be read.
+    pub fn take_as(
+        &mut self,
+        caller: &Caller,
+        consumer: ConsumerId,
+        view: &View,
+        archive: &Archive<impl Files>,
+        now: Now,
+    ) -> Result<Result<Vec<Delivery>, AccessError>, Damaged> {
+        if let Err(why) = view.authorize_read(caller, self.cursor.source()) {
+            return Ok(Err(why));
+        }
         self.window.resume(consumer, now.mono);
 
         // Events are read together as long as their positions ascend. Retried and replayed events are out of order.
@@ -211,11 +234,22 @@ impl Dispatcher {
         let mut deliveries = Vec::new();
         let mut size = 0;
         for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
-            let item = match self.resolver.item(view, archive, (place, event), now.wall) {
+            let may_see = match self.resolver.computed {
+                Some(_) => view.may_see_link_to(caller, &event),
+                None => view.may_see(caller, &event),
+            };
+            // As with a damaged event, deliver the events before it first. The next call reports the error.
+            if !may_see && deliveries.is_empty() {
+                return Ok(Err(AccessError::Denied));
+            } else if !may_see {
+                break;
+            }
+            let mut item = match self.resolver.item(view, archive, (place, event), now.wall) {
                 Ok(item) => item,
                 Err(why) if deliveries.is_empty() => return Err(why),
                 Err(_) => break,
             };
+            view.hide_forbidden_target(caller, &mut item);
             size += item.size();
             self.window.mark_sent(consumer, now.mono);
             deliveries.push(Delivery { item, retries });
@@ -223,7 +257,7 @@ impl Dispatcher {
                 break;
             }
         }
-        Ok(deliveries)
+        Ok(Ok(deliveries))
     }
 
     /// Reads a page, if the window wants one. Returns whether there may be more.

@@ -1,6 +1,7 @@
 //! The event store as a state machine, without a network.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod access;
 mod bugs;
 mod deletions;
 mod formats;

@@ -1,0 +1,164 @@
+//! Checks the credentials and the access rule of each request, before the request's body is read.
+//!
+//! The usual request costs no round trip, because it is checked against this node's own state. That state may lag, for
+//! example just after a user was created through another node. Before the gate rejects a login, it therefore catches up
+//! with a linearizable read and checks again.
+
+use std::net::IpAddr;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use events::access::{AccessControl, AccessError, Caller, Role};
+use node::credentials::{CredentialsError, warn_ignored_password};
+use tonic::transport::server::TcpConnectInfo;
+use tonic::{Code, Status};
+
+use super::rules::{Rule, rule};
+use super::{Auth, Login, credentials_status};
+use crate::errors::Error;
+
+/// The minimum time between two log messages about failed logins.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The credentials of a request, and the address that they came from.
+struct Attempt {
+    login: Login,
+    address: Option<IpAddr>,
+}
+
+impl Auth {
+    /// Attaches the caller to a request, or returns the response that rejects the request.
+    pub(crate) async fn admit(&self, mut request: Request) -> Result<Request, Response> {
+        let Some(rule) = rule(request.uri().path()) else {
+            // The listener turns this into its usual error for an unknown method or page.
+            return Err(Status::unimplemented("").into_http());
+        };
+        let header = request.headers().get(AUTHORIZATION).cloned();
+        let connection = request.extensions().get::<TcpConnectInfo>();
+        let address = connection.and_then(TcpConnectInfo::remote_addr).map(|address| address.ip());
+        match self.identify(rule, header.as_ref(), address).await {
+            Ok(Caller::Anonymous) => Ok(request),
+            Ok(caller) => {
+                request.extensions_mut().insert(caller);
+                Ok(request)
+            }
+            Err(status) => {
+                if status.code() == Code::Unauthenticated {
+                    self.failed_logins.log(address);
+                }
+                let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
+                Err(if is_page { http_error(&status, header.is_some()) } else { status.into_http() })
+            }
+        }
+    }
+
+    async fn identify(
+        &self,
+        rule: Rule,
+        header: Option<&HeaderValue>,
+        address: Option<IpAddr>,
+    ) -> Result<Caller, Status> {
+        let (role, access) = match rule {
+            Rule::Public => return Ok(Caller::Anonymous),
+            Rule::Local(role) => (role, self.access_for(header.is_some()).await),
+            Rule::Latest(role) => (role, Box::pin(self.latest()).await?),
+            Rule::Login => (Role::User, Box::pin(self.latest()).await?),
+        };
+        if !access.is_enabled() {
+            if self.is_setting_up.load(Ordering::Relaxed) {
+                return Err(Status::unavailable("this node is still enabling authentication; see its log"));
+            }
+            if !matches!(rule, Rule::Login) {
+                if header.is_some() {
+                    warn_ignored_password();
+                }
+                return Ok(Caller::Anonymous);
+            }
+        }
+
+        let header = header.ok_or(Error::Access(AccessError::NotLoggedIn))?;
+        let login = Login::from_header(header.as_bytes())
+            .ok_or_else(|| Status::unauthenticated("the authorization header must have Basic credentials"))?;
+        let attempt = Attempt { login, address };
+        match self.log_in(&attempt, role, &access).await {
+            Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                // Hashing is slow, so repeat it only if catching up has changed this user.
+                let latest = Box::pin(self.latest()).await?;
+                if latest.user(&attempt.login.user) == access.user(&attempt.login.user) {
+                    return Err(status);
+                }
+                Box::pin(self.log_in(&attempt, role, &latest)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Returns the state against which a request with a local rule is checked.
+    async fn access_for(&self, has_credentials: bool) -> Arc<AccessControl> {
+        let local = self.local.get();
+        // If there are users, authentication may have been enabled a moment ago. Ignoring the password would then make
+        // the store reject a valid request. Without a quorum, the later checks still protect the data.
+        if has_credentials && !local.is_enabled() && local.users().next().is_some() {
+            let latest = Box::pin(self.streams.reader.view(true)).await;
+            return latest.map_or(local, |view| Arc::clone(view.access()));
+        }
+        local
+    }
+
+    async fn log_in(&self, attempt: &Attempt, role: Role, access: &AccessControl) -> Result<Caller, Status> {
+        // A disabled user gets the same error as an unknown user, after the same time.
+        let user = access.user(&attempt.login.user).filter(|user| !user.is_disabled);
+        let hash = user.map(|user| user.password_hash.as_str());
+        let verified = self.hasher.verify(&attempt.login.password.0, hash, attempt.address).await;
+        let user = match (verified, user) {
+            (Ok(()), Some(user)) => user,
+            (Err(busy @ CredentialsError::Busy), _) => return Err(credentials_status(busy)),
+            _ => return Err(credentials_status(CredentialsError::WrongPassword)),
+        };
+        let caller = user.caller();
+        access.require(&caller, role).map_err(Error::from)?;
+        Ok(caller)
+    }
+}
+
+/// Converts an error for a client that speaks plain HTTP.
+fn http_error(status: &Status, has_credentials: bool) -> Response {
+    let body = axum::Json(serde_json::json!({ "error": status.message() }));
+    match status.code() {
+        Code::PermissionDenied if has_credentials => (StatusCode::FORBIDDEN, body).into_response(),
+        Code::PermissionDenied | Code::Unauthenticated => {
+            let challenge = [(WWW_AUTHENTICATE, "Basic realm=\"event-store\"")];
+            (StatusCode::UNAUTHORIZED, challenge, body).into_response()
+        }
+        Code::ResourceExhausted => (StatusCode::TOO_MANY_REQUESTS, body).into_response(),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, body).into_response(),
+    }
+}
+
+/// Logs failed logins at a limited rate.
+#[derive(Default)]
+pub(super) struct FailedLogins(Mutex<FailureCount>);
+
+#[derive(Default)]
+struct FailureCount {
+    unlogged: u64,
+    last_logged: Option<Instant>,
+}
+
+impl FailedLogins {
+    /// The message omits the user name, because people sometimes type their password in its place.
+    fn log(&self, address: Option<IpAddr>) {
+        let mut count = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        count.unlogged += 1;
+        if count.last_logged.is_none_or(|time| time.elapsed() >= LOG_INTERVAL) {
+            let client = address.map(tracing::field::display);
+            tracing::warn!(client, failures = count.unlogged, "a login failed");
+            *count = FailureCount { unlogged: 0, last_logged: Some(Instant::now()) };
+        }
+    }
+}

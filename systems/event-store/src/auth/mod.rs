@@ -1,0 +1,137 @@
+//! Authentication: checks passwords, and manages users.
+//!
+//! Every request passes the `gate`, which turns its Basic credentials (`login`) into a [`Caller`] and applies the
+//! method's access rule (`rules`). The gate mostly uses this node's own state, which may lag behind the cluster. It only
+//! rejects requests early, and the authoritative checks come later: a handler authorizes a read against the view that
+//! it reads, and the store authorizes a write when it applies the entry. See [`events::access`].
+//!
+//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off.
+
+mod gate;
+mod login;
+mod rules;
+mod switch;
+mod users;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use events::access::{AccessControl, AccessError, Caller, Change};
+use events::{Reply, Store};
+use node::Handle;
+use node::credentials::{CredentialsError, PasswordHasher};
+use tokio::sync::watch;
+use tonic::{Code, Status};
+
+use self::gate::FailedLogins;
+pub(crate) use self::login::{Login, Secret};
+pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus, PeerPort, PeerPortError};
+use crate::errors::{Error, exception};
+use crate::streams::Service;
+
+/// The users and default ACLs that this node has applied. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct LocalAccess(watch::Sender<Arc<AccessControl>>);
+
+impl LocalAccess {
+    /// Copies the state from the store. Returns true if it has changed.
+    pub(crate) fn update(&self, store: &Store) -> bool {
+        if Arc::ptr_eq(&self.0.borrow(), store.access()) {
+            return false;
+        }
+        self.0.send_replace(Arc::clone(store.access()));
+        true
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.0.borrow().is_enabled()
+    }
+
+    fn get(&self) -> Arc<AccessControl> {
+        Arc::clone(&self.0.borrow())
+    }
+}
+
+/// The authentication services of one node.
+pub(crate) struct Auth {
+    handle: Handle<Store>,
+    streams: Service,
+    local: LocalAccess,
+    peer_port: PeerPort,
+    hasher: PasswordHasher,
+    failed_logins: FailedLogins,
+    /// True until `--admin-password-file` has taken effect. Meanwhile, the node must not serve anonymous clients.
+    is_setting_up: AtomicBool,
+}
+
+/// Returns the caller that the gate has attached to a request.
+pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
+    request.extensions().get().cloned().unwrap_or_default()
+}
+
+impl Auth {
+    /// Creates the services. With a `setup`, this also starts enabling authentication in the background.
+    pub(crate) fn start(
+        handle: Handle<Store>,
+        streams: Service,
+        local: LocalAccess,
+        peer_port: PeerPort,
+        setup: Option<AdminSetup>,
+    ) -> Arc<Auth> {
+        let auth = Arc::new(Auth {
+            handle,
+            streams,
+            local,
+            peer_port,
+            hasher: PasswordHasher::default(),
+            failed_logins: FailedLogins::default(),
+            is_setting_up: AtomicBool::new(setup.is_some()),
+        });
+        if let Some(setup) = setup {
+            tokio::spawn(Arc::clone(&auth).set_up_admin(setup));
+        }
+        auth
+    }
+
+    /// Returns the users, including every change that was acknowledged before the call.
+    async fn latest(&self) -> Result<Arc<AccessControl>, Status> {
+        match self.streams.reader.view(true).await {
+            Ok(view) => Ok(Arc::clone(view.access())),
+            Err(why) => Err(self.streams.redirect.apply(why.into()).await),
+        }
+    }
+
+    /// Commits a change. `user` is the login name that errors refer to.
+    async fn commit(&self, caller: &Caller, change: &Change, user: &str) -> Result<(), Status> {
+        let command = change.encode().map_err(Error::from)?;
+        match self.streams.writer.propose(caller, command).await {
+            Ok(Reply::Done { .. }) => Ok(()),
+            Ok(_) => Err(Status::internal("unexpected response to a change of users")),
+            Err(Error::Access(AccessError::UserNotFound)) => Err(user_not_found(user)),
+            Err(Error::Access(AccessError::UserExists)) => {
+                let message = format!("User '{user}' already exists.");
+                Err(exception(
+                    Code::FailedPrecondition,
+                    "user-conflict",
+                    message,
+                    [("login-name", user.to_owned())],
+                ))
+            }
+            Err(why) => Err(self.streams.redirect.apply(why.into()).await),
+        }
+    }
+}
+
+fn user_not_found(user: &str) -> Status {
+    let message = format!("User '{user}' was not found.");
+    exception(Code::NotFound, "user-not-found", message, [("login-name", user.to_owned())])
+}
+
+/// Converts an error of the password hasher.
+fn credentials_status(error: CredentialsError) -> Status {
+    match error {
+        CredentialsError::WrongPassword => Status::unauthenticated(error.to_string()),
+        CredentialsError::Busy => Status::resource_exhausted(error.to_string()),
+        _ => Status::invalid_argument(error.to_string()),
+    }
+}

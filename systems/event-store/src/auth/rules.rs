@@ -1,0 +1,93 @@
+//! The access rule of every gRPC method and HTTP route on the client port.
+//!
+//! A request whose path has no rule never reaches a handler, even while authentication is off. A new method therefore
+//! doesn't work at all until it is listed here.
+
+use events::access::Role;
+
+/// The check that the gate makes before it passes a request to its handler.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Rule {
+    /// Anyone may call the method, and credentials are ignored.
+    Public,
+    /// The caller needs this role according to this node's own state. A method that writes, or that makes a
+    /// linearizable read, must check the caller again at that point.
+    Local(Role),
+    /// The caller needs this role according to a linearizable read. The handler doesn't have to check it again.
+    Latest(Role),
+    /// The caller must log in even while authentication is off.
+    Login,
+}
+
+/// Returns the rule for a path, or `None` if the server doesn't serve it.
+pub(super) fn rule(path: &str) -> Option<Rule> {
+    use Role::{Admin, Ops, User};
+    use Rule::{Latest, Local, Login, Public};
+
+    let path = path.strip_prefix('/')?;
+    let (service, method) = path.split_once('/').unwrap_or((path, ""));
+    Some(match (service, method) {
+        // Stream ACLs decide what a user may do with these methods.
+        (
+            "event_store.client.streams.Streams",
+            "Read" | "Append" | "BatchAppend" | "Delete" | "Tombstone",
+        )
+        | ("kurrentdb.protocol.v2.streams.StreamsService", "AppendSession" | "AppendRecords")
+        | ("events.v1.Queries", "Get" | "Range" | "Locate") => Local(User),
+
+        ("event_store.client.persistent_subscriptions.PersistentSubscriptions", _) => match method {
+            "Read" | "GetInfo" | "List" => Local(User),
+            "Create" | "Update" | "Delete" | "ReplayParked" | "TruncateParked" | "RestartSubsystem" => {
+                Local(Ops)
+            }
+            _ => return None,
+        },
+        ("subscriptions", _) => Local(Ops),
+
+        // The built-in projections have no state, so these methods reveal and change nothing.
+        ("event_store.client.projections.Projections", _) => match method {
+            "Statistics" | "State" | "Result" => Local(User),
+            "Enable" | "Disable" | "Reset" | "Update" | "Delete" => Local(Ops),
+            _ => return None,
+        },
+        // A projection reads every stream, and its error messages can quote events.
+        ("events.v1.Projections", "Create" | "Replace" | "Change" | "Verify" | "List") => Local(Admin),
+
+        ("events.admin.v1.Admin", _) => match method {
+            "GetAuthStatus" => Public,
+            "EnableAuth" => Login,
+            "ListGroups" | "ChangeParked" => Local(Ops),
+            "DisableAuth" | "StartRebuild" | "WatchRebuild" | "TakeSnapshot" | "ListSnapshots" => {
+                Local(Admin)
+            }
+            _ => return None,
+        },
+        ("event_store.client.users.Users", _) => match method {
+            "Details" | "ChangePassword" => Local(User),
+            "Create" | "Update" | "Delete" | "Disable" | "Enable" | "ResetPassword" => Local(Admin),
+            _ => return None,
+        },
+        // A backup has all events and all password hashes.
+        ("events.backup.v1.Backup", "State" | "File") => Latest(Admin),
+
+        ("etcdserverpb.Cluster", _) => match method {
+            "MemberList" => Local(User),
+            "MemberAdd" | "MemberRemove" | "MemberUpdate" | "MemberPromote" => Latest(Admin),
+            _ => return None,
+        },
+        ("etcdserverpb.Maintenance", _) => match method {
+            // A node without a leader calls this method on the other members, and has no password.
+            "Status" => Public,
+            "MoveLeader" => Latest(Ops),
+            "Alarm" | "Hash" | "HashKV" | "Snapshot" => Local(Admin),
+            _ => return None,
+        },
+
+        // Clients discover the cluster before they log in, and monitoring has no credentials.
+        ("event_store.client.gossip.Gossip", "Read")
+        | ("event_store.client.server_features.ServerFeatures", "GetSupportedMethods")
+        | ("" | "metrics", "")
+        | ("health", "" | "live") => Public,
+        _ => return None,
+    })
+}

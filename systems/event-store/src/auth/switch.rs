@@ -1,0 +1,206 @@
+//! Turns authentication on and off, for the whole cluster.
+//!
+//! There are two ways to turn it on. An admin can call [`EnableAuth`], or a node can start with `--admin-password-file`.
+//! The flag needs no login, because whoever can start a member can also read its data directory. That makes it the way
+//! to recover from a lost password too.
+//!
+//! A peer can propose any log entry, including one from the server's own identity. Passwords would therefore be useless
+//! with an open peer port, so the two are never allowed together.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::Router;
+use events::access::{Caller, Change, StoredSettings};
+use events::{Archive, Damaged, Files, View};
+use node::{OpenPeerPortError, Security};
+use replica::Reclaim;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use tonic::Status;
+
+use super::Auth;
+use crate::admin::{self, Call};
+use crate::files::Job;
+
+/// The wait between two attempts to apply `--admin-password-file`.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The first attempts usually fail because the cluster is still forming, so their errors aren't logged.
+const QUIET_ATTEMPTS: u32 = 10;
+
+/// Turns authentication on. The caller must log in as an admin.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct EnableAuth {}
+
+impl Call for EnableAuth {
+    const NAME: &'static str = "EnableAuth";
+    type Response = ();
+}
+
+/// Turns authentication off.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DisableAuth {}
+
+impl Call for DisableAuth {
+    const NAME: &'static str = "DisableAuth";
+    type Response = ();
+}
+
+/// Asks whether authentication is on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GetAuthStatus {}
+
+impl Call for GetAuthStatus {
+    const NAME: &'static str = "GetAuthStatus";
+    type Response = bool;
+}
+
+/// The effect of `--admin-password-file`.
+#[derive(Clone, Debug)]
+pub(crate) struct AdminSetup {
+    pub(crate) password_hash: super::Secret,
+    /// True with `--reset-admin-password`.
+    pub(crate) is_reset: bool,
+}
+
+/// The reason why a client could act as a peer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum PeerPortError {
+    #[error(transparent)]
+    Open(#[from] OpenPeerPortError),
+    #[error(
+        "the peer port {0} accepts the certificates of clients, which would let them bypass authentication; set \
+         --certificate-reserved-node-common-name or --peer-password-file on every node"
+    )]
+    SharedCertificates(SocketAddr),
+}
+
+/// Whether this node's peer port is protected from clients.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerPort(Result<(), PeerPortError>);
+
+impl PeerPort {
+    /// `accepts_client_certificates` is true if clients have certificates that the peer port can't tell from a node's.
+    pub(crate) fn new(
+        security: &Security,
+        listener: SocketAddr,
+        accepts_client_certificates: bool,
+    ) -> PeerPort {
+        if let Err(open) = security.check_peer_port(listener) {
+            return PeerPort(Err(open.into()));
+        }
+        let mut without_tls = security.clone();
+        without_tls.peers = None;
+        if accepts_client_certificates && without_tls.check_peer_port(listener).is_err() {
+            return PeerPort(Err(PeerPortError::SharedCertificates(listener)));
+        }
+        PeerPort(Ok(()))
+    }
+
+    pub(crate) fn check(&self) -> Result<(), PeerPortError> {
+        self.0.clone()
+    }
+}
+
+/// A job that reads `$settings`.
+#[derive(Clone)]
+struct ReadSettings(View);
+
+impl Job for ReadSettings {
+    type Found = StoredSettings;
+
+    fn read(&mut self, archive: &Archive<impl Files>) -> Result<StoredSettings, Damaged> {
+        StoredSettings::read(&self.0, archive)
+    }
+}
+
+impl Auth {
+    /// Adds the routes of `event-store auth`.
+    pub(crate) fn add_routes(self: &Arc<Self>, router: Router) -> Router {
+        let router = admin::route(router, self, |auth, caller, EnableAuth {}| async move {
+            let settings = auth.prepare_to_enable().await?;
+            auth.commit(&caller, &Change::Enable(settings), "").await
+        });
+        let router = admin::route(router, self, |auth, caller, DisableAuth {}| async move {
+            // The entry has feature level 3, so don't write it to a cluster that has never used authentication.
+            if !auth.latest().await?.is_enabled() {
+                return Ok(());
+            }
+            auth.commit(&caller, &Change::Disable, "").await
+        });
+        admin::route(router, self, |auth, _, GetAuthStatus {}| async move {
+            Ok(auth.latest().await?.is_enabled())
+        })
+    }
+
+    /// Checks the peer ports, and reads the default ACLs that are about to take effect.
+    async fn prepare_to_enable(&self) -> Result<StoredSettings, Status> {
+        // After the linearizable read, this node also knows the latest description of each member.
+        let view = self.streams.reader.view(true).await?;
+        let checked = self.peer_port.check().and_then(|()| Ok(self.handle.check_peer_ports()?));
+        checked.map_err(|why| Status::failed_precondition(why.to_string()))?;
+
+        let settings = self.streams.reader.shelf().read(&mut ReadSettings(view)).await?;
+        if !settings.is_valid() {
+            tracing::warn!("the last event in $settings is invalid, so it grants no permissions");
+        }
+        Ok(settings)
+    }
+
+    /// Applies `--admin-password-file`, and retries until that succeeds.
+    pub(super) async fn set_up_admin(self: Arc<Self>, setup: AdminSetup) {
+        let mut last_logged = String::new();
+        let mut attempts = 0;
+        while let Err(why) = self.try_to_set_up_admin(&setup).await {
+            attempts += 1;
+            if attempts > QUIET_ATTEMPTS && why.message() != last_logged {
+                why.message().clone_into(&mut last_logged);
+                tracing::warn!(why = why.message(), "--admin-password-file has not taken effect yet");
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        self.is_setting_up.store(false, Ordering::Relaxed);
+        if setup.is_reset {
+            tracing::warn!(
+                "the password of admin was reset; remove --reset-admin-password before the next start"
+            );
+        }
+    }
+
+    async fn try_to_set_up_admin(&self, setup: &AdminSetup) -> Result<(), Status> {
+        if !setup.is_reset && self.latest().await?.is_enabled() {
+            return Ok(());
+        }
+        let change = Change::SetUpAdmin {
+            password_hash: setup.password_hash.0.clone(),
+            settings: self.prepare_to_enable().await?,
+            is_reset: setup.is_reset,
+        };
+        self.commit(&Caller::System, &change, "").await
+    }
+
+    /// Follows the switch for as long as the node may run. Returns only if authentication is on while this node's peer
+    /// port is open.
+    pub(crate) async fn supervise(&self, was_enabled: bool) -> PeerPortError {
+        let mut changes = self.local.0.subscribe();
+        let mut was_enabled = was_enabled;
+        loop {
+            let is_enabled = changes.borrow_and_update().is_enabled();
+            if is_enabled && let Err(why) = self.peer_port.check() {
+                return why;
+            }
+            if is_enabled != was_enabled {
+                was_enabled = is_enabled;
+                tracing::info!("authentication is {}", if is_enabled { "on" } else { "off" });
+                // A restarted node serves stale reads from its snapshot until it hears from a leader. With a snapshot
+                // from before the switch, it would serve them to anyone.
+                if let Err(why) = self.handle.reclaim(Reclaim::Shrunk).await {
+                    tracing::warn!(%why, "cannot save the new state of authentication in a snapshot");
+                }
+            }
+            changes.changed().await.expect("this object owns a sender");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The `Users` service, and the subcommands that use it.
+
+use wire::event_store::client::users::{
+    ChangePasswordReq, DetailsResp, ResetPasswordReq, change_password_req, reset_password_req,
+};
+
+use super::*;
+
+fn exception<T: Debug>(result: Result<T, Status>) -> (Code, String) {
+    let status = result.unwrap_err();
+    (status.code(), status.metadata().get("exception").unwrap().to_str().unwrap().to_owned())
+}
+
+async fn change_password(client: &Client, user: &str, current: &str, new: &str) -> Result<(), Status> {
+    let options = change_password_req::Options {
+        login_name: user.to_owned(),
+        current_password: current.to_owned(),
+        new_password: new.to_owned(),
+    };
+    client
+        .call(&format!("{USERS}/ChangePassword"), ChangePasswordReq { options: Some(options) })
+        .await
+        .map(drop)
+}
+
+#[tokio::test]
+async fn user_errors_have_the_names_that_clients_expect() {
+    let server = Running::start_with_admin(&[]).await;
+    let admin = server.user("admin");
+    admin.create_user("app", &["shop"]).await.unwrap();
+    let conflict = (Code::FailedPrecondition, "user-conflict".to_owned());
+    assert_eq!(exception(admin.create_user("app", &[]).await), conflict);
+    for method in ["Delete", "Disable", "Enable", "Details", "Update"] {
+        let not_found = (Code::NotFound, "user-not-found".to_owned());
+        assert_eq!(exception(admin.manage_user(method, "nobody").await), not_found, "{method}");
+    }
+    for (user, password) in [("$admins", "x"), ("a:b", "x"), ("", "x"), ("new", ""), ("new", &"x".repeat(73))]
+    {
+        let created = admin.call(&format!("{USERS}/Create"), define_user(user, password, &[])).await;
+        assert_eq!(code(created), Code::InvalidArgument, "{user}");
+    }
+    let update = admin.call(&format!("{USERS}/Update"), define_user("app", "another", &[])).await;
+    assert!(update.unwrap_err().message().contains("use ResetPassword"));
+
+    // A user may see only the own account.
+    let details = server.user("app").manage_user("Details", "app").await.unwrap();
+    assert_eq!(DetailsResp::decode(details[0].clone()).unwrap().user_details.unwrap().groups, ["shop"]);
+    assert_denied(server.user("app").manage_user("Details", "admin").await);
+}
+
+#[tokio::test]
+async fn old_password_stops_working_although_it_was_cached() {
+    let server = Running::start_with_admin(&[]).await;
+    let admin = server.user("admin");
+    admin.create_user("app", &[]).await.unwrap();
+    let logs_in =
+        async |password: &str| code(server.login("app", password).manage_user("Details", "app").await);
+    let app = server.user("app");
+
+    assert_denied(change_password(&app, "app", "guess", "second").await);
+    assert_denied(change_password(&app, "admin", &password("admin"), "second").await);
+    change_password(&app, "app", &password("app"), "second").await.unwrap();
+    assert_eq!(logs_in(&password("app")).await, Code::Unauthenticated);
+    assert_eq!(logs_in("second").await, Code::Ok);
+
+    let options =
+        reset_password_req::Options { login_name: "app".to_owned(), new_password: "third".to_owned() };
+    admin.call(&format!("{USERS}/ResetPassword"), ResetPasswordReq { options: Some(options) }).await.unwrap();
+    assert_eq!(logs_in("second").await, Code::Unauthenticated);
+    for (method, expected) in
+        [("Disable", Code::Unauthenticated), ("Enable", Code::Ok), ("Delete", Code::Unauthenticated)]
+    {
+        admin.manage_user(method, "app").await.unwrap();
+        assert_eq!(logs_in("third").await, expected, "{method}");
+    }
+}
+
+#[tokio::test]
+async fn subcommands_manage_users_and_log_in() {
+    let server = Running::start();
+    server.client().await;
+    let url = |login: &str| format!("kurrentdb://{login}@{}?tls=false", server.port.address());
+    let script = [
+        "auth enable",
+        "user add admin --group $admins --new-password-file ADMIN_FILE",
+        "user add shop --full-name Shop --new-password-file SHOP_FILE",
+        "auth enable AS_SHOP",
+        "auth enable --user admin --password-file SHOP_FILE",
+        "auth status",
+        "auth enable AS_ADMIN",
+        "auth status",
+        "append orders placed 1",
+        "append orders placed 1 AS_SHOP",
+        r#"append $$orders $metadata {"$acl":{"$write":"sales"}} AS_ADMIN"#,
+        r#"append $$orders $metadata {"$acl":{"$w":"sales"}} AS_ADMIN"#,
+        "user set-groups shop sales AS_ADMIN",
+        "append orders placed 1 AS_SHOP",
+        "user set-password shop --new-password-file ADMIN_FILE AS_SHOP",
+        "append orders placed 1 AS_SHOP",
+        "user disable shop AS_ADMIN",
+        "user list AS_ADMIN",
+        "user delete admin AS_ADMIN",
+        "auth disable AS_ADMIN",
+        "append orders placed 1",
+    ];
+    let mut transcript = String::new();
+    for line in script {
+        let arguments = line
+            .replace("AS_ADMIN", &login_flags("admin"))
+            .replace("AS_SHOP", &login_flags("shop"))
+            .replace("ADMIN_FILE", &password_file("admin"))
+            .replace("SHOP_FILE", &password_file("shop"));
+        let output = server.run(&arguments, "");
+        let text = [output.stdout, output.stderr].concat();
+        transcript.extend(["$ ", line, "\n", str::from_utf8(&text).unwrap()]);
+    }
+    assert_eq!(transcript, include_str!("transcript.txt"));
+
+    // A connection string can have the credentials too. If it is invalid, the error must not quote them.
+    assert!(server.run_as("admin", "auth enable").status.success());
+    assert!(String::from_utf8(server.run("status", "").stderr).unwrap().contains("check --user"));
+    let status = |url: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_event-store"));
+        command.args(["status", "--url", url]).output().unwrap()
+    };
+    assert!(status(&url("admin:hunter2%2Dadmin")).status.success());
+    for invalid in
+        [url("admin:hunter2-a?b"), url("admin:hunter2-a") + "x", "http://admin:hunter2-a@n:1".to_owned()]
+    {
+        let error = String::from_utf8(status(&invalid).stderr).unwrap();
+        assert!(error.contains("USER:PASSWORD@") && !error.contains(PASSWORD_PREFIX), "{error}");
+    }
+}

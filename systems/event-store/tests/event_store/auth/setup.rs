@@ -1,0 +1,185 @@
+//! Turning authentication on, and keeping it on across restarts, failovers and restores.
+
+use std::path::Path;
+
+use super::*;
+use crate::backups::start_restored;
+
+impl Running {
+    fn restart_with(&mut self, flags: &[&str]) {
+        self.process.kill().unwrap();
+        self.process = spawn_with(&self.port, &self.admin, &self.folder, flags);
+    }
+
+    /// Waits until a snapshot includes the switch, which the node saves as soon as authentication is on.
+    fn wait_for_snapshot_with_auth(&self) {
+        let is_snapshot = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "snap");
+        let has_switch = || {
+            let mut snapshots =
+                files_with(&self.folder.path().join("data"), r#""is_enabled":true"#).into_iter();
+            snapshots.any(|path| is_snapshot(&path))
+        };
+        until(has_switch, |found| *found);
+    }
+}
+
+/// Returns the files below a directory that contain a string.
+fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_with(&path, text));
+        // The node may remove a file meanwhile.
+        } else if std::fs::read(&path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+#[tokio::test]
+async fn ignored_password_is_logged_once_and_formats_stay_old() {
+    let server = Running::start();
+    server.client().await;
+    for _ in 0..3 {
+        server.user("admin").append("orders", "1").await.unwrap();
+    }
+    assert!(server.run_as("admin", "auth disable").status.success());
+    // This warning comes last, so the log has all earlier warnings once it appears.
+    server.anonymous().set_acl("orders", "{}").await;
+    server.logged("$acl is stored, but not enforced");
+    let log = std::fs::read_to_string(server.folder.path().join("stderr")).unwrap();
+    assert_eq!(log.lines().filter(|line| line.contains("password")).count(), 1, "{log}");
+    assert!(!log.contains(PASSWORD_PREFIX));
+
+    // The version of the snapshot follows a header line and the length of the first piece.
+    let backup = server.folder.path().join("backup");
+    assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
+    let state = std::fs::read(backup.join("state")).unwrap();
+    assert_eq!(state["event-store backup 1\n".len() + 4], 2);
+}
+
+#[tokio::test]
+async fn users_survive_a_restore_and_no_file_has_a_password() {
+    let server = Running::start_with_admin(&["--peer-password-file", &password_file("peer")]).await;
+    let admin = server.user("admin");
+    admin.create_user("shop", &[]).await.unwrap();
+    admin.append("$settings", r#"{"$userStreamAcl": {"$r": "shop"}}"#).await.unwrap();
+    admin.append("orders", "1").await.unwrap();
+    // A user types the password in the wrong field.
+    let failed = server.login(&password("shop"), &password("wrong")).read("orders").await.unwrap_err();
+    assert!(!format!("{failed:?}").contains(PASSWORD_PREFIX));
+    server.logged("a login failed");
+
+    let backup = server.folder.path().join("backup");
+    assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
+    let restored = start_restored(&backup, &[], &[]);
+    let shop = restored.user("shop");
+    shop.wait_until_served().await;
+    assert_eq!(shop.read("orders").await.unwrap(), ["1"]);
+    assert_denied(shop.append("orders", "2").await);
+    assert_denied(restored.anonymous().read("orders").await);
+
+    // These directories have the logs, the data directories and the backup.
+    for directory in [server.folder.path(), restored.folder.path()] {
+        assert!(!files_with(directory, "$2b$").is_empty(), "the search finds the hashes");
+        assert_eq!(files_with(directory, PASSWORD_PREFIX), [] as [PathBuf; 0]);
+    }
+    let events = admin.read_with(all(AllFrom::Start, 99)).await.unwrap();
+    assert!(!events.concat().contains("$2b$"), "hashes aren't events");
+}
+
+#[tokio::test]
+async fn lost_admin_password_is_only_replaced_on_request() {
+    let mut server = Running::start_with_admin(&[]).await;
+    let new_file = password_file("new");
+    server.restart_with(&["--admin-password-file", &new_file]);
+    server.user("admin").wait_until_served().await;
+    assert_eq!(code(server.login("admin", &password("new")).read("orders").await), Code::Unauthenticated);
+
+    server.restart_with(&["--admin-password-file", &new_file, "--reset-admin-password"]);
+    server.login("admin", &password("new")).wait_until_served().await;
+    assert_eq!(code(server.user("admin").read("orders").await), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn acls_from_before_the_switch_take_effect() {
+    let server = Running::start_with(&["--event-file-size", "4096"]);
+    server.client().await;
+    let anonymous = server.anonymous();
+    anonymous.append("$settings", r#"{"$userStreamAcl": {"$r": "$all"}}"#).await.unwrap();
+    anonymous.set_acl("salary", r#"{"$r": "payroll"}"#).await;
+    anonymous.set_acl("typo", r#"{"$read": "payroll"}"#).await;
+    // Move the settings out of memory, into an event file.
+    anonymous.append("orders", &"1".repeat(5000)).await.unwrap();
+    until(|| server.answer("append filler t 1"), |_| server.metric("event_store_files") > 0);
+    anonymous.create_user("admin", &["$admins"]).await.unwrap();
+    anonymous.create_user("shop", &[]).await.unwrap();
+
+    assert!(server.run_as("admin", "auth enable").status.success());
+    let shop = server.user("shop");
+    assert_eq!(shop.read("orders").await.unwrap().len(), 1);
+    assert_denied(shop.read("salary").await);
+    assert_denied(shop.read("typo").await);
+}
+
+#[tokio::test]
+async fn authentication_needs_every_member_and_survives_a_failover() {
+    let peers = [(); 3].map(|()| Port::reserve().unwrap());
+    let [n1, n2, n3] = peers.each_ref().map(Port::address);
+    let list = format!("n1=http://{n1},n2=http://{n2},n3=http://{n3}");
+    let admin_file = password_file("admin");
+    let flags = |name| ["--name", name, "--initial-cluster", &list];
+
+    // A member that has never started has level 0, like an old release.
+    let second = Running::start_with(&flags("n2"));
+    let first = Running::start_with(&[&flags("n1")[..], &["--admin-password-file", &admin_file]].concat());
+    second.client().await;
+    second.anonymous().append("orders", "1").await.unwrap();
+    let rejected = second.anonymous().create_user("shop", &[]).await.unwrap_err();
+    assert!(rejected.message().contains("needs a later version than member"), "{rejected}");
+    first.logged("--admin-password-file has not taken effect yet");
+    assert_eq!(code(first.anonymous().read("orders").await), Code::Unavailable);
+
+    // The switch reaches the nodes that don't have the flag.
+    let mut nodes = vec![first, second, Running::start_with(&flags("n3"))];
+    nodes[0].user("admin").wait_until_served().await;
+    nodes[0].user("admin").create_user("shop", &["$ops"]).await.unwrap();
+    nodes[0].user("admin").set_acl("orders", r#"{"$r": "shop"}"#).await;
+    for node in &nodes {
+        node.user("shop").wait_until_allowed("orders").await;
+        assert_denied(node.anonymous().append("orders", "2").await);
+        node.wait_for_snapshot_with_auth();
+    }
+    // Followers forward this command to the leader, together with its caller.
+    for node in &nodes {
+        until(|| node.run_as("shop", "group list"), |output| output.status.success());
+    }
+
+    let leader = until(|| nodes.iter().position(|node| node.metric("raft_is_leader") == 1), Option::is_some);
+    drop(nodes.remove(leader.unwrap()));
+    for node in &nodes {
+        node.user("shop").wait_until_allowed("orders").await;
+        assert_denied(node.anonymous().read("orders").await);
+    }
+
+    // Without a quorum, a restarted node only has its snapshot. It must not fall back to serving everyone.
+    let mut last = nodes.pop().unwrap();
+    drop(nodes);
+    last.restart_with(&flags(if leader == Some(2) { "n2" } else { "n3" }));
+    let page = || TcpStream::connect(last.port.address()).map(|_| get(&last.port, "/subscriptions"));
+    assert!(until(page, Result::is_ok).unwrap().starts_with("HTTP/1.1 401 "));
+}
+
+impl Client {
+    /// Repeats a read while the cluster has no leader. Any other error is a failure.
+    async fn wait_until_allowed(&self, stream: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(why) = self.read(stream).await {
+            let is_rejected = matches!(why.code(), Code::PermissionDenied | Code::Unauthenticated);
+            assert!(!is_rejected && Instant::now() < deadline, "{why}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
