@@ -21,6 +21,13 @@ pub mod etcdserverpb {
     include!("generated/etcdserverpb.rs");
 }
 
+/// The whole `Auth` service of the etcd v3 API.
+pub mod authpb {
+    #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
+    #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
+    include!("generated/authpb.rs");
+}
+
 /// The locks of the etcd v3 API.
 pub mod v3lockpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]

@@ -3808,7 +3808,7 @@ pub mod auth_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Who may do what. Ours lets everybody do everything.
+    /// The part of `Auth` that earlier releases had. The whole service is in `auth.proto`.
     #[derive(Debug, Clone)]
     pub struct AuthClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3938,7 +3938,7 @@ pub mod auth_server {
             tonic::Status,
         >;
     }
-    /// Who may do what. Ours lets everybody do everything.
+    /// The part of `Auth` that earlier releases had. The whole service is in `auth.proto`.
     #[derive(Debug)]
     pub struct AuthServer<T> {
         inner: Arc<T>,

@@ -421,6 +421,115 @@ pub static MESSAGES: &[&[Field]] = &[
     &[
         Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
     ],
+    // 74: authpb.Permission
+    &[
+        Field { name: "permType", number: 1, kind: Kind::Enum(&["READ", "WRITE", "READWRITE"]), is_list: false },
+        Field { name: "key", number: 2, kind: Kind::Bytes, is_list: false },
+        Field { name: "range_end", number: 3, kind: Kind::Bytes, is_list: false },
+    ],
+    // 75: authpb.ChangeResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+    ],
+    // 76: authpb.AuthEnableRequest
+    &[
+    ],
+    // 77: authpb.AuthDisableRequest
+    &[
+    ],
+    // 78: authpb.AuthStatusRequest
+    &[
+    ],
+    // 79: authpb.AuthStatusResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+        Field { name: "enabled", number: 2, kind: Kind::Bool, is_list: false },
+        Field { name: "authRevision", number: 3, kind: Kind::Uint64, is_list: false },
+    ],
+    // 80: authpb.UserAddOptions
+    &[
+        Field { name: "no_password", number: 1, kind: Kind::Bool, is_list: false },
+    ],
+    // 81: authpb.AuthUserAddRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "password", number: 2, kind: Kind::String, is_list: false },
+        Field { name: "options", number: 3, kind: Kind::Message(80), is_list: false },
+        Field { name: "hashedPassword", number: 4, kind: Kind::String, is_list: false },
+    ],
+    // 82: authpb.AuthUserGetRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+    ],
+    // 83: authpb.AuthUserGetResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+        Field { name: "roles", number: 2, kind: Kind::String, is_list: true },
+    ],
+    // 84: authpb.AuthUserListRequest
+    &[
+    ],
+    // 85: authpb.AuthUserListResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+        Field { name: "users", number: 2, kind: Kind::String, is_list: true },
+    ],
+    // 86: authpb.AuthUserDeleteRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+    ],
+    // 87: authpb.AuthUserChangePasswordRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "password", number: 2, kind: Kind::String, is_list: false },
+        Field { name: "hashedPassword", number: 3, kind: Kind::String, is_list: false },
+    ],
+    // 88: authpb.AuthUserGrantRoleRequest
+    &[
+        Field { name: "user", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "role", number: 2, kind: Kind::String, is_list: false },
+    ],
+    // 89: authpb.AuthUserRevokeRoleRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "role", number: 2, kind: Kind::String, is_list: false },
+    ],
+    // 90: authpb.AuthRoleAddRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+    ],
+    // 91: authpb.AuthRoleGetRequest
+    &[
+        Field { name: "role", number: 1, kind: Kind::String, is_list: false },
+    ],
+    // 92: authpb.AuthRoleGetResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+        Field { name: "perm", number: 2, kind: Kind::Message(74), is_list: true },
+    ],
+    // 93: authpb.AuthRoleListRequest
+    &[
+    ],
+    // 94: authpb.AuthRoleListResponse
+    &[
+        Field { name: "header", number: 1, kind: Kind::Message(2), is_list: false },
+        Field { name: "roles", number: 2, kind: Kind::String, is_list: true },
+    ],
+    // 95: authpb.AuthRoleDeleteRequest
+    &[
+        Field { name: "role", number: 1, kind: Kind::String, is_list: false },
+    ],
+    // 96: authpb.AuthRoleGrantPermissionRequest
+    &[
+        Field { name: "name", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "perm", number: 2, kind: Kind::Message(74), is_list: false },
+    ],
+    // 97: authpb.AuthRoleRevokePermissionRequest
+    &[
+        Field { name: "role", number: 1, kind: Kind::String, is_list: false },
+        Field { name: "key", number: 2, kind: Kind::Bytes, is_list: false },
+        Field { name: "range_end", number: 3, kind: Kind::Bytes, is_list: false },
+    ],
 ];
 /// All methods.
 pub static METHODS: &[Method] = &[
@@ -447,7 +556,6 @@ pub static METHODS: &[Method] = &[
     Method { path: "/etcdserverpb.Maintenance/HashKV", request: 30, response: 31, streams: false },
     Method { path: "/etcdserverpb.Maintenance/Snapshot", request: 32, response: 33, streams: true },
     Method { path: "/etcdserverpb.Maintenance/MoveLeader", request: 34, response: 35, streams: false },
-    Method { path: "/etcdserverpb.Auth/Authenticate", request: 41, response: 42, streams: false },
     Method { path: "/v3electionpb.Election/Campaign", request: 61, response: 62, streams: false },
     Method { path: "/v3electionpb.Election/Proclaim", request: 68, response: 69, streams: false },
     Method { path: "/v3electionpb.Election/Leader", request: 64, response: 65, streams: false },
@@ -455,4 +563,21 @@ pub static METHODS: &[Method] = &[
     Method { path: "/v3electionpb.Election/Resign", request: 66, response: 67, streams: false },
     Method { path: "/v3lockpb.Lock/Lock", request: 70, response: 71, streams: false },
     Method { path: "/v3lockpb.Lock/Unlock", request: 72, response: 73, streams: false },
+    Method { path: "/etcdserverpb.Auth/AuthEnable", request: 76, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/AuthDisable", request: 77, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/AuthStatus", request: 78, response: 79, streams: false },
+    Method { path: "/etcdserverpb.Auth/Authenticate", request: 41, response: 42, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserAdd", request: 81, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserGet", request: 82, response: 83, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserList", request: 84, response: 85, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserDelete", request: 86, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserChangePassword", request: 87, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserGrantRole", request: 88, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/UserRevokeRole", request: 89, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleAdd", request: 90, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleGet", request: 91, response: 92, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleList", request: 93, response: 94, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleDelete", request: 95, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleGrantPermission", request: 96, response: 75, streams: false },
+    Method { path: "/etcdserverpb.Auth/RoleRevokePermission", request: 97, response: 75, streams: false },
 ];

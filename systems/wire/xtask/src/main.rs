@@ -50,6 +50,10 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
     let groups = compile(proto, &["kurrent/groups.proto"])?.remove("event_store.client.persistent_subscriptions.rs");
     files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
 
+    // etcd's clients call this service in the package `etcdserverpb`, which already has a released `Auth` service.
+    let auth = compile(proto, &["auth.proto"])?.remove("authpb.rs").context("auth.proto has that package")?;
+    files.insert("authpb.rs".to_owned(), auth.replace(schema::DECLARED_AUTH, schema::SERVED_AUTH));
+
     let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
     add_default(etcd, "DefragmentRequest")?;
     Ok(files)
