@@ -63,6 +63,11 @@ impl Accepted {
         (&mut self.stream, silence.end.as_mut())
     }
 
+    /// The common name in the client's certificate, if the client has presented a certificate from a trusted CA.
+    pub fn common_name(&self) -> Option<String> {
+        self.stream.session.as_ref()?.common_name()
+    }
+
     /// Takes the connection out of the runtime, for a server with an event loop of its own.
     ///
     /// # Errors

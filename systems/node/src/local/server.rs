@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 
+use crate::status::BasicLogin;
 use crate::status::remote::{Remote, RemoteError, Role};
 
 /// A membership change in progress.
@@ -34,6 +35,11 @@ pub trait Server {
         None
     }
 
+    /// The credentials that the provided methods send, for a cluster that has authentication on.
+    fn login(&self) -> Option<BasicLogin> {
+        None
+    }
+
     /// The headings for [`Observation::cells`].
     fn columns(&self) -> &'static [&'static str] {
         &["ROLE", "TERM", "COMMIT"]
@@ -47,8 +53,9 @@ pub trait Server {
         _running: Vec<SocketAddr>,
     ) -> LocalBoxFuture<'static, Option<Observation>> {
         let node = node.clone();
+        let login = self.login();
         Box::pin(async move {
-            let status = connect(&node).await.ok()?.status().await.ok()?;
+            let status = connect(&node, login).await.ok()?.status().await.ok()?;
             let role = Role::from_status(&status);
             let summary = match role {
                 // The command announces the leader itself.
@@ -76,20 +83,22 @@ pub trait Server {
     fn add(&self, via: &Node, node: &Node) -> Change {
         let via = via.clone();
         let peer_url = node.peer_url();
-        Box::pin(async move { Ok(connect(&via).await?.add_member(peer_url).await?) })
+        let login = self.login();
+        Box::pin(async move { Ok(connect(&via, login).await?.add_member(peer_url).await?) })
     }
 
     /// Removes `node` from the cluster, through the node `via`. The removed node exits when it is no longer needed.
     fn remove(&self, via: &Node, node: &Node) -> Change {
         let via = via.clone();
         let peer_url = node.peer_url();
-        Box::pin(async move { Ok(connect(&via).await?.remove_member(peer_url).await?) })
+        let login = self.login();
+        Box::pin(async move { Ok(connect(&via, login).await?.remove_member(peer_url).await?) })
     }
 }
 
-async fn connect(node: &Node) -> Result<Remote, RemoteError> {
+async fn connect(node: &Node, login: Option<BasicLogin>) -> Result<Remote, RemoteError> {
     let uri = format!("http://{}", node.client_address()).parse().expect("an address makes a valid URI");
-    Remote::connect(uri, None).await
+    Remote::connect(uri, None, login.as_ref()).await
 }
 
 /// The name and addresses of a node.

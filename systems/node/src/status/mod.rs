@@ -3,6 +3,7 @@
 //! The first node that responds provides the member list, and then every member reports on itself. No step needs a
 //! quorum, so the command also works when the cluster is down, which is when operators need it most.
 
+mod login;
 pub(crate) mod remote;
 
 use std::fmt::Write as _;
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use tonic::transport::Uri;
 use wire::etcdserverpb as pb;
 
+pub use self::login::BasicLogin;
 use self::remote::{Remote, RemoteError, Role};
 use crate::table::{escape, table};
 use crate::tls::Tls;
@@ -33,20 +35,42 @@ struct MemberStatus {
 #[error("{0}")]
 pub struct StatusError(RemoteError);
 
+impl StatusError {
+    /// True if a node responded, but rejected the credentials or their absence.
+    pub fn is_denied(&self) -> bool {
+        matches!(self.0, RemoteError::Denied(..))
+    }
+}
+
 impl ClusterStatus {
     /// Queries the cluster that these nodes belong to. One reachable node is enough.
     ///
     /// # Panics
     /// `nodes` is empty.
     pub async fn query(nodes: &[Uri], tls: Option<&Tls>) -> Result<ClusterStatus, StatusError> {
-        let attempts = nodes.iter().map(|uri| Box::pin(introduce(uri, tls)));
+        ClusterStatus::query_as(nodes, tls, None).await
+    }
+
+    /// Queries a cluster like [`ClusterStatus::query`], and sends these credentials to each of its members.
+    ///
+    /// # Panics
+    /// `nodes` is empty.
+    pub async fn query_as(
+        nodes: &[Uri],
+        tls: Option<&Tls>,
+        login: Option<&BasicLogin>,
+    ) -> Result<ClusterStatus, StatusError> {
+        let attempts = nodes.iter().map(|uri| Box::pin(introduce(uri, tls, login)));
         let ((members, first), _) = select_ok(attempts).await.map_err(StatusError)?;
 
         let first_id = first.header.map(|header| header.member_id);
         let query = async |member: pb::Member| {
             // The user may have reached the first node through a tunnel, and its advertised address may not work here.
-            let status =
-                if first_id == Some(member.id) { Ok(first.clone()) } else { status_of(&member, tls).await };
+            let status = if first_id == Some(member.id) {
+                Ok(first.clone())
+            } else {
+                status_of(&member, tls, login).await
+            };
             MemberStatus { member, status }
         };
         let mut members = join_all(members.into_iter().map(query)).await;
@@ -125,6 +149,7 @@ impl MemberStatus {
         match &self.status {
             Ok(status) => Role::from_status(status).name(),
             Err(RemoteError::NotStarted) => "not started",
+            Err(RemoteError::Denied(..)) => "access denied",
             Err(_) => "unreachable",
         }
     }
@@ -174,19 +199,24 @@ impl MemberStatus {
 async fn introduce(
     uri: &Uri,
     tls: Option<&Tls>,
+    login: Option<&BasicLogin>,
 ) -> Result<(Vec<pb::Member>, pb::StatusResponse), RemoteError> {
-    let node = Remote::connect(uri.clone(), tls).await?;
+    let node = Remote::connect(uri.clone(), tls, login).await?;
     Ok((node.members().await?, node.status().await?))
 }
 
 /// Tries all advertised addresses of a member concurrently.
-async fn status_of(member: &pb::Member, tls: Option<&Tls>) -> Result<pb::StatusResponse, RemoteError> {
+async fn status_of(
+    member: &pb::Member,
+    tls: Option<&Tls>,
+    login: Option<&BasicLogin>,
+) -> Result<pb::StatusResponse, RemoteError> {
     let uris: Vec<Uri> = member.client_urls.iter().filter_map(|url| url.parse().ok()).collect();
     if uris.is_empty() {
         return Err(RemoteError::NotStarted);
     }
     let query = async |uri: Uri| {
-        let status = Remote::connect(uri.clone(), tls).await?.status().await?;
+        let status = Remote::connect(uri.clone(), tls, login).await?.status().await?;
         // Members that advertise the same address, such as 0.0.0.0, must not all get one node's status.
         if status.header.is_none_or(|header| header.member_id != member.id) {
             return Err(RemoteError::OtherNode(uri));

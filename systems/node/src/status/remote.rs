@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Response, Status};
+use tonic::{Code, Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_client::ClusterClient;
 use wire::etcdserverpb::maintenance_client::MaintenanceClient;
 
+use super::BasicLogin;
 use crate::peers::chain;
 use crate::tls::{self, Tls};
 
@@ -25,6 +26,8 @@ pub(crate) enum RemoteError {
     Timeout(Uri),
     #[error("{0}: {1}")]
     Call(Uri, String),
+    #[error("{0}: {1}")]
+    Denied(Uri, String),
     #[error("a different node responds at its advertised address {0}")]
     OtherNode(Uri),
     #[error("it was added, but has not started yet")]
@@ -68,13 +71,18 @@ impl Role {
 pub(crate) struct Remote {
     uri: Uri,
     channel: Channel,
+    login: Option<BasicLogin>,
 }
 
 impl Remote {
-    pub(crate) async fn connect(uri: Uri, tls: Option<&Tls>) -> Result<Remote, RemoteError> {
+    pub(crate) async fn connect(
+        uri: Uri,
+        tls: Option<&Tls>,
+        login: Option<&BasicLogin>,
+    ) -> Result<Remote, RemoteError> {
         let connecting = tls::channel(Endpoint::from(uri.clone()), tls);
         match tokio::time::timeout(QUERY_TIMEOUT, connecting).await {
-            Ok(Ok(channel)) => Ok(Remote { uri, channel }),
+            Ok(Ok(channel)) => Ok(Remote { uri, channel, login: login.cloned() }),
             Ok(Err(error)) => Err(RemoteError::Connect(uri, root_cause(&*error))),
             Err(_) => Err(RemoteError::Timeout(uri)),
         }
@@ -82,14 +90,14 @@ impl Remote {
 
     pub(crate) async fn status(&self) -> Result<pb::StatusResponse, RemoteError> {
         let mut client = MaintenanceClient::new(self.channel.clone());
-        self.call(QUERY_TIMEOUT, client.status(pb::StatusRequest {})).await
+        self.call(QUERY_TIMEOUT, client.status(self.request(pb::StatusRequest {}))).await
     }
 
     /// The members that this node knows. The list may be outdated.
     pub(crate) async fn members(&self) -> Result<Vec<pb::Member>, RemoteError> {
         let mut client = ClusterClient::new(self.channel.clone());
         let request = pb::MemberListRequest { linearizable: false };
-        Ok(self.call(QUERY_TIMEOUT, client.member_list(request)).await?.members)
+        Ok(self.call(QUERY_TIMEOUT, client.member_list(self.request(request))).await?.members)
     }
 
     /// Adds a voter, unless an earlier attempt has added it.
@@ -99,22 +107,32 @@ impl Remote {
         }
         let mut client = ClusterClient::new(self.channel.clone());
         let request = pb::MemberAddRequest { peer_urls: vec![peer_url], is_learner: false };
-        self.call(CHANGE_TIMEOUT, client.member_add(request)).await.map(drop)
+        self.call(CHANGE_TIMEOUT, client.member_add(self.request(request))).await.map(drop)
     }
 
     /// Removes a member, unless an earlier attempt has removed it.
     pub(crate) async fn remove_member(&self, peer_url: String) -> Result<(), RemoteError> {
         let Some(id) = self.find_member(&peer_url).await? else { return Ok(()) };
         let mut client = ClusterClient::new(self.channel.clone());
-        self.call(CHANGE_TIMEOUT, client.member_remove(pb::MemberRemoveRequest { id })).await.map(drop)
+        self.call(CHANGE_TIMEOUT, client.member_remove(self.request(pb::MemberRemoveRequest { id })))
+            .await
+            .map(drop)
     }
 
     async fn find_member(&self, peer_url: &str) -> Result<Option<u64>, RemoteError> {
         let mut client = ClusterClient::new(self.channel.clone());
         let request = pb::MemberListRequest { linearizable: true };
-        let members = self.call(CHANGE_TIMEOUT, client.member_list(request)).await?.members;
+        let members = self.call(CHANGE_TIMEOUT, client.member_list(self.request(request))).await?.members;
         let member = members.iter().find(|member| member.peer_urls.iter().any(|url| url == peer_url));
         Ok(member.map(|member| member.id))
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(login) = &self.login {
+            login.add_to(&mut request);
+        }
+        request
     }
 
     async fn call<T>(
@@ -124,10 +142,20 @@ impl Remote {
     ) -> Result<T, RemoteError> {
         match tokio::time::timeout(timeout, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Err(status)) if is_denial(&status) => {
+                Err(RemoteError::Denied(self.uri.clone(), describe(&status)))
+            }
             Ok(Err(status)) => Err(RemoteError::Call(self.uri.clone(), describe(&status))),
             Err(_) => Err(RemoteError::Timeout(self.uri.clone())),
         }
     }
+}
+
+fn is_denial(status: &Status) -> bool {
+    // etcd's API reports missing credentials and a wrong password as invalid arguments, so only the text identifies them.
+    const LOGIN_ERRORS: [&str; 2] = ["etcdserver: user name is empty", "etcdserver: authentication failed"];
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+        || LOGIN_ERRORS.iter().any(|error| status.message().starts_with(error))
 }
 
 fn describe(status: &Status) -> String {

@@ -37,6 +37,10 @@ impl Session {
         match *self {}
     }
 
+    pub(crate) fn common_name(&self) -> Option<String> {
+        match *self {}
+    }
+
     pub(super) fn speaks_http2(&self) -> bool {
         match *self {}
     }

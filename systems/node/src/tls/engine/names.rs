@@ -32,6 +32,12 @@ pub(super) fn check(certificate: Option<&CertificateDer<'_>>, settings: &Setting
     Ok(())
 }
 
+/// Returns the common name of a certificate's subject.
+pub(super) fn subject_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    common_name(certificate.subject()).map(str::to_owned)
+}
+
 fn is_match(allowed: &str, name: &str) -> bool {
     let parent = name.split_once('.').map(|(_, parent)| parent);
     allowed == name || parent.is_some() && allowed.strip_prefix("*.") == parent

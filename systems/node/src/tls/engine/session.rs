@@ -52,6 +52,11 @@ impl Session {
         names::check(certificate, settings).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
     }
 
+    /// The common name in the other side's verified certificate, after the handshake.
+    pub(crate) fn common_name(&self) -> Option<String> {
+        names::subject_name(self.connection.peer_certificates()?.first()?)
+    }
+
     /// Whether both sides have agreed on HTTP/2 in the handshake.
     pub(in crate::tls) fn speaks_http2(&self) -> bool {
         self.connection.alpn_protocol() == Some(HTTP2)
