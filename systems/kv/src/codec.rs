@@ -48,32 +48,36 @@ pub enum Malformed {
 /// Encodes a command.
 pub fn encode(command: &Command) -> Bytes {
     let mut out = Vec::with_capacity(64 + size_hint(command));
+    put_command(command, &mut out);
+    Bytes::from(out)
+}
+
+pub(crate) fn put_command(command: &Command, out: &mut Vec<u8>) {
     out.put_u8(VERSION);
     match command {
         Command::Put(put) => {
             out.put_u8(PUT);
-            put_put(put, &mut out);
+            put_put(put, out);
         }
         Command::DeleteRange(delete) => {
             out.put_u8(DELETE_RANGE);
-            put_delete(delete, &mut out);
+            put_delete(delete, out);
         }
         Command::Txn(txn) => {
             out.put_u8(TXN);
-            put_txn(txn, &mut out);
+            put_txn(txn, out);
         }
         Command::Compact(revision) => {
             out.put_u8(COMPACT);
             out.put_i64_le(revision.0);
         }
-        Command::Lease(command) => put_lease_command(command, &mut out),
+        Command::Lease(command) => put_lease_command(command, out),
         Command::Alarm { alarm, is_on } => {
             out.put_u8(ALARM);
-            put_alarm(alarm, &mut out);
-            put_bool(*is_on, &mut out);
+            put_alarm(alarm, out);
+            put_bool(*is_on, out);
         }
     }
-    Bytes::from(out)
 }
 
 /// Decodes a command, which must fill `from` exactly.
@@ -114,7 +118,7 @@ const EXPIRE: u8 = 9;
 const ALARM: u8 = 10;
 
 /// The size of a put's key and value, so that the most frequent command needs one allocation.
-fn size_hint(command: &Command) -> usize {
+pub(crate) fn size_hint(command: &Command) -> usize {
     match command {
         Command::Put(put) => put.key.len() + put.value.as_ref().map_or(0, Bytes::len),
         _ => 0,
@@ -315,7 +319,7 @@ fn get_condition(from: &mut Bytes) -> Result<Condition, Malformed> {
     Ok(Condition { keys, comparison, operand })
 }
 
-fn put_keys(keys: &Keys, out: &mut Vec<u8>) {
+pub(crate) fn put_keys(keys: &Keys, out: &mut Vec<u8>) {
     match keys {
         Keys::One(key) => {
             out.put_u8(0);
@@ -333,7 +337,7 @@ fn put_keys(keys: &Keys, out: &mut Vec<u8>) {
     }
 }
 
-fn get_keys(from: &mut Bytes) -> Result<Keys, Malformed> {
+pub(crate) fn get_keys(from: &mut Bytes) -> Result<Keys, Malformed> {
     Ok(match get_u8(from)? {
         0 => Keys::One(get_bytes(from)?),
         1 => Keys::Between(get_bytes(from)?, get_bytes(from)?),
@@ -355,7 +359,7 @@ pub(crate) fn get_bytes(from: &mut Bytes) -> Result<Bytes, Malformed> {
     Ok(from.split_to(length))
 }
 
-fn put_len(length: usize, out: &mut Vec<u8>) {
+pub(crate) fn put_len(length: usize, out: &mut Vec<u8>) {
     out.put_u32_le(u32::try_from(length).expect("requests are limited to far less than 4 GiB"));
 }
 

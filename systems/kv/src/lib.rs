@@ -24,7 +24,7 @@
 //!
 //! A [`watch`] streams changes to a client as events. Keys attached to a [`Lease`] are deleted when the lease
 //! expires. An active [`Alarm`] blocks writes. The history stays in memory until a client or a [`Compactor`] compacts
-//! it.
+//! it. The [`auth`] module adds users and permissions.
 //!
 //! In two cases, etcd's behavior differs from its documentation, and this store follows the documentation:
 //!
@@ -33,6 +33,7 @@
 #![forbid(unsafe_code)]
 
 mod alarm;
+pub mod auth;
 pub mod bug;
 pub mod check;
 pub mod codec;

@@ -12,6 +12,7 @@ use bytes::{BufMut, Bytes};
 use chunks::Chunk;
 use raft::machine::Unreadable;
 
+use crate::auth::{self, Access};
 use crate::codec::{
     self, Malformed, get_alarm, get_bool, get_bytes, get_i64, get_lease_id, get_list, get_option, get_u8,
     get_u32, get_u64, put_alarm, put_bool, put_bytes, put_list, put_option,
@@ -23,7 +24,7 @@ use crate::reply::{Answer, Deleted, KeyValue, Kvs, Refusal, Replaced, Reply, Txn
 use crate::store::{Change, Store};
 
 /// The size at which a piece ends, in bytes.
-const PIECE: usize = 64 << 10;
+pub(crate) const PIECE: usize = 64 << 10;
 const VERSION: u8 = 1;
 
 const HEAD: u8 = 0;
@@ -32,10 +33,14 @@ const CHANGES: u8 = 2;
 /// The number of the last renewal, and the alarms.
 const MARKS: u8 = 3;
 const LEASES: u8 = 4;
+/// Users, roles and tokens, which only an [`AuthStore`](auth::AuthStore) reads.
+pub(crate) const ACCESS: u8 = 5;
 
 /// An unchanging copy of a store that encodes itself piece by piece.
 #[derive(Debug)]
 pub struct Frozen {
+    /// The access rules that come before the store, until they are encoded.
+    pub(crate) access: Option<Access>,
     /// The pieces that are encoded already.
     first_pieces: VecDeque<Bytes>,
     leases: VecDeque<Arc<Chunk<Lease>>>,
@@ -61,6 +66,7 @@ impl Frozen {
             first_pieces.push_back(marks.into());
         }
         Frozen {
+            access: None,
             first_pieces,
             leases: store.leases.by_id.chunks(),
             keys: store.keys.chunks(),
@@ -109,6 +115,10 @@ impl Iterator for Frozen {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
+        if let Some(access) = self.access.take() {
+            let store_pieces = self.first_pieces.drain(..);
+            self.first_pieces = auth::snapshot::encode(&access).into_iter().chain(store_pieces).collect();
+        }
         if let Some(piece) = self.first_pieces.pop_front() {
             return Some(piece);
         }

@@ -197,6 +197,18 @@ impl Store {
         Reply { revision: self.revision, result }
     }
 
+    /// Executes the command of a log entry. A lease expiry only counts in the term in which the leader proposed it.
+    pub(crate) fn apply_command(&mut self, entry: &Entry, command: &Command) -> Reply {
+        match command {
+            Command::Lease(LeaseCommand::Expire(term, _))
+                if *term != entry.id.term && !self.has(AddedBug::ExpireInLaterTerm) =>
+            {
+                Reply { revision: self.revision, result: Ok(Answer::Leases(Vec::new())) }
+            }
+            command => self.execute(command),
+        }
+    }
+
     fn put(&mut self, put: &Put) -> Result<Replaced, Refusal> {
         self.check_put(put)?;
         let mut write = self.write();
@@ -379,12 +391,7 @@ impl StateMachine for Store {
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
         self.local.term = entry.id.term;
         match codec::decode(command.clone()) {
-            Ok(Command::Lease(LeaseCommand::Expire(term, _)))
-                if term != entry.id.term && !self.has(AddedBug::ExpireInLaterTerm) =>
-            {
-                Reply { revision: self.revision, result: Ok(Answer::Leases(Vec::new())) }
-            }
-            Ok(command) => self.execute(&command),
+            Ok(command) => self.apply_command(entry, &command),
             Err(malformed) => Reply { revision: self.revision, result: Err(malformed.into()) },
         }
     }

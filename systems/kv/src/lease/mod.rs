@@ -100,6 +100,14 @@ impl Leases {
         from.map_while(|(entry, ())| entry.starts_with(&id).then(|| entry.slice(id.len()..))).collect()
     }
 
+    /// Returns the lowest key of a lease that is at least `start`.
+    pub(crate) fn first_key_from(&self, id: LeaseId, start: &[u8]) -> Option<Bytes> {
+        let id = id.0.to_be_bytes();
+        let start = [&id, start].concat();
+        let (entry, ()) = self.keys.range((Bound::Included(&start), Bound::Unbounded)).next()?;
+        entry.starts_with(&id).then(|| entry.slice(id.len()..))
+    }
+
     /// Moves a key from one lease to another. Each may be none.
     pub(crate) fn attach(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         let entry = |lease: LeaseId| [&lease.0.to_be_bytes(), key].concat();

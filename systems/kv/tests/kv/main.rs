@@ -1,5 +1,6 @@
 //! All integration tests of this crate in one binary, which saves link time.
 
+mod auth;
 mod check;
 mod codec;
 mod leases;
