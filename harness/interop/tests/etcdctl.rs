@@ -253,27 +253,6 @@ fn too_large_requests_are_refused_alike() {
     compare(&steps, [&etcd.endpoints(), &ours.endpoints()], str::to_owned);
 }
 
-/// A call that `raft-node` does not support is refused at once, with its name.
-#[test]
-fn unsupported_calls_are_named() {
-    if !interop::are_there(&["etcdctl"]) {
-        return;
-    }
-    let ours = Cluster::raft_node(1);
-    await_ready(&ours);
-    for (command, method) in [
-        ("user list", "Auth/UserList"),
-        ("role list", "Auth/RoleList"),
-    ] {
-        for endpoint in [ours.endpoints(), ours.urls()] {
-            let text = run(&step(command, String::new()), &endpoint);
-            let sentence = format!("raft-node does not support etcdserverpb.{method}");
-            assert!(text.contains(&sentence), "$ {command}\n{text}");
-            assert!(!text.ends_with("exit Some(0)"), "$ {command}\n{text}");
-        }
-    }
-}
-
 #[test]
 fn masks_hide_only_ids_addresses_and_times() {
     assert_eq!(

@@ -2,13 +2,14 @@
 //! response.
 //!
 //! Requests that only read are not written to the log. A read is linearizable unless the client allows this
-//! node's own state, which may be old (`serializable`). Every other request becomes one command. Nothing is
-//! retried here: only the client knows whether that is safe.
+//! node's own state, which may be old (`serializable`). Every other request becomes one command. A request that
+//! may have had an effect is never retried here: only the client knows whether that is safe.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv::{Alarm, Answer, Command, Query, ReadOnly, Reply, Revision, Store, Trouble, check, codec};
+use kv::auth::{Access, AuthError, AuthReply, AuthStore, Caller, encode_command};
+use kv::{Alarm, Answer, Command, Query, ReadOnly, Revision, Trouble, check};
 use node::operators::Operators;
 use raft::NodeId;
 use replica::Outcome;
@@ -17,19 +18,22 @@ use tonic::{Request, Response, Status};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::kv_server::Kv;
 
+use crate::auth::{self, Authenticator, auth_error};
+use crate::backend::Backend;
 use crate::ids::Ids;
 use crate::metrics::Latest;
 use crate::outgoing::{Budget, Unsent};
 use crate::refusal::{self, MAX_REQUEST, Rejected};
+pub use crate::released::EtcdApi;
 use crate::request_id::Given;
 use crate::services::VERSION;
 use crate::{mapping, request_id};
 
 /// The state that all services of a node share.
-#[derive(Clone)]
-pub struct EtcdApi {
-    handle: node::Handle<Store>,
-    operators: Operators<Store>,
+pub(crate) struct Api<M: Backend = AuthStore> {
+    handle: node::Handle<M>,
+    operators: Operators<M>,
+    auth: Arc<Authenticator>,
     /// The two ids in the header of every response, hashed once.
     cluster_id: u64,
     member_id: u64,
@@ -39,14 +43,28 @@ pub struct EtcdApi {
     quota: u64,
 }
 
-impl EtcdApi {
+impl<M: Backend> Clone for Api<M> {
+    fn clone(&self) -> Api<M> {
+        Api {
+            handle: self.handle.clone(),
+            operators: self.operators.clone(),
+            auth: Arc::clone(&self.auth),
+            outgoing: self.outgoing.clone(),
+            latest: Arc::clone(&self.latest),
+            ..*self
+        }
+    }
+}
+
+impl<M: Backend> Api<M> {
     /// Creates the API for the replica behind `handle`, which is member `node` of the cluster with these ids.
-    pub fn new(handle: node::Handle<Store>, node: NodeId, ids: Ids) -> EtcdApi {
+    pub(crate) fn new(handle: node::Handle<M>, node: NodeId, ids: Ids) -> Api<M> {
         let (cluster_id, member_id) = (ids.cluster(), ids.member(node));
         let operators = Operators::new(handle.clone(), node, ids, VERSION);
-        EtcdApi {
+        Api {
             handle,
             operators,
+            auth: Arc::default(),
             cluster_id,
             member_id,
             outgoing: Budget::new(),
@@ -56,8 +74,17 @@ impl EtcdApi {
     }
 
     /// The same for a node that notes the size of its store in `latest`, and has this quota.
-    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> EtcdApi {
-        EtcdApi { latest, quota, ..self }
+    pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> Api<M> {
+        Api { latest, quota, ..self }
+    }
+
+    /// Uses an authenticator that the node keeps up to date.
+    pub(crate) fn with_auth(self, auth: Arc<Authenticator>) -> Api<M> {
+        Api { auth, ..self }
+    }
+
+    pub(crate) fn auth(&self) -> &Authenticator {
+        &self.auth
     }
 
     /// The state of the store after the last applied entry.
@@ -75,12 +102,12 @@ impl EtcdApi {
         self.latest.revision()
     }
 
-    pub(crate) fn handle(&self) -> &node::Handle<Store> {
+    pub(crate) fn handle(&self) -> &node::Handle<M> {
         &self.handle
     }
 
     /// The services for cluster administration.
-    pub(crate) fn operators(&self) -> &Operators<Store> {
+    pub(crate) fn operators(&self) -> &Operators<M> {
         &self.operators
     }
 
@@ -99,54 +126,140 @@ impl EtcdApi {
         }
     }
 
-    pub(crate) async fn write(&self, metadata: &MetadataMap, command: Command) -> Result<Done, Status> {
-        let request = request_id::read(metadata)?;
-        check::command(&command).map_err(|why| refusal::refused(&why))?;
-        let (grows, command) = (self.quota > 0 && command.grows(), bounded(codec::encode(&command))?);
-        if grows && self.latest.bytes() + command.len() as u64 > self.quota {
-            return Err(Box::pin(self.out_of_space()).await);
+    /// Waits until this node has applied everything that was committed before this call.
+    pub(crate) async fn catch_up(&self) -> Result<(), Status> {
+        match self.handle.members().await {
+            Outcome::Members(_) => Ok(()),
+            other => Self::reply(other).map(drop),
         }
-        let written = match request {
-            Given::Nothing => self.handle.write(command, None).await,
-            Given::Id(id) => self.handle.write(command, Some(id)).await,
-            Given::IdIfOpen(id) => Box::pin(self.handle.write_if_open(command, id)).await,
+    }
+
+    /// Runs a check on this node's copy of the users and roles. The copy may lack a recent login or grant, so the node
+    /// catches up before it rejects a caller.
+    pub(crate) async fn authorize(
+        &self,
+        caller: &Caller,
+        check: impl Fn(&Access) -> Result<(), AuthError>,
+    ) -> Result<(), Status> {
+        if check(&self.auth.access()).is_err() {
+            let caught_up = self.catch_up().await;
+            // Without a quorum, an unknown token may still be valid, so the client should try another node.
+            if matches!(caller, Caller::Token(_)) {
+                caught_up?;
+            }
+            check(&self.auth.access()).map_err(auth_error)?;
+        }
+        self.auth.keep_alive(caller);
+        Ok(())
+    }
+
+    pub(crate) async fn write(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        command: Command,
+    ) -> Result<Done, Status> {
+        let given_id = request_id::read(metadata)?;
+        check::command(&command).map_err(|why| refusal::refused(&why))?;
+        let mut is_auth_enabled = self.auth.is_enabled();
+        loop {
+            // Without authentication, the entry has no caller, so that older releases can read it.
+            let recorded = if is_auth_enabled { caller } else { &Caller::Anonymous };
+            let entry = bounded(encode_command(recorded, &command))?;
+            if self.quota > 0 && command.grows() && self.latest.bytes() + entry.len() as u64 > self.quota {
+                return Err(Box::pin(self.out_of_space(caller.clone(), command)).await);
+            }
+            let id = self.scoped_request_id(recorded, given_id)?;
+            let reply = self.propose(entry, id).await?;
+
+            // This node didn't know yet that authentication is on. The entry had no effect, so it is safe to try again.
+            if recorded != caller && matches!(reply, AuthReply::Rejected(_)) {
+                is_auth_enabled = true;
+                continue;
+            }
+            return self.done(reply);
+        }
+    }
+
+    /// Writes a command that the server itself has decided on. The result is ignored.
+    pub(crate) async fn write_as_system(&self, command: &Command) {
+        let caller = if self.auth.is_enabled() { Caller::System } else { Caller::Anonymous };
+        self.handle.write(encode_command(&caller, command), None).await;
+    }
+
+    /// Gives each user separate request IDs. Otherwise, repeating another user's ID would return their response.
+    fn scoped_request_id(&self, caller: &Caller, id: Given) -> Result<Given, Status> {
+        if id == Given::Nothing || *caller == Caller::Anonymous {
+            return Ok(id);
+        }
+        let access = self.auth.access();
+        let user = access.require_user(caller).map_err(auth_error)?;
+        Ok(user.map_or(id, |user| id.scoped_to(user)))
+    }
+
+    /// Appends an entry to the log, and returns the state machine's reply.
+    pub(crate) async fn propose(&self, entry: Bytes, id: Given) -> Result<AuthReply, Status> {
+        let written = match id {
+            Given::Nothing => self.handle.write(entry, None).await,
+            Given::Id(id) => self.handle.write(entry, Some(id)).await,
+            Given::IdIfOpen(id) => Box::pin(self.handle.write_if_open(entry, id)).await,
         };
         if let Some(advice) = self.handle.needs_upgrade(&written) {
             return Err(Status::failed_precondition(format!("raft-node: {advice}")));
         }
-        self.done(written)
+        Self::reply(written)
     }
 
     /// Raises the alarm, so that all nodes refuse to grow.
-    async fn out_of_space(&self) -> Status {
+    async fn out_of_space(&self, caller: Caller, command: Command) -> Status {
+        // The alarm stops all writers, so a command that isn't even allowed must not raise it.
+        if let Some(Err(error)) = self.handle.inspect(move |state| state.authorize(&caller, &command)).await {
+            return auth_error(error);
+        }
         let alarm = Alarm { member: self.member_id, trouble: Trouble::NoSpace };
-        let known = self.read(Query::Alarms, true).await;
+        let known = self.read(&Caller::System, Query::Alarms, true).await;
         if !matches!(known, Ok(Done { answer: Answer::Alarms(alarms), .. }) if alarms.contains(&alarm)) {
             tracing::warn!(
                 quota = self.quota,
                 "the store has reached its quota; delete keys, compact, and disarm the alarm"
             );
-            self.handle.write(codec::encode(&Command::Alarm { alarm, is_on: true }), None).await;
+            self.write_as_system(&Command::Alarm { alarm, is_on: true }).await;
         }
         refusal::refused(&kv::Refusal::NoSpace)
     }
 
-    pub(crate) async fn read(&self, query: Query, stale_allowed: bool) -> Result<Done, Status> {
+    pub(crate) async fn read(
+        &self,
+        caller: &Caller,
+        query: Query,
+        stale_allowed: bool,
+    ) -> Result<Done, Status> {
         check::query(&query).map_err(|why| refusal::refused(&why))?;
-        self.done(if stale_allowed { self.handle.stale(query).await } else { self.handle.read(query).await })
+        let query = M::wrap_query(caller, query);
+        let outcome =
+            if stale_allowed { self.handle.stale(query).await } else { self.handle.read(query).await };
+        self.done(Self::reply(outcome)?)
     }
 
-    pub(crate) fn done(&self, outcome: Outcome<Reply>) -> Result<Done, Status> {
+    fn reply(outcome: Outcome<M::Reply>) -> Result<AuthReply, Status> {
         match outcome {
-            Outcome::Done(reply) => {
-                let answer = reply.result.map_err(|why| refusal::refused(&why))?;
-                Ok(Done { header: self.header(reply.revision), answer })
-            }
+            Outcome::Done(reply) => Ok(M::wrap_reply(reply)),
             Outcome::Leads(_) | Outcome::Members(_) => {
                 Err(Status::internal("the replica returned an unexpected outcome"))
             }
             Outcome::Failed(why) => Err(refusal::failed(why)),
             Outcome::Unknown(why) => Err(refusal::unknown(why)),
+        }
+    }
+
+    fn done(&self, reply: AuthReply) -> Result<Done, Status> {
+        match reply {
+            AuthReply::Store(reply) => {
+                let answer = reply.result.map_err(|why| refusal::refused(&why))?;
+                Ok(Done { header: self.header(reply.revision), answer })
+            }
+            AuthReply::Rejected(error) => Err(auth_error(error)),
+            _ => Err(Status::internal("the store returned an unexpected response")),
         }
     }
 }
@@ -169,12 +282,13 @@ impl Done {
 }
 
 #[tonic::async_trait]
-impl Kv for EtcdApi {
+impl<M: Backend> Kv for Api<M> {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let unsent = Unsent::of(request.extensions());
+        let caller = auth::caller(request.extensions());
         let request = request.into_inner();
         let stale_allowed = request.serializable;
-        let done = self.read(Query::Range(mapping::range(request)?), stale_allowed).await?;
+        let done = self.read(&caller, Query::Range(mapping::range(request)?), stale_allowed).await?;
         match done.answer {
             Answer::Range(kvs) => self.outgoing.answer(&unsent, mapping::range_response(done.header, kvs)),
             _ => Err(done.mismatch()),
@@ -183,8 +297,9 @@ impl Kv for EtcdApi {
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         let unsent = Unsent::of(request.extensions());
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
-        let done = self.write(&metadata, Command::Put(mapping::put(request)?)).await?;
+        let done = self.write(&caller, &metadata, Command::Put(mapping::put(request)?)).await?;
         match done.answer {
             Answer::Put(replaced) => {
                 self.outgoing.answer_always(&unsent, mapping::put_response(done.header, replaced))
@@ -198,8 +313,10 @@ impl Kv for EtcdApi {
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let unsent = Unsent::of(request.extensions());
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
-        let done = self.write(&metadata, Command::DeleteRange(mapping::delete_range(request))).await?;
+        let done =
+            self.write(&caller, &metadata, Command::DeleteRange(mapping::delete_range(request))).await?;
         match done.answer {
             Answer::DeleteRange(deleted) => {
                 self.outgoing.answer_always(&unsent, mapping::delete_range_response(done.header, deleted))
@@ -210,11 +327,12 @@ impl Kv for EtcdApi {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let unsent = Unsent::of(request.extensions());
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
         let stale_allowed = mapping::is_serializable(&request);
         let (done, executed) = match ReadOnly::new(mapping::txn(request)?) {
-            Ok(txn) => (self.read(Query::Txn(txn), stale_allowed).await?, false),
-            Err(txn) => (self.write(&metadata, Command::Txn(txn)).await?, true),
+            Ok(txn) => (self.read(&caller, Query::Txn(txn), stale_allowed).await?, false),
+            Err(txn) => (self.write(&caller, &metadata, Command::Txn(txn)).await?, true),
         };
         match done.answer {
             Answer::Txn(answer) => {
@@ -234,8 +352,9 @@ impl Kv for EtcdApi {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         // `physical` asks to wait until the space is free. It always is: the store frees it at once.
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
-        let done = self.write(&metadata, Command::Compact(Revision(request.revision))).await?;
+        let done = self.write(&caller, &metadata, Command::Compact(Revision(request.revision))).await?;
         match done.answer {
             Answer::Compacted => Ok(Response::new(pb::CompactionResponse { header: Some(done.header) })),
             _ => Err(done.mismatch()),

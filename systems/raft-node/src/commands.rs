@@ -1,23 +1,30 @@
 //! The subcommands `cluster` and `status`.
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use node::ClusterStatus;
+use node::credentials::{PasswordFileError, read_password};
 use node::local::{Clients, ClusterCommand, Node, Server};
 use node::tls::ClientFlags;
+use node::{BasicLogin, ClusterStatus};
 use tonic::transport::Uri;
 
 /// Commands for a running cluster. [`Offline`](crate::args::Offline) is released, so they have their own type.
-#[derive(clap::Subcommand, Debug)]
+#[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes
-    Cluster(ClusterCommand),
+    Cluster {
+        #[command(flatten)]
+        command: ClusterCommand,
+        #[command(flatten)]
+        login: LoginFlags,
+    },
     /// Show the role, term and commit index of every member
     Status(Status),
 }
 
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args)]
 #[command(
     after_help = "Exits with 0 if a leader and a majority of the voters respond, and with 1 otherwise."
 )]
@@ -32,6 +39,39 @@ pub(crate) struct Status {
 
     #[command(flatten)]
     certificates: ClientFlags,
+
+    #[command(flatten)]
+    login: LoginFlags,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct LoginFlags {
+    /// User to log in as, if authentication is on; other local users can see a password that is given here
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    user: Option<String>,
+
+    /// Read the password of --user from this file
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LoginError {
+    #[error("--password-file {0}")]
+    File(#[from] PasswordFileError),
+    #[error("--user needs exactly one password: use either --password-file FILE or --user NAME:PASSWORD")]
+    NotOnePassword,
+}
+
+impl LoginFlags {
+    fn load(&self) -> Result<Option<BasicLogin>, LoginError> {
+        let Some(user) = &self.user else { return Ok(None) };
+        match (user.split_once(':'), &self.password_file) {
+            (Some((user, password)), None) => Ok(Some(BasicLogin::new(user, password))),
+            (None, Some(path)) => Ok(Some(BasicLogin::new(user, &read_password(path)?))),
+            _ => Err(LoginError::NotOnePassword),
+        }
+    }
 }
 
 /// Accepts an address without a scheme too, as `etcdctl` does.
@@ -41,9 +81,14 @@ fn endpoint(text: &str) -> Result<Uri, String> {
 
 impl Command {
     pub(crate) fn run(self) -> ExitCode {
+        let (Command::Cluster { login, .. } | Command::Status(Status { login, .. })) = &self;
+        let login = match login.load() {
+            Ok(login) => login,
+            Err(error) => return crate::end_with(&error, crate::USAGE).into(),
+        };
         match self {
-            Command::Cluster(command) => command.run(&RaftNode),
-            Command::Status(status) => status.run().unwrap_or_else(|error| {
+            Command::Cluster { command, .. } => command.run(&RaftNode { login }),
+            Command::Status(status) => status.run(login.as_ref()).unwrap_or_else(|error| {
                 node::logs::last_words(&format!("raft-node: {error}"));
                 ExitCode::FAILURE
             }),
@@ -52,17 +97,26 @@ impl Command {
 }
 
 impl Status {
-    fn run(&self) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    fn run(&self, login: Option<&BasicLogin>) -> Result<ExitCode, Box<dyn std::error::Error>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let status = runtime.block_on(ClusterStatus::query(&self.endpoints, self.certificates.tls()));
-        let status = status.map_err(|error| format!("{error}; use --endpoints to ask another node"))?;
+        let status =
+            runtime.block_on(ClusterStatus::query_as(&self.endpoints, self.certificates.tls(), login));
+        let status = status.map_err(|error| {
+            if error.is_denied() {
+                format!("{error}; log in with --user and --password-file")
+            } else {
+                format!("{error}; use --endpoints to ask another node")
+            }
+        })?;
         let text = if self.json { status.to_json() } else { status.to_text() };
         writeln!(std::io::stdout(), "{text}")?;
         Ok(if status.is_available() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
 
-struct RaftNode;
+struct RaftNode {
+    login: Option<BasicLogin>,
+}
 
 impl Server for RaftNode {
     fn name(&self) -> &'static str {
@@ -71,6 +125,10 @@ impl Server for RaftNode {
 
     fn default_port(&self) -> u16 {
         2379
+    }
+
+    fn login(&self) -> Option<BasicLogin> {
+        self.login.clone()
     }
 
     fn address_flags(&self, node: &Node) -> Vec<String> {

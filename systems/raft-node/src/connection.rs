@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
+use crate::auth::Client;
 use crate::calls::Calls;
 use crate::outgoing::Unsent;
 
@@ -47,8 +48,8 @@ impl ReadCheck {
 }
 
 impl<S> Connection<S> {
-    pub(crate) fn new(socket: S, calls: Arc<Calls>) -> Connection<S> {
-        Connection { socket, calls, unsent: Arc::default(), check: None }
+    pub(crate) fn new(socket: S, client: Client, calls: Arc<Calls>) -> Connection<S> {
+        Connection { socket, calls, unsent: Arc::new(Unsent::new(client)), check: None }
     }
 
     /// Whether the client has stopped reading its responses. If not, the task is woken for the next check.
@@ -179,6 +180,7 @@ mod tests {
             .add_service(AuthServer::new(LongAnswers(budget)))
             .serve_with_incoming(futures_util::stream::iter([Ok::<_, io::Error>(Connection::new(
                 socket,
+                Client::default(),
                 Arc::default(),
             ))]));
         tokio::spawn(served);

@@ -25,11 +25,11 @@ use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
 use tower::{Layer, Service, ServiceExt as _};
 use wire::etcdserverpb::kv_server::Kv as _;
 
-use crate::api::EtcdApi;
+use crate::api::Api;
 
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
-type Method<Q, R> = fn(&EtcdApi, tonic::Request<Q>) -> BoxFuture<'_, Result<tonic::Response<R>, Status>>;
+type Method<Q, R> = fn(&Api, tonic::Request<Q>) -> BoxFuture<'_, Result<tonic::Response<R>, Status>>;
 
 /// A gRPC message follows a flag for compression and its length.
 const PREFIX: usize = 5;
@@ -38,7 +38,7 @@ const MAX_FRAME: usize = 16 << 10;
 
 /// Wraps the services of a listener in [`Direct`].
 #[derive(Clone)]
-pub(crate) struct WithDirectCalls(pub(crate) Arc<EtcdApi>);
+pub(crate) struct WithDirectCalls(pub(crate) Arc<Api>);
 
 impl<S> Layer<S> for WithDirectCalls {
     type Service = Direct<S>;
@@ -52,7 +52,7 @@ impl<S> Layer<S> for WithDirectCalls {
 #[derive(Clone)]
 pub(crate) struct Direct<S> {
     library: S,
-    api: Arc<EtcdApi>,
+    api: Arc<Api>,
 }
 
 impl<S> Service<Request> for Direct<S>

@@ -14,7 +14,7 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tower::Layer;
 
-use crate::api::EtcdApi;
+use crate::api::Api;
 use crate::refusal;
 use crate::services::Services;
 
@@ -29,7 +29,7 @@ pub(crate) fn is_required(headers: &http::HeaderMap) -> bool {
 }
 
 /// Waits until the node has had no leader for longer than an `election` takes, and returns the error for that.
-pub(crate) async fn lost(api: &EtcdApi, election: Duration) -> Status {
+pub(crate) async fn lost(api: &Api, election: Duration) -> Status {
     let mut misses = 0;
     while misses < 3 {
         tokio::time::sleep(election).await;

@@ -5,15 +5,14 @@
 //! `etcdctl` and other etcd clients work unmodified, and the harness tests this server and etcd with the same
 //! adapter.
 //!
-//! The server implements `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, gRPC health checks, and all of
-//! `Maintenance` except `Downgrade`. `gateway` also serves the API as JSON over HTTP. `Auth.Authenticate` reports
-//! that authentication isn't enabled. Any other method returns an `Unimplemented` error that includes the method's
-//! name.
+//! The server implements `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, `Auth`, gRPC health checks, and all of
+//! `Maintenance` except `Downgrade`. `gateway` also serves the API as JSON over HTTP. Any other method returns an
+//! `Unimplemented` error that includes the method's name.
 //!
 //! [`recover`] works offline, and creates a new single-node cluster from the data directory of a stopped node.
 //! `commands` implements the `cluster` and `status` subcommands.
 //!
-//! Each port can use TLS with client certificates (`tls`). Users and roles aren't supported.
+//! Each port can use TLS with client certificates (`tls`). `auth` checks users and their permissions.
 #![forbid(unsafe_code)]
 
 use std::ffi::OsString;
@@ -26,6 +25,7 @@ use replica::{Halt, OpenError};
 use wal::FolderError;
 
 use crate::args::{Args, CommandLine, LogFormat, Offline};
+use crate::auth::AuthFlags;
 use crate::configuration::{Configuration, Sources};
 use crate::place::Misplaced;
 use crate::recover::Revisions;
@@ -35,6 +35,8 @@ use crate::tls::TlsFlags;
 
 pub mod api;
 pub mod args;
+mod auth;
+mod backend;
 mod calls;
 #[cfg(feature = "commands")]
 mod commands;
@@ -55,6 +57,7 @@ pub mod place;
 mod probes;
 pub mod recover;
 pub mod refusal;
+mod released;
 pub mod request_id;
 pub mod saved;
 pub mod serve;
@@ -102,6 +105,8 @@ struct MoreFlags {
     storage: StorageFlags,
     #[command(flatten)]
     tls: TlsFlags,
+    #[command(flatten)]
+    auth: AuthFlags,
 }
 
 fn command() -> clap::Command {
@@ -156,7 +161,7 @@ fn recover_from(flags: &recover::Recover, revisions: Revisions) -> u8 {
     }
 }
 
-fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String]) -> u8 {
+fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[String]) -> u8 {
     let plan = match args.plan_of_any_scheme() {
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
@@ -169,6 +174,10 @@ fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String])
     }
     let ports = match tls.load(&plan) {
         Ok(ports) => ports,
+        Err(why) => return end_with(&why, USAGE),
+    };
+    let auth = match auth.load() {
+        Ok(auth) => auth,
         Err(why) => return end_with(&why, USAGE),
     };
     let format = match args.log_format {
@@ -189,7 +198,7 @@ fn run(args: &Args, MoreFlags { storage, tls }: &MoreFlags, warnings: &[String])
         .enable_all()
         .build()
         .map_err(ServeError::System)
-        .and_then(|runtime| runtime.block_on(serve::serve_secured(plan, ports, storage.options())));
+        .and_then(|runtime| runtime.block_on(serve::serve_secured(plan, ports, auth, storage.options())));
     match ended {
         Ok(end @ End::Stopped) => {
             node::logs::flush();

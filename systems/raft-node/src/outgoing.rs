@@ -26,6 +26,7 @@ use tonic::body::Body;
 use tonic::codegen::http::Extensions;
 use tonic::{Response, Status};
 
+use crate::auth::Client;
 use crate::refusal;
 use crate::services::LongCalls;
 
@@ -106,9 +107,15 @@ pub(crate) struct Unsent {
     taken: AtomicUsize,
     /// The calls whose responses may take any time.
     pub(crate) long_calls: LongCalls,
+    /// The other end of the connection. It is kept here because each request carries only one value from its connection.
+    pub(crate) client: Client,
 }
 
 impl Unsent {
+    pub(crate) fn new(client: Client) -> Unsent {
+        Unsent { client, ..Unsent::default() }
+    }
+
     /// The counters of the connection that a request came on. Call this early, so that the other extensions
     /// can be dropped: kept until the response, they would have to be loaded into the cache again.
     pub(crate) fn of(request: &Extensions) -> Arc<Unsent> {

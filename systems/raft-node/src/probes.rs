@@ -6,10 +6,11 @@
 use std::fmt::Write as _;
 
 use http::{StatusCode, Uri};
+use kv::auth::Caller;
 use kv::{Answer, Query, Trouble};
 use serde_json::json;
 
-use crate::api::EtcdApi;
+use crate::api::Api;
 
 /// A status, a content type and a body.
 pub(crate) type Page = (StatusCode, &'static str, String);
@@ -38,7 +39,7 @@ impl Check {
     }
 
     /// Returns the reason if the check fails.
-    async fn run(self, api: &EtcdApi) -> Result<(), String> {
+    async fn run(self, api: &Api) -> Result<(), String> {
         let node = api.handle();
         match self {
             Check::SerializableRead => troubles(api, true).await.map(drop),
@@ -55,8 +56,10 @@ impl Check {
 }
 
 /// Reads the kinds of the active alarms.
-async fn troubles(api: &EtcdApi, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
-    let done = api.read(Query::Alarms, stale_allowed).await.map_err(|error| error.message().to_owned())?;
+async fn troubles(api: &Api, stale_allowed: bool) -> Result<Vec<Trouble>, String> {
+    // As in etcd, probes need no credentials.
+    let done = api.read(&Caller::System, Query::Alarms, stale_allowed).await;
+    let done = done.map_err(|error| error.message().to_owned())?;
     let Answer::Alarms(alarms) = &done.answer else { return Err(done.mismatch().message().to_owned()) };
     Ok(alarms.iter().map(|alarm| alarm.trouble).collect())
 }
@@ -69,7 +72,7 @@ fn values<'a>(uri: &'a Uri, name: &str) -> Vec<&'a str> {
 }
 
 /// The response to a probe, or `None` if the path is not that of a probe.
-pub(crate) async fn page(api: &EtcdApi, uri: &Uri) -> Option<Page> {
+pub(crate) async fn page(api: &Api, uri: &Uri) -> Option<Page> {
     let path = uri.path().strip_prefix('/')?;
     let (endpoint, only) =
         path.split_once('/').map_or((path, None), |(endpoint, name)| (endpoint, Some(name)));
@@ -86,7 +89,7 @@ pub(crate) async fn page(api: &EtcdApi, uri: &Uri) -> Option<Page> {
     Some(run_all(api, checks, uri).await)
 }
 
-async fn run_all(api: &EtcdApi, checks: &[Check], uri: &Uri) -> Page {
+async fn run_all(api: &Api, checks: &[Check], uri: &Uri) -> Page {
     let excluded = values(uri, "exclude");
     let (mut report, mut has_failed) = (String::new(), false);
     for check in checks.iter().filter(|check| !excluded.contains(&check.name())) {
@@ -107,7 +110,7 @@ async fn run_all(api: &EtcdApi, checks: &[Check], uri: &Uri) -> Page {
 }
 
 /// `exclude` names alarms to ignore. With `serializable=true`, a node needs no leader.
-async fn health(api: &EtcdApi, uri: &Uri) -> Page {
+async fn health(api: &Api, uri: &Uri) -> Page {
     let excluded = values(uri, "exclude");
     let counts = |trouble: &Trouble| {
         !excluded.contains(&if *trouble == Trouble::NoSpace { "NOSPACE" } else { "CORRUPT" })

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args as Flags;
 use kv::Store;
+use kv::auth::AuthStore;
 use node::{About, DraftFolder};
 use prost::Message;
 use raft::{Index, Membership, NodeId};
@@ -163,12 +164,14 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
     let read = format!(
         "read            {from}: last entry {}, revision {}",
         salvaged.last,
-        salvaged.machine.revision()
+        salvaged.machine.store().revision()
     );
     let Some(folder) = &flags.data_dir else { return Ok(read) };
     if let Some(count) = revisions.bump_revision {
-        salvaged.machine.skip_revisions(count);
+        salvaged.machine.store_mut().skip_revisions(count);
     }
+    // A token in an old backup may have been revoked since.
+    salvaged.machine.remove_tokens();
     let node = NodeId(salvaged.members.last_id().0.checked_add(1).ok_or(RecoverError::NoNumberLeft)?);
     let (name, cluster) = (flags.name.clone(), old.recovered(rand::random()));
     let identity = Identity { cluster, name, node, members: Vec::new() };
@@ -179,7 +182,7 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
 fn write_folder(
     flags: &Recover,
     identity: &Identity,
-    salvaged: &Salvaged<Store>,
+    salvaged: &Salvaged<AuthStore>,
     folder: &Path,
 ) -> Result<(), RecoverError> {
     let path = folder.display().to_string();
@@ -194,11 +197,11 @@ fn write_folder(
     draft.finish().map_err(io)
 }
 
-fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<Store>, folder: &Path) -> String {
+fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, folder: &Path) -> String {
     let (members, to) = (&salvaged.members, folder.display());
     let (name, token, urls) = (&flags.name, identity.token(), &flags.initial_advertise_peer_urls);
     let (listen, urls) = (&urls[0], urls.join(","));
-    let revision = salvaged.machine.revision();
+    let revision = salvaged.machine.store().revision();
     let before = if members.nodes().is_empty() {
         String::new()
     } else {
@@ -214,7 +217,7 @@ fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<Store>, fold
     )
 }
 
-fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<Store>), RecoverError> {
+fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
     let path = folder.display().to_string();
     let old = identity_in(folder)?.ok_or_else(|| RecoverError::NoData(path.clone()))?;
     let members = Members::parse(old.token(), &old.members.join(","))
@@ -222,7 +225,7 @@ fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<Store>), RecoverError>
     let salvaged = Salvaged::from_disk(
         old.clone(),
         node::place::first_membership(&members),
-        Store::new(),
+        AuthStore::new(Store::new()),
         disk(folder)?,
     );
     let salvaged = salvaged.map_err(|source| RecoverError::Open { path: path.clone(), source })?;
@@ -232,10 +235,10 @@ fn of_folder(folder: &Path) -> Result<(Identity, Salvaged<Store>), RecoverError>
     Ok((old, salvaged))
 }
 
-fn of_file(file: &Path) -> Result<(Identity, Salvaged<Store>), RecoverError> {
+fn of_file(file: &Path) -> Result<(Identity, Salvaged<AuthStore>), RecoverError> {
     let path = file.display().to_string();
     let bytes = std::fs::read(file).map_err(|source| RecoverError::Io { path: path.clone(), source })?;
-    let read = saved::read(&Bytes::from(bytes));
+    let read = saved::read_into(&Bytes::from(bytes), AuthStore::new(Store::new()));
     let (cluster, store) = read.map_err(|source| RecoverError::BadFile { path, source })?;
     let identity = Identity { cluster, name: String::new(), node: NodeId(0), members: Vec::new() };
     Ok((identity, Salvaged::from_state(store)))

@@ -11,6 +11,7 @@
 //! | `grpc: received message larger than max …`, `grpc: trying to send message larger than max …` | `ResourceExhausted` | had no effect: it, or the answer to a read, is too long |
 //! | `etcdserver: re-configuration failed …`, `… can only promote a learner member …` and the other texts of [`raft::Unchanged`] | `FailedPrecondition`, `Unavailable` | had no effect: the leader refused the change |
 //! | every text of [`Rejected`], of [`node::operators::refusal::Rejected`] and of [`kv::Refusal`] | `InvalidArgument`, `OutOfRange`, `NotFound`, `FailedPrecondition`, `ResourceExhausted`, `DataLoss` | had no effect: it is invalid, or an alarm stops it |
+//! | every text of [`kv::auth::AuthError`] | `InvalidArgument`, `Unauthenticated`, `PermissionDenied`, `FailedPrecondition` | had no effect: the caller isn't allowed, or a change to a user or role is invalid |
 //! | `raft-node: this request needs a later version …` | `FailedPrecondition` | had no effect: a member could not execute it |
 //! | `etcdserver: leader changed` | `Unavailable` | may have been executed, or may still be: it was sent to a leader that was replaced |
 //! | `etcdserver: request timed out` | `Unavailable` | may have been executed, or may still be (a read has no effect in any case) |
@@ -49,7 +50,7 @@ pub enum Rejected {
     /// It is larger than [`MAX_REQUEST`].
     #[error("etcdserver: request is too large")]
     TooLarge,
-    /// It requests a token, and authentication is not supported.
+    /// It requests a token, and authentication is not enabled.
     #[error("etcdserver: authentication is not enabled")]
     NoUsers,
     /// Its request id is malformed.

@@ -11,6 +11,7 @@
 //! is open is decided as for a linearizable read, since a node that has just started has not executed all of its log.
 
 use raft::{RequestId, SessionId};
+use sha2::{Digest as _, Sha256};
 use tonic::metadata::MetadataMap;
 
 use crate::refusal::Rejected;
@@ -29,6 +30,22 @@ pub enum Given {
     Id(RequestId),
     /// This is the id if its session is open; otherwise another program set it.
     IdIfOpen(RequestId),
+}
+
+impl Given {
+    /// Maps the ID to a session that only this user can name.
+    pub(crate) fn scoped_to(self, user: &str) -> Given {
+        let scope = |id: RequestId| {
+            let hash = Sha256::new_with_prefix(id.session.0.to_le_bytes()).chain_update(user).finalize();
+            let session = u64::from_le_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
+            RequestId { session: SessionId(session), ..id }
+        };
+        match self {
+            Given::Nothing => Given::Nothing,
+            Given::Id(id) => Given::Id(scope(id)),
+            Given::IdIfOpen(id) => Given::IdIfOpen(scope(id)),
+        }
+    }
 }
 
 /// Reads the id of a write.

@@ -7,8 +7,8 @@
 //! SHA-256               of all before it; etcdctl asks for it to be there, by the file's length
 //! ```
 //!
-//! This is not etcd's format, which is a file of its storage engine. The file contains only the store:
-//! members and sessions are not part of it, as in etcd.
+//! This is not etcd's format, which is a file of its storage engine. The file contains the store and its
+//! users: members and sessions are not part of it, as in etcd.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::{Frozen, Store};
@@ -45,9 +45,13 @@ pub struct Image {
 impl Image {
     /// Starts a file with this store, of the cluster with this name.
     pub fn new(cluster: &str, store: &Store) -> Image {
+        Image::from_frozen(cluster, store.freeze())
+    }
+
+    pub(crate) fn from_frozen(cluster: &str, store: Frozen) -> Image {
         let mut first = BytesMut::from(HEAD);
         put(cluster.as_bytes(), &mut first);
-        Image { first: Some(first), store: store.freeze(), sum: Sha256::new(), written: 0, done: false }
+        Image { first: Some(first), store, sum: Sha256::new(), written: 0, done: false }
     }
 
     fn add(&mut self, bytes: BytesMut) -> Piece {
@@ -108,8 +112,13 @@ pub enum BadFile {
 /// Reads a file. Returns the cluster's name and the store.
 ///
 /// # Errors
-/// The file has another format, or is damaged.
+/// The file has another format, is damaged, or contains users, which a [`Store`] can't hold.
 pub fn read(file: &Bytes) -> Result<(String, Store), BadFile> {
+    read_into(file, Store::new())
+}
+
+/// Restores a state machine from a file. Returns the cluster's name and the state machine.
+pub(crate) fn read_into<M: StateMachine>(file: &Bytes, mut store: M) -> Result<(String, M), BadFile> {
     if !file.starts_with(HEAD) {
         return Err(BadFile::Foreign);
     }
@@ -120,7 +129,6 @@ pub fn read(file: &Bytes) -> Result<(String, Store), BadFile> {
     let mut pieces = Pieces(file.slice(HEAD.len()..body.len()));
     let cluster =
         pieces.next().and_then(|name| String::from_utf8(name.to_vec()).ok()).ok_or(BadFile::Damaged)?;
-    let mut store = Store::new();
     store.restore(&mut pieces).map_err(|Unreadable(why)| BadFile::Unreadable(why))?;
     Ok((cluster, store))
 }

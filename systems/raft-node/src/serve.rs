@@ -6,15 +6,16 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt as _, TryStreamExt as _};
 use kv::Store;
+use kv::auth::{Access, AuthStore};
 use node::tls::Protocols;
 use node::{About, Accept, DiskKind, End, Extension, Hooks, Listeners, Names, Share, StartError};
 use raft::SessionId;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
-use wire::etcdserverpb::auth_server::AuthServer;
+use wire::authpb::auth_server::AuthServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::kv_server::KvServer;
 use wire::etcdserverpb::lease_server::LeaseServer;
@@ -23,8 +24,9 @@ use wire::etcdserverpb::watch_server::WatchServer;
 use wire::v3electionpb::election_server::ElectionServer;
 use wire::v3lockpb::lock_server::LockServer;
 
-use crate::api::EtcdApi;
+use crate::api::Api;
 use crate::args::{Disk, Listen, Plan};
+use crate::auth::{self, AuthSettings, Authenticator, Client, WithGate};
 use crate::calls::CountCalls;
 use crate::connection::Connection;
 use crate::direct::WithDirectCalls;
@@ -90,10 +92,16 @@ pub enum ServeError {
 /// Runs a node without TLS until it is asked to stop, or ends by itself.
 pub async fn serve(plan: Plan) -> Result<End, ServeError> {
     tls::refuse_https(&plan).map_err(io::Error::other)?;
-    serve_secured(plan, Ports::default(), wal::Options::default()).await
+    serve_secured(plan, Ports::default(), AuthSettings::default(), wal::Options::default()).await
 }
 
-pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -> Result<End, ServeError> {
+pub(crate) async fn serve_secured(
+    plan: Plan,
+    mut ports: Ports,
+    auth_settings: AuthSettings,
+    log: wal::Options,
+) -> Result<End, ServeError> {
+    ports.node.password = auth_settings.peer_password;
     let clients: Vec<TcpListener> = plan.client_listen.iter().map(bind).collect::<Result<_, _>>()?;
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
@@ -108,20 +116,32 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     let watches = Arc::<Watches>::default();
     let latest = Arc::<Latest>::default();
     let shrinkage = Arc::<Shrinkage>::default();
-    let store = Store::new().with_bugs(plan.bugs);
-    let hooks = hooks(&watches, &latest, &shrinkage);
+    let authenticator = Arc::<Authenticator>::default();
+    let store = AuthStore::new(Store::new().with_bugs(plan.bugs));
+    let hooks = hooks(&watches, &latest, &shrinkage, &authenticator);
     let started = node::start_secured(config(&plan, place, log), &ports.node, listeners, store, hooks).await;
     let handle = started.map_err(|why| match why {
         StartError::Folder(why) => ServeError::Folder(why),
         source => ServeError::Start { folder, source },
     })?;
+
+    // No client may be served before the authenticator has the users from the snapshot. The event loop runs its hooks
+    // before it handles any request, so a round trip through it is enough.
+    handle.inspect(|_| ()).await;
+    let mut exposed = Box::pin(peer_port_exposed(&plan, &ports, &authenticator));
+    if let Some(error) = (&mut exposed).now_or_never() {
+        handle.stop().await;
+        return Err(error);
+    }
     tracing::info!(node = %own, name = plan.name, clients = ?plan.client_urls, "ready");
-    ports.warn_of_open(&plan);
+    ports.warn_of_open(&plan, authenticator.is_enabled());
 
     // Serve clients, until the node is asked to stop or ends by itself.
     let closing = CancellationToken::new();
     let services = Services {
-        api: EtcdApi::new(handle.clone(), own, ids).with_quota(latest, plan.quota),
+        api: Api::new(handle.clone(), own, ids)
+            .with_quota(latest, plan.quota)
+            .with_auth(Arc::clone(&authenticator)),
         watches,
         timers: Arc::default(),
         calls: Arc::default(),
@@ -134,11 +154,17 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     handle.extend(&extension);
     tokio::spawn(upkeep::run(services.clone(), plan.retention));
     tokio::spawn(space::run(handle.clone(), shrinkage));
-    let mut open = open(accept(clients, &plan, &ports)?, &services);
+    auth::spawn_tasks(&services, auth_settings);
+    let mut open = open(accept(clients, &plan, &ports)?, &services, ports.certificates_name_users);
     node::notify_ready();
     let end = tokio::select! {
         asked = node::asked_to_stop() => asked.map(|()| None)?,
         end = handle.ended() => Some(end),
+        error = exposed => {
+            closing.cancel();
+            handle.stop().await;
+            return Err(error);
+        }
         closed = first_closed(&mut open) => return closed.map(|()| End::Broken),
     };
     closing.cancel();
@@ -153,16 +179,34 @@ pub(crate) async fn serve_secured(plan: Plan, ports: Ports, log: wal::Options) -
     })
 }
 
-/// Tells the watches and the metrics what the node has applied.
-fn hooks(watches: &Arc<Watches>, latest: &Arc<Latest>, shrinkage: &Arc<Shrinkage>) -> Hooks<Store> {
+/// Waits until authentication is on although this node's peer port is open, which would let anyone bypass it.
+async fn peer_port_exposed(plan: &Plan, ports: &Ports, authenticator: &Authenticator) -> ServeError {
+    let Err(error) = ports.node.check_peer_port(plan.peer_listen.address) else {
+        return std::future::pending().await;
+    };
+    // The authenticator outlives this call, so the channel can't close.
+    let _ = authenticator.subscribe().wait_for(Access::is_enabled).await;
+    ServeError::Listen { url: plan.peer_listen.url.clone(), source: io::Error::other(error) }
+}
+
+/// Tells the watches, the metrics and the authenticator what the node has applied.
+fn hooks(
+    watches: &Arc<Watches>,
+    latest: &Arc<Latest>,
+    shrinkage: &Arc<Shrinkage>,
+    authenticator: &Arc<Authenticator>,
+) -> Hooks<AuthStore> {
     let watches = Arc::clone(watches);
     let latest = Arc::clone(latest);
     let shrinkage = Arc::clone(shrinkage);
+    let authenticator = Arc::clone(authenticator);
     Hooks {
-        applied: Box::new(move |store| {
+        applied: Box::new(move |state: &AuthStore| {
+            let store = state.store();
             latest.note(store);
             shrinkage.note(store.bytes());
             watches.applied(store);
+            authenticator.update(state.access());
         }),
         ..Hooks::default()
     }
@@ -216,7 +260,7 @@ fn accept(clients: Vec<TcpListener>, plan: &Plan, ports: &Ports) -> io::Result<V
 }
 
 /// Starts an API server on each of these listeners.
-fn open(clients: Vec<Accept>, services: &Services) -> Open {
+fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool) -> Open {
     let Services { api, calls, closing, .. } = services;
     // The layers are cloned for each request.
     let shared = Arc::new(services.clone());
@@ -235,6 +279,7 @@ fn open(clients: Vec<Accept>, services: &Services) -> Open {
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
             .layer(RequireLeader(Arc::clone(&shared)))
+            .layer(WithGate(Arc::new(api.clone())))
             .layer(WithDirectCalls(Arc::new(api.clone())))
             .add_service(health)
             .add_service(bounded_kv(api))
@@ -246,14 +291,16 @@ fn open(clients: Vec<Accept>, services: &Services) -> Open {
             .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(AuthServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE));
         let calls = Arc::clone(calls);
-        let incoming =
-            listener.into_stream().map_ok(move |socket| Connection::new(socket, Arc::clone(&calls)));
+        let incoming = listener.into_stream().map_ok(move |socket| {
+            let client = Client::new(&socket, certificates_name_users);
+            Connection::new(socket, client, Arc::clone(&calls))
+        });
         open.spawn(server.serve_with_incoming_shutdown(incoming, closing.clone().cancelled_owned()));
     }
     open
 }
 
-fn bounded_kv(api: &EtcdApi) -> KvServer<EtcdApi> {
+fn bounded_kv(api: &Api) -> KvServer<Api> {
     KvServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_ANSWER)
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use kv::Store;
-use node::{Handle, ReclaimError};
+use kv::auth::AuthStore;
+use node::{Handle, Machine, ReclaimError};
 use replica::Reclaim;
 use tokio::sync::Notify;
 
@@ -33,7 +33,7 @@ impl Shrinkage {
 }
 
 /// Reclaims space whenever the store has shrunk. Every node runs this, because each has its own files.
-pub(crate) async fn run(node: Handle<Store>, shrinkage: Arc<Shrinkage>) {
+pub(crate) async fn run(node: Handle<AuthStore>, shrinkage: Arc<Shrinkage>) {
     loop {
         shrinkage.detected.notified().await;
         match reclaim(&node, Reclaim::Shrunk).await {
@@ -45,7 +45,7 @@ pub(crate) async fn run(node: Handle<Store>, shrinkage: Arc<Shrinkage>) {
 }
 
 /// Replaces the node's files with a new snapshot, and releases unused memory.
-pub(crate) async fn reclaim(node: &Handle<Store>, amount: Reclaim) -> Result<(), ReclaimError> {
+pub(crate) async fn reclaim(node: &Handle<impl Machine>, amount: Reclaim) -> Result<(), ReclaimError> {
     #[cfg(feature = "mimalloc")]
     allow_small_purges();
     let result = node.reclaim(amount).await;

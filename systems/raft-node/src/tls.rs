@@ -34,7 +34,7 @@ pub(crate) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
 
-    /// Require client certificates; as in etcd, --trusted-ca-file implies this
+    /// Use the common name of a client's certificate as its user name; needs --trusted-ca-file
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", hide_possible_values = true)]
     #[arg(value_parser = BoolishValueParser::new())]
     client_cert_auth: Option<bool>,
@@ -106,6 +106,8 @@ pub(crate) struct TlsFlags {
 pub(crate) struct Ports {
     /// For the addresses of clients that begin with `https://`.
     clients: Option<Tls>,
+    /// True if the common name of a client's certificate counts as a user name.
+    pub(crate) certificates_name_users: bool,
     pub(crate) node: Security,
 }
 
@@ -138,6 +140,7 @@ impl TlsFlags {
             .map_err(|why| BadTls::new(why.to_string()))?;
 
         let mut ports = Ports { clients: clients.map(Tls::load).transpose()?, ..Ports::default() };
+        ports.certificates_name_users = self.client_cert_auth == Some(true);
         ports.node.peers = peers.map(Tls::load).transpose()?;
         ports.node.metrics =
             plan.metrics_listen.as_ref().and_then(|listen| ports.of_clients(listen)).cloned();
@@ -239,10 +242,24 @@ impl Ports {
 
     /// Logs each port at which any caller can read and change data. Without any certificate, that is expected on
     /// loopback.
-    pub(crate) fn warn_of_open(&self, plan: &Plan) {
+    pub(crate) fn warn_of_open(&self, plan: &Plan, is_auth_enabled: bool) {
+        // With authentication, no port is open. But the credentials can still be read on the network.
+        if is_auth_enabled {
+            let unencrypted = plan.client_listen.iter().filter(|listen| self.of_clients(listen).is_none());
+            for listen in unencrypted.filter(|listen| !listen.address.ip().to_canonical().is_loopback()) {
+                tracing::warn!(
+                    "--listen-client-urls {} receives passwords and tokens unencrypted: use https://, with {FOR_CLIENTS}",
+                    listen.url
+                );
+            }
+            return;
+        }
+        let has_peer_password = self.node.password.digest().is_some();
         if self.clients.is_none() && self.node.peers.is_none() {
-            let all = plan.client_listen.iter().chain([&plan.peer_listen]);
-            all.for_each(|listen| node::warn_if_exposed(listen.address));
+            plan.client_listen.iter().for_each(|listen| node::warn_if_exposed(listen.address));
+            if !has_peer_password {
+                node::warn_if_exposed(plan.peer_listen.address);
+            }
             return;
         }
         for listen in &plan.client_listen {

@@ -3,7 +3,8 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use kv::{Command, Compactor, Leadership, Retention, Store};
+use kv::auth::AuthStore;
+use kv::{Command, Compactor, Leadership, Retention};
 use replica::Outcome;
 
 use crate::services::Services;
@@ -27,7 +28,8 @@ pub(crate) async fn run(
     loop {
         tokio::time::sleep(TICK).await;
         let (own, timers) = (node.clone(), Arc::clone(&timers));
-        let tick = move |store: &Store| {
+        let tick = move |state: &AuthStore| {
+            let store = state.store();
             let (status, now) = (own.status().replica, own.clock().now().mono);
             let leadership = Leadership { node: status.id, term: status.term, leader: status.leader };
             let expiry = timers.lock().unwrap_or_else(PoisonError::into_inner).tick(store, leadership, now);
@@ -38,7 +40,7 @@ pub(crate) async fn run(
         compactor = after;
         for command in commands.iter().flatten() {
             // If it is lost, a later tick has one like it.
-            node.write(kv::codec::encode(command), None).await;
+            api.write_as_system(command).await;
         }
     }
 }

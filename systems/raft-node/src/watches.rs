@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kv::auth::{Access, AuthStore};
 use kv::watch::{BadWatch, Notice, StreamId, Watch, WatchId, Watchers};
 use kv::{Revision, Store};
 use node::Handle;
@@ -43,7 +44,7 @@ impl Watches {
         (state.open.len(), state.watchers.count())
     }
 
-    pub(crate) fn open(self: &Arc<Watches>, node: Handle<Store>) -> WatchStream {
+    pub(crate) fn open(self: &Arc<Watches>, node: Handle<AuthStore>) -> WatchStream {
         let (mut state, woken) = (self.state(), Arc::new(Notify::new()));
         state.opened += 1;
         let id = StreamId(state.opened);
@@ -55,7 +56,7 @@ impl Watches {
 /// The watches of one client. They end when this is dropped.
 pub(crate) struct WatchStream {
     watches: Arc<Watches>,
-    node: Handle<Store>,
+    node: Handle<AuthStore>,
     id: StreamId,
     woken: Arc<Notify>,
 }
@@ -69,13 +70,14 @@ impl WatchStream {
     /// Does something in the event loop. Returns the store's revision, too.
     async fn with_store<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Watchers, &Store, StreamId) -> T + Send + 'static,
+        work: impl FnOnce(&mut Watchers, &AuthStore, StreamId) -> T + Send + 'static,
     ) -> Result<(T, Revision), Status> {
         let (watches, id) = (Arc::clone(&self.watches), self.id);
-        let work = move |store: &Store| {
+        let work = move |machine: &AuthStore| {
+            let revision = machine.store().revision();
             let mut state = watches.state();
             // The client may have gone meanwhile.
-            state.open.contains_key(&id).then(|| (work(&mut state.watchers, store, id), store.revision()))
+            state.open.contains_key(&id).then(|| (work(&mut state.watchers, machine, id), revision))
         };
         self.node.inspect(work).await.flatten().ok_or_else(refusal::stopped)
     }
@@ -85,7 +87,8 @@ impl WatchStream {
         id: Option<WatchId>,
         watch: Watch,
     ) -> Result<(Result<WatchId, BadWatch>, Revision), Status> {
-        self.with_store(move |watchers, store, stream| watchers.create(store, stream, id, watch)).await
+        self.with_store(move |watchers, machine, stream| watchers.create(machine.store(), stream, id, watch))
+            .await
     }
 
     /// Waits until there is something to take. Nothing is lost if this is cancelled.
@@ -95,16 +98,20 @@ impl WatchStream {
         }
     }
 
-    /// The next messages; possibly none. They are lost if this is cancelled.
-    pub(crate) async fn take(&self) -> Result<Vec<Notice>, Status> {
-        Ok(self.with_store(Watchers::take).await?.0)
+    /// Returns the next messages, possibly none, and the permissions as of their revision. The messages are lost if this is
+    /// cancelled.
+    pub(crate) async fn take(&self) -> Result<(Vec<Notice>, Access), Status> {
+        let take = |watchers: &mut Watchers, machine: &AuthStore, stream| {
+            (watchers.take(machine.store(), stream), machine.access().clone())
+        };
+        Ok(self.with_store(take).await?.0)
     }
 
     /// Waits for the next messages.
     pub(crate) async fn next(&self) -> Result<Vec<Notice>, Status> {
         loop {
             self.due().await;
-            let notices = self.take().await?;
+            let (notices, _) = self.take().await?;
             if !notices.is_empty() {
                 return Ok(notices);
             }

@@ -3,7 +3,7 @@
 use super::Setting;
 
 /// Flags of etcd 3.4 to 3.6. Other unknown flags are refused, since they are probably misspelt.
-const FLAGS: &str = "auth-token auth-token-ttl backend-batch-interval backend-batch-limit \
+const FLAGS: &str = "auth-token backend-batch-interval backend-batch-limit \
     backend-bbolt-freelist-type bcrypt-cost client-cert-file client-key-file compact-hash-check-time \
     compaction-batch-limit compaction-sleep-interval corrupt-check-time cors debug enable-grpc-gateway \
     enable-log-rotation enable-pprof enable-v2 feature-gates force-new-cluster grpc-keepalive-interval \
@@ -31,7 +31,10 @@ pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Opt
     let refusal = |why: &str| Err(format!("{origin} is not supported, and {why}"));
     let with_note = |note: &str| Ok(Some(format!("{origin} ({note})")));
     match (&name[..], &value[..]) {
-        ("proxy", "off") | ("host-whitelist", "*") | ("force-new-cluster", "false") => Ok(None),
+        ("proxy", "off")
+        | ("host-whitelist", "*")
+        | ("force-new-cluster", "false")
+        | ("auth-token", "simple") => Ok(None),
         ("discovery" | "discovery-srv" | "discovery-endpoints" | "proxy", _) => refusal(
             "without it this node would keep the only copy of its data; use --initial-cluster instead",
         ),
@@ -40,6 +43,7 @@ pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Opt
         }
         _ if name.contains("transport-security") => refusal("without it the node may be less protected"),
         ("force-new-cluster", _) => with_note("use `raft-node recover`"),
+        ("auth-token", _) => with_note("only simple tokens are issued"),
         ("max-request-bytes", _) => with_note(&format!("the limit is {}", crate::refusal::MAX_REQUEST)),
         ("max-txn-ops", _) => with_note(&format!("the limit is {}", kv::check::MAX_OPS)),
         _ => Ok(Some(origin.clone())),

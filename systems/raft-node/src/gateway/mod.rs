@@ -16,7 +16,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::future::{BoxFuture, Either};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, ORIGIN};
 use http::{Method, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
@@ -27,6 +27,7 @@ use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt as _};
 use wire::schema::{self, METHODS};
 
+use crate::auth::ViaGateway;
 use crate::services::{Services, VERSION};
 use crate::{metrics, probes};
 
@@ -39,7 +40,7 @@ const LONGEST: usize = 4 << 20;
 const HEAD: usize = 5;
 
 /// The paths behind `/v3/`, and the ends of those of their methods.
-const ROUTES: [(&str, &str); 34] = [
+const ROUTES: [(&str, &str); 50] = [
     ("kv/range", "KV/Range"),
     ("kv/put", "KV/Put"),
     ("kv/deleterange", "KV/DeleteRange"),
@@ -67,13 +68,29 @@ const ROUTES: [(&str, &str); 34] = [
     ("cluster/member/update", "MemberUpdate"),
     ("cluster/member/promote", "MemberPromote"),
     ("maintenance/alarm", "Alarm"),
-    ("maintenance/status", "Status"),
+    ("maintenance/status", "Maintenance/Status"),
     ("maintenance/defragment", "Defragment"),
     ("maintenance/hash", "Hash"),
     ("maintenance/hashkv", "HashKV"),
     ("maintenance/snapshot", "Snapshot"),
     ("maintenance/transfer-leadership", "MoveLeader"),
     ("auth/authenticate", "Authenticate"),
+    ("auth/enable", "AuthEnable"),
+    ("auth/disable", "AuthDisable"),
+    ("auth/status", "AuthStatus"),
+    ("auth/user/add", "UserAdd"),
+    ("auth/user/get", "UserGet"),
+    ("auth/user/list", "UserList"),
+    ("auth/user/delete", "UserDelete"),
+    ("auth/user/changepw", "UserChangePassword"),
+    ("auth/user/grant", "UserGrantRole"),
+    ("auth/user/revoke", "UserRevokeRole"),
+    ("auth/role/add", "RoleAdd"),
+    ("auth/role/get", "RoleGet"),
+    ("auth/role/list", "RoleList"),
+    ("auth/role/delete", "RoleDelete"),
+    ("auth/role/grant", "RoleGrantPermission"),
+    ("auth/role/revoke", "RoleRevokePermission"),
 ];
 
 /// Wraps the services of a listener in a [`Gateway`].
@@ -159,6 +176,7 @@ fn failure(error: &Status) -> Response {
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::PermissionDenied => StatusCode::FORBIDDEN,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::FailedPrecondition => StatusCode::PRECONDITION_FAILED,
@@ -189,6 +207,8 @@ async fn translate(
     let mut call = Request::new(Body::new(Full::new(body)));
     (*call.method_mut(), *call.uri_mut()) = (Method::POST, http::Uri::from_static(method.path));
     *call.extensions_mut() = head.extensions;
+    call.extensions_mut().insert(ViaGateway);
+    call.headers_mut().extend(head.headers.get(AUTHORIZATION).map(|token| (AUTHORIZATION, token.clone())));
     for (name, value) in &head.headers {
         let metadata =
             name.as_str().strip_prefix("grpc-metadata-").and_then(|name| name.parse::<HeaderName>().ok());

@@ -3,11 +3,14 @@
 //! Each candidate puts the key `NAME/LEASE`, which belongs to its lease. The one whose key was created first leads. Each
 //! other one watches the key before its own, so a change of leader wakes one candidate. etcd's client libraries do the same
 //! with the same keys, so they can compete with clients of these services.
+//!
+//! The keys are accessed as the caller, who therefore needs read and write permission for the prefix `NAME/`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{TryStreamExt as _, stream};
+use kv::auth::Caller;
 use kv::watch::{Notice, Watch};
 use kv::{
     Answer, Command, Comparison, Condition, DeleteRange, KeyValue, Keys, LeaseId, Operand, Order, Put, Query,
@@ -20,8 +23,8 @@ use wire::v3electionpb::{self as pb, LeaderKey, election_server::Election};
 use wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
 
 use super::{Responses, Services, long_calls};
-use crate::api::EtcdApi;
-use crate::mapping;
+use crate::api::Api;
+use crate::{auth, mapping};
 
 /// How long the lease of a candidate without one lasts, in seconds.
 const OWN_LEASE: i64 = 60;
@@ -64,10 +67,14 @@ fn given(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
     leader.ok_or_else(|| Status::unknown(r#""leader" field must be provided"#))
 }
 
-impl EtcdApi {
+impl Api {
     /// Executes a transaction. Returns whether its condition held, and the first key that it has read.
-    async fn decide(&self, txn: Txn) -> Result<(ResponseHeader, bool, Option<KeyValue>), Status> {
-        let done = self.write(&MetadataMap::new(), Command::Txn(txn)).await?;
+    async fn decide(
+        &self,
+        caller: &Caller,
+        txn: Txn,
+    ) -> Result<(ResponseHeader, bool, Option<KeyValue>), Status> {
+        let done = self.write(caller, &MetadataMap::new(), Command::Txn(txn)).await?;
         let Answer::Txn(txn) = &done.answer else { return Err(done.mismatch()) };
         let read = |(_, answer): &(_, Answer)| {
             if let Answer::Range(read) = answer { read.kvs.first().cloned() } else { None }
@@ -75,14 +82,19 @@ impl EtcdApi {
         Ok((done.header, txn.succeeded, txn.answers.iter().find_map(read)))
     }
 
-    async fn one(&self, range: Range) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
-        let done = self.read(Query::Range(range), false).await?;
+    async fn one(&self, caller: &Caller, range: Range) -> Result<(ResponseHeader, Option<KeyValue>), Status> {
+        let done = self.read(caller, Query::Range(range), false).await?;
         let Answer::Range(found) = &done.answer else { return Err(done.mismatch()) };
         Ok((done.header, found.kvs.first().cloned()))
     }
 
-    async fn delete_if(&self, key: Bytes, operand: Operand) -> Result<ResponseHeader, Status> {
-        Ok(self.decide(only_if(&key, operand, Step::DeleteRange(delete(key.clone())))).await?.0)
+    async fn delete_if(
+        &self,
+        caller: &Caller,
+        key: Bytes,
+        operand: Operand,
+    ) -> Result<ResponseHeader, Status> {
+        Ok(self.decide(caller, only_if(&key, operand, Step::DeleteRange(delete(key.clone())))).await?.0)
     }
 }
 
@@ -110,10 +122,11 @@ struct Waiting(Option<(Services, Txn)>);
 impl Drop for Waiting {
     fn drop(&mut self) {
         if let Some((services, txn)) = self.0.take() {
-            // Clients often give up because there is no leader, so the first attempt may well fail.
-            tokio::spawn(
-                async move { services.retry(WITHDRAW_FOR, || services.api.decide(txn.clone())).await },
-            );
+            // The call created the key, so it must go even if the caller has lost their permission since.
+            tokio::spawn(async move {
+                // Clients often give up because there is no leader, so the first attempt may well fail.
+                services.retry(WITHDRAW_FOR, || services.api.decide(&Caller::System, txn.clone())).await
+            });
         }
     }
 }
@@ -127,11 +140,14 @@ impl Services {
         request: pb::CampaignRequest,
     ) -> Result<(ResponseHeader, LeaderKey), Status> {
         let permit = long_calls::admit(extensions);
+        let caller = auth::caller(extensions);
         // In a task of its own, so that a key is not left behind if the client goes while it is being put.
-        let entering = tokio::spawn(self.clone().enter(request, permit.as_ref().err().cloned()));
+        let entering =
+            tokio::spawn(self.clone().enter(caller.clone(), request, permit.as_ref().err().cloned()));
         let (candidate, mut waiting) = entering.await.map_err(|_| crate::refusal::stopped())??;
+        let caller = self.api.auth().resolve(&caller);
         let header = tokio::select! {
-            header = self.wait_for_turn(&candidate) => header?,
+            header = self.wait_for_turn(&caller, &candidate) => header?,
             error = self.interrupted(metadata) => return Err(error),
         };
         waiting.0 = None;
@@ -142,12 +158,14 @@ impl Services {
     /// in case there is any candidate.
     async fn enter(
         self,
+        caller: Caller,
         request: pb::CampaignRequest,
         refusal: Option<Status>,
     ) -> Result<(LeaderKey, Waiting), Status> {
         let pb::CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
-            lease = self.grant(&MetadataMap::new(), 0, OWN_LEASE).await?.1.map_or(0, |(lease, _)| lease.id.0);
+            let (_, granted) = self.grant(&caller, &MetadataMap::new(), 0, OWN_LEASE).await?;
+            lease = granted.map_or(0, |(lease, _)| lease.id.0);
         }
         let sign = if lease < 0 { "-" } else { "" };
         let key = Bytes::from([&name[..], format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat());
@@ -158,20 +176,26 @@ impl Services {
             let (keys, operand) = (candidates(&candidate.name), Operand::Create(Revision(0)));
             txn.conditions.push(Condition { keys, comparison: Comparison::Equal, operand });
         }
-        let (_, _, own) = self.api.decide(txn).await?;
+        let (_, _, own) = self.api.decide(&caller, txn).await?;
         let own = own.ok_or_else(|| refusal.expect("a transaction without conditions reads its own put"))?;
         let waiting = Waiting(Some((self, withdrawal(&candidate.name, &own))));
         Ok((LeaderKey { rev: own.create.0, ..candidate }, waiting))
     }
 
-    async fn wait_for_turn(&self, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
+    async fn wait_for_turn(&self, caller: &Caller, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
         let (own, created) = (Keys::One(candidate.key.clone()), Revision(candidate.rev));
         loop {
             let before =
                 Range { max_create: Revision(created.0 - 1), ..first(&candidate.name, Order::Descending) };
-            let (header, before) = self.api.one(before).await?;
+            let (header, before) = self.api.one(caller, before).await?;
             // Read second: if the key exists now, it did when there was none before it.
-            if self.api.one(Range::of(own.clone())).await?.1.is_none_or(|known| known.create != created) {
+            if self
+                .api
+                .one(caller, Range::of(own.clone()))
+                .await?
+                .1
+                .is_none_or(|known| known.create != created)
+            {
                 return Err(Status::unknown("mutex: session is expired"));
             }
             let Some(before) = before else { return Ok(header) };
@@ -186,8 +210,13 @@ impl Services {
 
     /// Waits for the next revision that may have changed the leader or its value. If that is compacted, or no state is
     /// `known`, returns the present one.
-    async fn state_after(&self, name: &[u8], known: Option<&State>) -> Result<State, Status> {
-        let read = |revision| self.api.one(Range { revision, ..first(name, Order::Ascending) });
+    async fn state_after(
+        &self,
+        caller: &Caller,
+        name: &[u8],
+        known: Option<&State>,
+    ) -> Result<State, Status> {
+        let read = |revision| self.api.one(caller, Range { revision, ..first(name, Order::Ascending) });
         if let Some((revision, leader)) = known {
             let keys =
                 leader.as_ref().map_or_else(|| candidates(name), |leader| Keys::One(leader.key.clone()));
@@ -214,8 +243,9 @@ impl Lock for Services {
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
-        let done = self.api.write(&metadata, Command::DeleteRange(delete(request.key))).await?;
+        let done = self.api.write(&caller, &metadata, Command::DeleteRange(delete(request.key))).await?;
         Ok(Response::new(UnlockResponse { header: Some(done.header) }))
     }
 }
@@ -235,6 +265,7 @@ impl Election for Services {
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let (leader, not_leader) = (given(leader)?, || Status::unknown("election: not leader"));
         // Revision 0 would match a key that does not exist.
@@ -243,7 +274,7 @@ impl Election for Services {
         }
         let (header, leads, _) = self
             .api
-            .decide(only_if(&leader.key, Operand::Create(Revision(leader.rev)), put(&leader, value)))
+            .decide(&caller, only_if(&leader.key, Operand::Create(Revision(leader.rev)), put(&leader, value)))
             .await?;
         leads.then(|| Response::new(pb::ProclaimResponse { header: Some(header) })).ok_or_else(not_leader)
     }
@@ -252,7 +283,9 @@ impl Election for Services {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
-        let (header, leader) = self.api.one(first(&request.get_ref().name, Order::Ascending)).await?;
+        let caller = auth::caller(request.extensions());
+        let (header, leader) =
+            self.api.one(&caller, first(&request.get_ref().name, Order::Ascending)).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(pb::LeaderResponse { header: Some(header), kv: Some(mapping::key_value(leader)) }))
     }
@@ -264,13 +297,15 @@ impl Election for Services {
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
         let (metadata, extensions, pb::LeaderRequest { name }) = request.into_parts();
-        let states = stream::try_unfold((self.clone(), name, None), |(services, name, known)| async move {
-            let (revision, leader) = services.state_after(&name, known.as_ref()).await?;
+        let start = (self.clone(), auth::caller(&extensions), name, None);
+        let states = stream::try_unfold(start, |(services, caller, name, known)| async move {
+            let (revision, leader) = services.state_after(&caller, &name, known.as_ref()).await?;
+            let caller = services.api.auth().resolve(&caller);
             let new = leader.clone().filter(|_| known.is_none_or(|(_, known)| known != leader));
             let header = Some(services.api.header(revision));
             let response =
                 new.map(|leader| pb::LeaderResponse { header, kv: Some(mapping::key_value(leader)) });
-            Ok(Some((response, (services, name, Some((revision, leader))))))
+            Ok(Some((response, (services, caller, name, Some((revision, leader))))))
         });
         self.respond(&metadata, &extensions, states.try_filter_map(|response| async { Ok(response) })).await
     }
@@ -279,8 +314,9 @@ impl Election for Services {
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let leader = given(request.into_inner().leader)?;
-        let header = self.api.delete_if(leader.key, Operand::Create(Revision(leader.rev))).await?;
+        let header = self.api.delete_if(&caller, leader.key, Operand::Create(Revision(leader.rev))).await?;
         Ok(Response::new(pb::ResignResponse { header: Some(header) }))
     }
 }

@@ -6,6 +6,7 @@ use std::sync::PoisonError;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use kv::auth::Caller;
 use kv::{Answer, Command, Lease, LeaseCommand, LeaseId, Query};
 use prost::Message as _;
 use replica::Failed;
@@ -17,7 +18,7 @@ use wire::etcdserverpb::lease_server;
 
 use super::{Responses, Services};
 use crate::api::Done;
-use crate::refusal;
+use crate::{auth, refusal};
 
 /// The topic of a follower's question to the leader. It has the messages of the method with this name.
 pub(super) const TIME_TO_LIVE: &str = "LeaseTimeToLive";
@@ -30,11 +31,17 @@ type Found = (Option<pb::ResponseHeader>, Option<(Lease, Vec<Bytes>)>);
 
 impl Services {
     /// Creates a lease. It lasts at least as long as an election may take.
-    pub(super) async fn grant(&self, metadata: &MetadataMap, id: i64, seconds: i64) -> Result<Found, Status> {
+    pub(super) async fn grant(
+        &self,
+        caller: &Caller,
+        metadata: &MetadataMap,
+        id: i64,
+        seconds: i64,
+    ) -> Result<Found, Status> {
         let id = LeaseId(if id == 0 { rand::random_range(1..=i64::MAX) } else { id });
         let least = self.election.as_secs() + u64::from(self.election.subsec_nanos() > 0);
         let grant = LeaseCommand::Grant(id, seconds.try_into().unwrap_or(0).max(least));
-        self.found(self.api.write(metadata, Command::Lease(grant)).await)
+        self.found(self.api.write(caller, metadata, Command::Lease(grant)).await)
     }
 
     fn found(&self, done: Result<Done, Status>) -> Result<Found, Status> {
@@ -52,10 +59,12 @@ impl Services {
 
     /// An error would end the stream, and clients give up its leases. So a renewal, which is safe to repeat, waits for an
     /// election, as in etcd.
-    async fn renew(self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+    async fn renew(self, caller: Caller, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+        // The gate sees only the start of the stream, but each renewal counts as a use of the token.
+        self.api.auth().keep_alive(&caller);
         let renew = || async {
             let renewal = Command::Lease(LeaseCommand::Renew(LeaseId(id)));
-            self.found(self.api.write(&MetadataMap::new(), renewal).await)
+            self.found(self.api.write(&caller, &MetadataMap::new(), renewal).await)
         };
         let (header, lease) = self.retry(3 * self.election, renew).await?;
         Ok(pb::LeaseKeepAliveResponse {
@@ -68,11 +77,12 @@ impl Services {
     /// Describes a lease, with the time left by this node's count. A follower that has restarted or lagged counts too much.
     async fn own_time_to_live(
         &self,
+        caller: &Caller,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         let pb::LeaseTimeToLiveRequest { id, keys: with_keys } = request;
         let (header, lease) =
-            self.found(self.api.read(Query::Lease { id: LeaseId(id), with_keys }, false).await)?;
+            self.found(self.api.read(caller, Query::Lease { id: LeaseId(id), with_keys }, false).await)?;
         let timers = self.timers.lock().unwrap_or_else(PoisonError::into_inner);
         let (ttl, granted_ttl, keys) = lease.map_or((-1, 0, Vec::new()), |(lease, keys)| {
             let left = timers.seconds_left(lease, self.api.handle().clock().now().mono);
@@ -84,7 +94,8 @@ impl Services {
     /// Answers the question of a follower, if this node leads.
     pub(super) async fn answer_time_to_live(&self, question: Bytes) -> Result<Bytes, Status> {
         let request = pb::LeaseTimeToLiveRequest::decode(question).map_err(|why| invalid(&why))?;
-        let response = self.own_time_to_live(request).await?;
+        // The follower has checked its client.
+        let response = self.own_time_to_live(&Caller::System, request).await?;
         let status = self.api.handle().status().replica;
         if status.leader != Some(status.id) {
             return Err(refusal::failed(Failed::LeaderChanged));
@@ -103,8 +114,9 @@ impl lease_server::Lease for Services {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
-        let (header, lease) = self.grant(&metadata, request.id, request.ttl).await?;
+        let (header, lease) = self.grant(&caller, &metadata, request.id, request.ttl).await?;
         let (id, ttl) = lease.map_or((0, 0), |(lease, _)| (lease.id.0, lease.seconds.cast_signed()));
         Ok(Response::new(pb::LeaseGrantResponse { header, id, ttl, error: String::new() }))
     }
@@ -114,7 +126,8 @@ impl lease_server::Lease for Services {
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let revoke = Command::Lease(LeaseCommand::Revoke(LeaseId(request.get_ref().id)));
-        let done = self.api.write(request.metadata(), revoke).await?;
+        let caller = auth::caller(request.extensions());
+        let done = self.api.write(&caller, request.metadata(), revoke).await?;
         Ok(Response::new(pb::LeaseRevokeResponse { header: Some(done.header) }))
     }
 
@@ -125,7 +138,8 @@ impl lease_server::Lease for Services {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let ((metadata, extensions, requests), services) = (request.into_parts(), self.clone());
-        let renewals = requests.map_ok(move |request| services.clone().renew(request.id));
+        let caller = auth::caller(&extensions);
+        let renewals = requests.map_ok(move |request| services.clone().renew(caller.clone(), request.id));
         self.respond(&metadata, &extensions, renewals.try_buffered(RENEWALS)).await
     }
 
@@ -133,8 +147,9 @@ impl lease_server::Lease for Services {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let request = request.into_inner();
-        let mut response = self.own_time_to_live(request).await?;
+        let mut response = self.own_time_to_live(&caller, request).await?;
         let status = self.api.handle().status().replica;
         let leader = status.leader.ok_or_else(|| refusal::failed(Failed::NoLeader))?;
         if leader == status.id || response.ttl < 0 {
@@ -159,9 +174,9 @@ impl lease_server::Lease for Services {
 
     async fn lease_leases(
         &self,
-        _: Request<pb::LeaseLeasesRequest>,
+        request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let done = self.api.read(Query::Leases, false).await?;
+        let done = self.api.read(&auth::caller(request.extensions()), Query::Leases, false).await?;
         let Answer::Leases(ids) = &done.answer else { return Err(done.mismatch()) };
         let leases = ids.iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
         Ok(Response::new(pb::LeaseLeasesResponse { header: Some(done.header), leases }))

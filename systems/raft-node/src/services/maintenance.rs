@@ -3,6 +3,7 @@
 use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt as _};
+use kv::auth::Caller;
 use kv::{Alarm, Answer, Command, Image, Query, Revision, Trouble};
 use node::ReclaimError;
 use replica::Reclaim;
@@ -11,7 +12,9 @@ use wire::etcdserverpb as pb;
 use wire::etcdserverpb::alarm_request::AlarmAction;
 use wire::etcdserverpb::maintenance_server::Maintenance;
 
-use crate::api::{Done, EtcdApi};
+use crate::api::{Api, Done};
+use crate::auth;
+use crate::backend::Backend;
 use crate::refusal;
 use crate::saved;
 use crate::space;
@@ -20,10 +23,10 @@ use crate::space;
 /// progress requests of watches only from 3.5.13 on.
 pub const VERSION: &str = "3.6.0";
 
-impl EtcdApi {
+impl<M: Backend> Api<M> {
     /// An image of this node's whole store.
-    async fn image(&self) -> Result<(pb::ResponseHeader, Image), Status> {
-        let done = self.read(Query::Image, true).await?;
+    async fn image(&self, caller: Caller) -> Result<(pb::ResponseHeader, Image), Status> {
+        let done = self.read(&caller, Query::Image, true).await?;
         match done.answer {
             Answer::Image(image) => Ok((done.header, image)),
             _ => Err(done.mismatch()),
@@ -49,15 +52,16 @@ fn alarms(done: &Done) -> Result<Vec<pb::AlarmMember>, Status> {
 }
 
 #[tonic::async_trait]
-impl Maintenance for EtcdApi {
+impl<M: Backend> Maintenance for Api<M> {
     async fn status(
         &self,
-        _request: Request<pb::StatusRequest>,
+        request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
-        let done = self.read(Query::Size, true).await?;
+        let caller = auth::caller(request.extensions());
+        let done = self.read(&caller, Query::Size, true).await?;
         let Answer::Size(bytes) = done.answer else { return Err(done.mismatch()) };
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let alarms = alarms(&self.read(Query::Alarms, true).await?)?;
+        let alarms = alarms(&self.read(&caller, Query::Alarms, true).await?)?;
         let text = |one: &pb::AlarmMember| {
             format!("memberID:{} alarm:{} ", one.member_id, one.alarm().as_str_name())
         };
@@ -73,18 +77,22 @@ impl Maintenance for EtcdApi {
 
     /// Like etcd, a node answers only when it reaches a quorum: `etcdctl endpoint health` relies on that.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+        let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
+        if request.action() != AlarmAction::Get {
+            self.authorize(&caller, |access| access.require_admin(&caller)).await?;
+        }
         let trouble = match request.alarm() {
             pb::AlarmType::None => None,
             pb::AlarmType::Nospace => Some(Trouble::NoSpace),
             pb::AlarmType::Corrupt => Some(Trouble::Corrupt),
         };
         let done = match (request.action(), trouble) {
-            (AlarmAction::Get, _) | (_, None) => self.read(Query::Alarms, false).await?,
+            (AlarmAction::Get, _) | (_, None) => self.read(&caller, Query::Alarms, false).await?,
             (action, Some(trouble)) => {
                 let (alarm, is_on) =
                     (Alarm { member: request.member_id, trouble }, action == AlarmAction::Activate);
-                self.write(&metadata, Command::Alarm { alarm, is_on }).await?
+                self.write(&caller, &metadata, Command::Alarm { alarm, is_on }).await?
             }
         };
         let (mut alarms, wants_all) =
@@ -105,8 +113,8 @@ impl Maintenance for EtcdApi {
         Ok(Response::new(pb::DefragmentResponse { header: Some(self.header(self.revision())) }))
     }
 
-    async fn hash(&self, _request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
-        let (header, image) = self.image().await?;
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+        let (header, image) = self.image(auth::caller(request.extensions())).await?;
         let hash = hashed(&image, Revision(0)).await?;
         Ok(Response::new(pb::HashResponse { header: Some(header), hash }))
     }
@@ -115,7 +123,7 @@ impl Maintenance for EtcdApi {
         &self,
         request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
-        let (header, image) = self.image().await?;
+        let (header, image) = self.image(auth::caller(request.extensions())).await?;
         let asked = Revision(request.into_inner().revision);
         let at = if asked.0 <= 0 { image.store().revision() } else { asked };
         let compact_revision = image.store().compacted().0;
@@ -130,8 +138,11 @@ impl Maintenance for EtcdApi {
         &self,
         _request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let (header, image) = self.image().await?;
-        let image = saved::Image::new(self.operators().ids().name(), image.store());
+        // A backup contains the users too, so it needs the whole state machine.
+        let frozen = self.handle().inspect(|state| (state.freeze(), state.store().revision())).await;
+        let (frozen, revision) = frozen.ok_or_else(refusal::stopped)?;
+        let header = self.header(revision);
+        let image = saved::Image::from_frozen(self.operators().ids().name(), frozen);
         let pieces = futures_util::stream::iter(image).map(move |piece| {
             let saved::Piece { blob, remaining_bytes } = piece;
             let version = VERSION.to_owned();

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Response, Status};
 
-use crate::api::EtcdApi;
+use crate::api::Api;
 use crate::watches::{WatchStream, Watches};
 use crate::{leader, probes, refusal};
 pub(crate) use long_calls::LongCalls;
@@ -32,7 +32,7 @@ type Responses<T> = BoxStream<'static, Result<T, Status>>;
 /// What the services for watches, leases and locks share.
 #[derive(Clone)]
 pub(crate) struct Services {
-    pub(crate) api: EtcdApi,
+    pub(crate) api: Api,
     pub(crate) watches: Arc<Watches>,
     pub(crate) calls: Arc<crate::calls::Calls>,
     pub(crate) timers: Arc<Mutex<LeaseTimers>>,

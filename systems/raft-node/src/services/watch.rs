@@ -1,20 +1,25 @@
 //! etcd's `Watch` service: the messages of a stream of [watches](kv::watch).
+//!
+//! A watch needs read permission for its keys. etcd checks that only when the watch is created. Here it is checked again
+//! before events are sent, so a revocation also ends the watches that are already open.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use futures_util::stream;
+use kv::auth::{Access, Caller};
 use kv::watch::{Event, Notice, Watch, WatchId, Watchers};
 use kv::{Keys, Revision};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::watch_create_request::FilterType;
 use wire::etcdserverpb::watch_request::RequestUnion;
 use wire::etcdserverpb::watch_server;
 
 use super::{Responses, Services};
-use crate::api::EtcdApi;
+use crate::api::Api;
+use crate::auth::{self, auth_error};
 use crate::mapping;
 use crate::refusal::MAX_REQUEST;
 use crate::watches::WatchStream;
@@ -35,6 +40,8 @@ impl watch_server::Watch for Services {
         progress.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let session = Session {
             api: self.api.clone(),
+            caller: auth::caller(&extensions),
+            readers: BTreeMap::new(),
             watches: self.watch_stream(),
             requests,
             has_requests: true,
@@ -49,7 +56,10 @@ impl watch_server::Watch for Services {
 
 /// One call of `Watch`. It goes on when the client has sent its last request.
 struct Session {
-    api: EtcdApi,
+    api: Api,
+    caller: Caller,
+    /// The user and the keys of each watch.
+    readers: BTreeMap<WatchId, (Caller, Keys)>,
     watches: WatchStream,
     requests: Streaming<pb::WatchRequest>,
     has_requests: bool,
@@ -72,7 +82,10 @@ impl Session {
                     None => self.has_requests = false,
                 },
                 () = self.watches.due() => {
-                    let notices = self.watches.take().await?;
+                    let (mut notices, access) = self.watches.take().await?;
+                    if access.is_enabled() {
+                        notices.retain(|notice| self.is_still_permitted(notice, &access));
+                    }
                     self.send(notices);
                 }
                 _ = self.progress.tick() => self.send(self.watches.with(Watchers::progress_notes)),
@@ -107,8 +120,25 @@ impl Session {
             previous: request.prev_kv,
             progress: request.progress_notify,
         };
+        let keys = watch.keys.clone();
+        let caller = &self.caller;
+        match self.api.authorize(caller, |access| access.authorize_read(caller, &keys)).await {
+            Ok(()) => {}
+            // Clients reopen a stream after these errors, but they give up on a watch that is rejected.
+            Err(error) if matches!(error.code(), Code::Unavailable | Code::ResourceExhausted) => {
+                return Err(Status::unavailable(error.message()));
+            }
+            Err(error) => {
+                self.responses
+                    .push_back(pb::WatchResponse { created: true, ..self.denial(WHOLE_STREAM, &error) });
+                return Ok(());
+            }
+        }
+        let reader = self.api.auth().resolve(&self.caller);
+
         let id = (request.watch_id != 0).then_some(WatchId(request.watch_id));
         let (created, revision) = self.watches.create(id, watch).await?;
+        self.readers.extend(created.ok().map(|id| (id, (reader, keys))));
         self.fragmented.extend(created.ok().filter(|_| request.fragment));
         self.responses.push_back(pb::WatchResponse {
             created: true,
@@ -117,6 +147,25 @@ impl Session {
             ..self.response(created.unwrap_or(WHOLE_STREAM), revision)
         });
         Ok(())
+    }
+
+    /// Checks that the client may still read the events in a notice, and cancels their watch if it may not.
+    fn is_still_permitted(&mut self, notice: &Notice, access: &Access) -> bool {
+        let Notice::Events(id, ..) = notice else { return true };
+        let Some((reader, keys)) = self.readers.get(id) else { return false };
+        let Err(error) = access.authorize_read(reader, keys) else { return true };
+
+        self.watches.with(|watchers, stream| watchers.cancel(stream, *id));
+        self.readers.remove(id);
+        self.fragmented.remove(id);
+        self.responses.push_back(self.denial(*id, &auth_error(error)));
+        false
+    }
+
+    /// The response that cancels a watch for lack of permission. Clients match the reason, so it has etcd's format.
+    fn denial(&self, id: WatchId, error: &Status) -> pb::WatchResponse {
+        let cancel_reason = format!("rpc error: code = {:?} desc = {}", error.code(), error.message());
+        pb::WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.api.revision()) }
     }
 
     fn send(&mut self, notices: Vec<Notice>) {
@@ -145,6 +194,7 @@ impl Session {
     }
 
     fn ended(&mut self, id: WatchId, compacted: Revision) {
+        self.readers.remove(&id);
         self.fragmented.remove(&id);
         let response = self.response(id, self.api.revision());
         self.responses.push_back(pb::WatchResponse {

@@ -393,7 +393,8 @@ async fn cancelled_requests_do_not_end_their_connection() {
 #[tokio::test]
 async fn unknown_methods_are_unimplemented_by_name() {
     let cluster = Cluster::start(1).await;
-    for method in ["etcdserverpb.Auth/UserList", "etcdserverpb.Maintenance/Downgrade", "nothing", "%20/%20"] {
+    for method in ["etcdserverpb.KV/RangeStream", "etcdserverpb.Maintenance/Downgrade", "nothing", "%20/%20"]
+    {
         let mut raw = tonic::client::Grpc::new(cluster.nodes[0].channel());
         raw.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();

@@ -2,6 +2,7 @@
 //! stubs.
 
 mod api;
+mod auth;
 mod cluster;
 mod descriptors;
 mod full_disk;

@@ -19,7 +19,7 @@ use crate::clients::etcd::root;
 const AUTHENTICATE: Method<AuthenticateRequest, AuthenticateResponse> =
     Method::new("/etcdserverpb.Auth/Authenticate");
 
-/// The request of `Auth/Authenticate`, which `raft-node` does not serve.
+/// The request of `Auth/Authenticate`.
 #[derive(Message)]
 struct AuthenticateRequest {
     #[prost(string, tag = "1")]

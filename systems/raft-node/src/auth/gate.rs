@@ -1,0 +1,128 @@
+//! The layer that applies each method's [`Rule`], and tells the services who the caller is.
+//!
+//! It wraps both the gRPC library's router and the [direct path](crate::direct), and the JSON gateway calls through it. So
+//! no request reaches a service without passing it.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt as _;
+use futures_util::future::{self, BoxFuture, Either};
+use kv::auth::Caller;
+use tonic::Status;
+use tonic::body::Body;
+use tower::{Layer, Service, ServiceExt as _};
+
+use super::authenticator::auth_error;
+use super::credentials::Credentials;
+use super::rules::Rule;
+use crate::api::Api;
+use crate::outgoing::Unsent;
+
+type Request = http::Request<Body>;
+type Response = http::Response<Body>;
+
+/// Wraps the services of a listener in a [`Gate`].
+#[derive(Clone)]
+pub(crate) struct WithGate(pub(crate) Arc<Api>);
+
+impl<S> Layer<S> for WithGate {
+    type Service = Gate<S>;
+
+    fn layer(&self, services: S) -> Gate<S> {
+        Gate { services, api: Arc::clone(&self.0) }
+    }
+}
+
+/// gRPC services that check their callers.
+#[derive(Clone)]
+pub(crate) struct Gate<S> {
+    services: S,
+    api: Arc<Api>,
+}
+
+impl<S> Service<Request> for Gate<S>
+where
+    S: Service<Request, Response = Response, Error = Infallible, Future: Send> + Clone + Send + 'static,
+{
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response, Infallible>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.services.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request) -> Self::Future {
+        let Some(rule) = Rule::for_path(request.uri().path()) else {
+            // An outer layer adds the method's name.
+            return Either::Right(future::ok(Status::unimplemented("").into_http()).boxed());
+        };
+
+        // Nearly all requests can be admitted without waiting for anything.
+        let credentials = Credentials::from_request(&request);
+        if let Credentials::Caller(caller) = &credentials
+            && !matches!(rule, Rule::Monitor | Rule::Membership)
+            && rule.check(&self.api.auth().access(), caller).is_ok()
+        {
+            self.api.auth().keep_alive(caller);
+            if *caller != Caller::Anonymous {
+                request.extensions_mut().insert(caller.clone());
+            }
+            return Either::Left(self.services.call(request));
+        }
+
+        let response = self.clone().check_and_call(rule, credentials, request);
+        Either::Right(response.map(|response| Ok(response.unwrap_or_else(Status::into_http))).boxed())
+    }
+}
+
+impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
+    async fn check_and_call(
+        self,
+        rule: Rule,
+        credentials: Credentials,
+        mut request: Request,
+    ) -> Result<Response, Status> {
+        let Gate { services, api } = self;
+
+        // This is the only check for a membership change, so it must see every acknowledged revocation.
+        if rule == Rule::Membership {
+            api.catch_up().await?;
+        }
+        let address = Unsent::of(request.extensions()).client.address;
+        let caller = identify(&api, rule, credentials, address).await?;
+        api.authorize(&caller, |access| rule.check(access, &caller)).await?;
+
+        request.extensions_mut().insert(caller.clone());
+        let Ok(response) = services.oneshot(request).await;
+
+        // A linearizable `MemberList` has made this node catch up, so the caller may have turned out to be revoked.
+        if rule == Rule::Monitor {
+            rule.check(&api.auth().access(), &caller).map_err(auth_error)?;
+        }
+        Ok(response)
+    }
+}
+
+async fn identify(
+    api: &Api,
+    rule: Rule,
+    credentials: Credentials,
+    address: Option<IpAddr>,
+) -> Result<Caller, Status> {
+    match credentials {
+        Credentials::Caller(caller) => Ok(caller),
+        Credentials::Basic { .. } if !api.auth().is_enabled() => {
+            node::credentials::warn_ignored_password();
+            Ok(Caller::Anonymous)
+        }
+        Credentials::Basic { user, password } if rule.accepts_password() => {
+            api.auth().verify(&user, &password, address).await?;
+            Ok(Caller::User(user.into()))
+        }
+        Credentials::Basic { .. } => Ok(Caller::Anonymous),
+    }
+}

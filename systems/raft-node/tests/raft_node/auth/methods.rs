@@ -1,0 +1,290 @@
+//! Calls every method, over gRPC and as JSON, as each kind of caller.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf, BufMut};
+use prost::encoding::{DecodeContext, WireType, encode_key, encode_varint};
+use prost::{DecodeError, Message};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use wire::etcdserverpb as pb;
+use wire::schema::{Kind, MESSAGES, METHODS, Method};
+
+use self::Who::{Admins, Anyone, Owners, Users};
+use super::client::{
+    Client, DENIED, INVALID_TOKEN, LOGIN_FAILED, NO_CREDENTIALS, outcome, password_of, put, start_with_users,
+    watch_outcome,
+};
+use crate::cluster::Node;
+
+/// The callers who may use a method.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Who {
+    Anyone,
+    Users,
+    /// Users who have permission for the key in the request.
+    Owners,
+    Admins,
+}
+
+/// Each method with its HTTP routes, its callers, and a request in which `KEY` stands for a key. Most requests for admins
+/// are incomplete, so that they pass the access check and then fail without changing anything.
+const TABLE: &[(&str, &str, Who, &str)] = &[
+    ("KV/Range", "kv/range", Owners, r#"{"key":"KEY"}"#),
+    ("KV/Put", "kv/put", Owners, r#"{"key":"KEY"}"#),
+    ("KV/DeleteRange", "kv/deleterange", Owners, r#"{"key":"KEY"}"#),
+    ("KV/Txn", "kv/txn", Owners, r#"{"success":[{"request_put":{"key":"KEY"}}]}"#),
+    ("KV/Compact", "kv/compaction", Admins, "{}"),
+    ("Watch/Watch", "watch", Owners, r#"{"create_request":{"key":"KEY"}}"#),
+    ("Lease/LeaseGrant", "lease/grant", Users, r#"{"TTL":600}"#),
+    ("Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", Users, "{}"),
+    ("Lease/LeaseKeepAlive", "lease/keepalive", Users, "{}"),
+    ("Lease/LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", Users, "{}"),
+    // This comes before the locks, whose leases have keys that `app` can't read.
+    ("Lease/LeaseLeases", "lease/leases kv/lease/leases", Users, "{}"),
+    ("Lock/Lock", "lock/lock", Owners, r#"{"name":"KEY"}"#),
+    ("Lock/Unlock", "lock/unlock", Owners, r#"{"key":"KEY"}"#),
+    ("Election/Campaign", "election/campaign", Owners, r#"{"name":"KEY"}"#),
+    ("Election/Proclaim", "election/proclaim", Owners, r#"{"leader":{"key":"KEY","rev":1}}"#),
+    ("Election/Leader", "election/leader", Owners, r#"{"name":"KEY"}"#),
+    ("Election/Observe", "election/observe", Owners, r#"{"name":"KEY"}"#),
+    ("Election/Resign", "election/resign", Owners, r#"{"leader":{"key":"KEY","rev":1}}"#),
+    ("Cluster/MemberList", "cluster/member/list", Users, "{}"),
+    ("Cluster/MemberAdd", "cluster/member/add", Admins, "{}"),
+    ("Cluster/MemberRemove", "cluster/member/remove", Admins, "{}"),
+    ("Cluster/MemberUpdate", "cluster/member/update", Admins, "{}"),
+    ("Cluster/MemberPromote", "cluster/member/promote", Admins, "{}"),
+    ("Maintenance/Alarm", "maintenance/alarm", Users, "{}"),
+    ("Maintenance/Alarm", "maintenance/alarm", Admins, r#"{"action":2,"alarm":1}"#),
+    ("Maintenance/Status", "maintenance/status", Users, "{}"),
+    ("Maintenance/Defragment", "maintenance/defragment", Admins, "{}"),
+    ("Maintenance/Hash", "maintenance/hash", Admins, "{}"),
+    ("Maintenance/HashKV", "maintenance/hashkv", Admins, "{}"),
+    ("Maintenance/Snapshot", "maintenance/snapshot", Admins, "{}"),
+    ("Maintenance/MoveLeader", "maintenance/transfer-leadership", Admins, "{}"),
+    ("Auth/Authenticate", "auth/authenticate", Anyone, r#"{"name":"app","password":"secret-of-app"}"#),
+    ("Auth/AuthEnable", "auth/enable", Admins, "{}"),
+    ("Auth/AuthDisable", "auth/disable", Admins, "{}"),
+    ("Auth/AuthStatus", "auth/status", Admins, "{}"),
+    ("Auth/UserAdd", "auth/user/add", Admins, r#"{"name":"app"}"#),
+    ("Auth/UserGet", "auth/user/get", Users, r#"{"name":"app"}"#),
+    ("Auth/UserGet", "auth/user/get", Admins, r#"{"name":"root"}"#),
+    ("Auth/UserList", "auth/user/list", Admins, "{}"),
+    ("Auth/UserDelete", "auth/user/delete", Admins, "{}"),
+    ("Auth/UserChangePassword", "auth/user/changepw", Admins, r#"{"name":"app"}"#),
+    ("Auth/UserGrantRole", "auth/user/grant", Admins, "{}"),
+    ("Auth/UserRevokeRole", "auth/user/revoke", Admins, "{}"),
+    ("Auth/RoleAdd", "auth/role/add", Admins, "{}"),
+    ("Auth/RoleGet", "auth/role/get", Users, r#"{"role":"app"}"#),
+    ("Auth/RoleGet", "auth/role/get", Admins, r#"{"role":"root"}"#),
+    ("Auth/RoleList", "auth/role/list", Admins, "{}"),
+    ("Auth/RoleDelete", "auth/role/delete", Admins, "{}"),
+    ("Auth/RoleGrantPermission", "auth/role/grant", Admins, "{}"),
+    ("Auth/RoleRevokePermission", "auth/role/revoke", Admins, "{}"),
+];
+
+#[derive(Clone, Copy, Debug)]
+enum Caller {
+    Anonymous,
+    WrongPassword,
+    WrongToken,
+    AppWithOwnKey,
+    AppWithOtherKey,
+    Root,
+}
+
+impl Caller {
+    const ALL: [Caller; 6] = [
+        Caller::Anonymous,
+        Caller::WrongPassword,
+        Caller::WrongToken,
+        Caller::AppWithOwnKey,
+        Caller::AppWithOtherKey,
+        Caller::Root,
+    ];
+
+    async fn client(self, anonymous: &Client) -> Client {
+        match self {
+            Caller::Anonymous => anonymous.clone(),
+            Caller::WrongPassword => basic(anonymous, "root", "wrong"),
+            Caller::WrongToken => anonymous.with_header("token", "wrong"),
+            Caller::AppWithOwnKey | Caller::AppWithOtherKey => anonymous.logged_in("app").await,
+            Caller::Root => anonymous.logged_in("root").await,
+        }
+    }
+
+    /// The errors that are acceptable for this caller. The list is empty if the call must be allowed.
+    fn expected_errors(self, who: Who) -> &'static [&'static str] {
+        match (self, who) {
+            (_, Anyone)
+            | (Caller::Root, _)
+            | (Caller::AppWithOwnKey, Users | Owners)
+            | (Caller::AppWithOtherKey, Users) => &[],
+            (Caller::Anonymous, _) => &[NO_CREDENTIALS],
+            // Only a few methods look at a password. For the others, it isn't a credential.
+            (Caller::WrongPassword, _) => &[LOGIN_FAILED, NO_CREDENTIALS],
+            (Caller::WrongToken, _) => &[INVALID_TOKEN],
+            (Caller::AppWithOwnKey | Caller::AppWithOtherKey, _) => &[DENIED],
+        }
+    }
+}
+
+fn basic(client: &Client, user: &str, password: &str) -> Client {
+    client.with_header("authorization", &format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
+}
+
+fn schema_of(name: &str) -> &'static Method {
+    METHODS.iter().find(|method| method.path.ends_with(&format!(".{name}"))).unwrap()
+}
+
+#[test]
+fn table_has_every_method() {
+    for method in METHODS {
+        assert!(TABLE.iter().any(|(name, ..)| schema_of(name).path == method.path), "{}", method.path);
+    }
+}
+
+#[tokio::test]
+async fn each_method_admits_only_its_callers() {
+    let (cluster, ..) = start_with_users().await;
+    let node = &cluster.nodes[0];
+    let anonymous = Client::new(node.channel());
+    let mut calls = 0;
+    for &(name, routes, who, request) in TABLE {
+        // `None` stands for gRPC.
+        for route in [None].into_iter().chain(routes.split(' ').map(Some)) {
+            for caller in Caller::ALL {
+                // Each call has a key of its own, so that no lock has to wait.
+                calls += 1;
+                let prefix = if matches!(caller, Caller::AppWithOwnKey) { "app" } else { "other" };
+                let key = format!("{prefix}/{calls}");
+                if name == "Election/Observe" {
+                    let root = anonymous.logged_in("root").await;
+                    root.call("KV/Put", put(&format!("{key}/leader"))).await.unwrap();
+                }
+
+                let request = request.replace("KEY", &STANDARD.encode(key));
+                let client = caller.client(&anonymous).await;
+                let response = match route {
+                    None => call_grpc(&client, schema_of(name), &request).await,
+                    Some(route) => call_http(node, &client, &format!("POST /v3/{route}"), &request).await,
+                };
+                let context = format!("{name} at {route:?} as {caller:?}: {response}");
+                assert_decision(&response, caller.expected_errors(who), &context);
+
+                if name == "Auth/AuthDisable" && matches!(caller, Caller::Root) {
+                    anonymous.call("Auth/AuthEnable", ()).await.unwrap();
+                }
+            }
+        }
+    }
+}
+
+fn assert_decision(response: &str, expected_errors: &[&str], context: &str) {
+    // A method without an access rule is reported as unsupported.
+    assert!(!response.contains("does not support"), "{context}");
+    let all_errors = [NO_CREDENTIALS, INVALID_TOKEN, DENIED, LOGIN_FAILED];
+    match all_errors.into_iter().find(|error| response.contains(error)) {
+        Some(error) => assert!(expected_errors.contains(&error), "{context}"),
+        None => assert!(expected_errors.is_empty(), "{context}"),
+    }
+}
+
+#[tokio::test]
+async fn health_and_metrics_are_open_and_only_cluster_methods_take_a_password() {
+    let (cluster, ..) = start_with_users().await;
+    let node = &cluster.nodes[0];
+    let anonymous = Client::new(node.channel());
+    for caller in Caller::ALL {
+        let client = caller.client(&anonymous).await;
+        for page in ["/version", "/metrics", "/health", "/livez", "/readyz"] {
+            let response = call_http(node, &client, &format!("GET {page}"), "").await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{page} as {caller:?}: {response}");
+        }
+        for method in ["/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch"] {
+            assert_eq!(outcome(client.call(method, ()).await), "ok", "{method} as {caller:?}");
+        }
+    }
+
+    let app = basic(&anonymous, "app", &password_of("app"));
+    assert_eq!(outcome(app.call("Maintenance/Status", ()).await), "ok");
+    assert_eq!(outcome(app.call("Cluster/MemberRemove", ()).await), DENIED);
+    assert_eq!(outcome(app.call("KV/Put", put("app/a")).await), NO_CREDENTIALS);
+    assert_eq!(outcome(anonymous.log_in("app", "wrong").await), LOGIN_FAILED);
+    assert_eq!(outcome(anonymous.log_in("nobody", "").await), LOGIN_FAILED);
+}
+
+async fn call_grpc(client: &Client, method: &Method, json: &str) -> String {
+    let request = Encoded(encode(method.request, &serde_json::from_str(json).unwrap()));
+    if method.path != "/etcdserverpb.Watch/Watch" {
+        return outcome(client.call(method.path, request).await);
+    }
+    watch_outcome(&client.fetch::<pb::WatchResponse>(method.path, request).await.unwrap())
+}
+
+/// Returns the response up to its end, or up to the first message of a stream.
+async fn call_http(node: &Node, client: &Client, line: &str, body: &str) -> String {
+    let header = client.headers.first().map(|(_, value)| format!("authorization: {value}\r\n"));
+    let header = header.unwrap_or_default();
+    let length = body.len();
+    let request = format!(
+        "{line} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{header}content-length: {length}\r\n\r\n{body}"
+    );
+    let mut socket = TcpStream::connect(node.client_url.trim_start_matches("http://")).await.unwrap();
+    socket.write_all(request.as_bytes()).await.unwrap();
+
+    let mut response = Vec::new();
+    while !response.windows(2).any(|pair| pair == b"}\n") && socket.read_buf(&mut response).await.unwrap() > 0
+    {
+    }
+    String::from_utf8_lossy(&response).into_owned()
+}
+
+/// Converts the JSON of a request in the table to protobuf.
+fn encode(message: usize, json: &Value) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (name, value) in json.as_object().unwrap() {
+        let field = MESSAGES[message].iter().find(|field| field.name == name).unwrap();
+        let value = if field.is_list { &value[0] } else { value };
+        let bytes = match field.kind {
+            Kind::Message(nested) => encode(nested, value),
+            Kind::Bytes => STANDARD.decode(value.as_str().unwrap()).unwrap(),
+            Kind::String => value.as_str().unwrap().into(),
+            _ => {
+                encode_key(field.number, WireType::Varint, &mut out);
+                encode_varint(value.as_u64().unwrap(), &mut out);
+                continue;
+            }
+        };
+        prost::encoding::bytes::encode(field.number, &bytes, &mut out);
+    }
+    out
+}
+
+/// A request that is already encoded.
+struct Encoded(Vec<u8>);
+
+impl Message for Encoded {
+    fn encode_raw(&self, out: &mut impl BufMut) {
+        out.put_slice(&self.0);
+    }
+
+    fn merge_field(
+        &mut self,
+        _: u32,
+        _: WireType,
+        _: &mut impl Buf,
+        _: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        unreachable!("requests are never decoded")
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn clear(&mut self) {
+        self.0.clear();
+    }
+}

@@ -1,0 +1,170 @@
+//! Indirect ways to reach a key. Each of the first five tests covers a mistake that etcd has had to fix, and
+//! [`lifecycle`](super::lifecycle) covers two more.
+
+use wire::authpb::permission::Type;
+use wire::etcdserverpb::request_op::Request as Op;
+use wire::{authpb, etcdserverpb as pb};
+
+use super::client::{
+    Client, DENIED, INVALID_TOKEN, NO_CREDENTIALS, add_users, outcome, put, range, start_with_users, txn,
+    watch, watch_outcome,
+};
+use crate::cluster::{Cluster, eventually};
+
+/// Creates lease 7 with a key that only `root` can access.
+async fn add_foreign_lease(root: &Client) {
+    root.grant_lease(7).await.unwrap();
+    root.call("KV/Put", pb::PutRequest { lease: 7, ..put("other/leased") }).await.unwrap();
+}
+
+/// GHSA-rfx7-8w68-q57q.
+#[tokio::test]
+async fn nested_transactions_are_checked() {
+    let (_cluster, _, app) = start_with_users().await;
+    let nested = |inner| txn(Op::RequestTxn(txn(Op::RequestTxn(inner))));
+    for (key, expected) in [("app/a", "ok"), ("other/a", DENIED)] {
+        let write = txn(Op::RequestPut(put(key)));
+        let branch_not_taken = pb::TxnRequest { failure: write.success.clone(), ..Default::default() };
+        let read = txn(Op::RequestRange(range(key, "")));
+        let compare = vec![pb::Compare { key: key.into(), ..Default::default() }];
+        let comparison = pb::TxnRequest { compare, ..Default::default() };
+        for inner in [write, branch_not_taken, read, comparison] {
+            assert_eq!(outcome(app.call("KV/Txn", nested(inner.clone())).await), expected, "{inner:?}");
+        }
+    }
+}
+
+/// etcd issue 21677.
+#[tokio::test]
+async fn put_in_a_transaction_needs_permission_for_prev_kv_and_its_lease() {
+    let (_cluster, root, app) = start_with_users().await;
+    root.grant("app", Type::Write, "inbox", "").await.unwrap();
+    add_foreign_lease(&root).await;
+    app.grant_lease(8).await.unwrap();
+    for (request, expected) in [
+        (put("inbox"), "ok"),
+        (pb::PutRequest { prev_kv: true, ..put("inbox") }, DENIED),
+        (pb::PutRequest { lease: 8, ..put("app/a") }, "ok"),
+        (pb::PutRequest { lease: 7, ..put("app/a") }, DENIED),
+    ] {
+        assert_eq!(outcome(app.call("KV/Put", request.clone()).await), expected, "{request:?}");
+        assert_eq!(outcome(app.call("KV/Txn", txn(Op::RequestPut(request))).await), expected);
+    }
+}
+
+/// GHSA-xg4h-6gfc-h4m8.
+#[tokio::test]
+async fn open_ended_watch_needs_permission_for_all_later_keys() {
+    let (_cluster, root, app) = start_with_users().await;
+    let open = async |end| watch_outcome(&app.fetch("Watch/Watch", watch("app/a", end)).await.unwrap());
+    assert_eq!(open("").await, "ok");
+    assert_eq!(open("\0").await, DENIED);
+    root.grant("app", Type::Read, "app0", "\0").await.unwrap();
+    assert_eq!(open("\0").await, "ok");
+}
+
+/// GHSA-q8m4-xhhv-38mg.
+#[tokio::test]
+async fn members_alarms_and_leases_are_protected() {
+    let (cluster, root, app) = start_with_users().await;
+    let anonymous = Client::new(cluster.nodes[0].channel());
+    for method in ["Cluster/MemberList", "Maintenance/Alarm", "Lease/LeaseGrant", "Lease/LeaseLeases"] {
+        assert_eq!(outcome(anonymous.call(method, ()).await), NO_CREDENTIALS, "{method}");
+    }
+
+    add_foreign_lease(&root).await;
+    assert_eq!(outcome(app.call("Lease/LeaseRevoke", pb::LeaseRevokeRequest { id: 7 }).await), DENIED);
+    assert_eq!(outcome(app.call("Lease/LeaseKeepAlive", pb::LeaseKeepAliveRequest { id: 7 }).await), DENIED);
+    assert_eq!(outcome(app.call("Lease/LeaseLeases", ()).await), DENIED);
+}
+
+/// etcd issue 15872.
+#[tokio::test]
+async fn time_to_live_does_not_reveal_unreadable_keys() {
+    let (_cluster, root, app) = start_with_users().await;
+    add_foreign_lease(&root).await;
+    root.call("KV/Put", pb::PutRequest { lease: 7, ..put("app/leased") }).await.unwrap();
+    let ask = |keys| {
+        app.fetch::<pb::LeaseTimeToLiveResponse>(
+            "Lease/LeaseTimeToLive",
+            pb::LeaseTimeToLiveRequest { id: 7, keys },
+        )
+    };
+    assert_eq!(outcome(ask(true).await), DENIED);
+    assert!(ask(false).await.unwrap().keys.is_empty());
+    root.grant("app", Type::Read, "other/leased", "").await.unwrap();
+    assert_eq!(ask(true).await.unwrap().keys, ["app/leased", "other/leased"]);
+}
+
+#[tokio::test]
+async fn revocation_ends_an_open_watch() {
+    let (_cluster, root, app) = start_with_users().await;
+    let mut responses = app.stream::<pb::WatchResponse>("Watch/Watch", watch("app/a", "")).await.unwrap();
+    let mut next = async || responses.message().await.unwrap().unwrap();
+    assert!(next().await.created);
+    root.call("KV/Put", put("app/a")).await.unwrap();
+    assert_eq!(next().await.events.len(), 1);
+
+    root.revoke("app", "app/", "app0").await.unwrap();
+    root.call("KV/Put", put("app/a")).await.unwrap();
+    let last = next().await;
+    assert_eq!(watch_outcome(&last), DENIED);
+    assert!(last.events.is_empty());
+}
+
+#[tokio::test]
+async fn request_id_does_not_return_the_response_of_another_user() {
+    let (_cluster, root, app) = start_with_users().await;
+    let write = async |client: &Client, key| {
+        let client = client.with_header("raft-node-request-id", "5f-1");
+        let request = pb::PutRequest { prev_kv: true, ..put(key) };
+        client.fetch::<pb::PutResponse>("KV/Put", request).await.unwrap()
+    };
+    root.call("KV/Put", put("other/a")).await.unwrap();
+    assert!(write(&root, "other/a").await.prev_kv.is_some());
+
+    let first = write(&app, "app/a").await;
+    assert_eq!(first.prev_kv, None);
+    // The ID belongs to the user and not to the token, so a client can log in again before it retries.
+    assert_eq!(write(&app.logged_in("app").await, "app/a").await, first);
+}
+
+#[tokio::test]
+async fn new_password_and_deletion_invalidate_tokens() {
+    let (_cluster, root, app) = start_with_users().await;
+    let name = "app".to_owned();
+    let change = authpb::AuthUserChangePasswordRequest {
+        name: name.clone(),
+        password: "new".into(),
+        ..Default::default()
+    };
+    root.call("Auth/UserChangePassword", change).await.unwrap();
+    assert_eq!(outcome(app.call("KV/Put", put("app/a")).await), INVALID_TOKEN);
+
+    let app = app.log_in("app", "new").await.unwrap();
+    root.call("Auth/UserDelete", authpb::AuthUserDeleteRequest { name: name.clone() }).await.unwrap();
+    let again = authpb::AuthUserAddRequest { name, password: "new".into(), ..Default::default() };
+    root.call("Auth/UserAdd", again).await.unwrap();
+    assert_eq!(outcome(app.call("Maintenance/Status", ()).await), INVALID_TOKEN);
+}
+
+#[tokio::test]
+async fn server_expires_leases_and_raises_alarms_but_a_denied_write_does_not() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].give("--quota-backend-bytes", "100000");
+    let cluster = cluster.started().await;
+    let (root, app) = add_users(&cluster.nodes[0]).await;
+
+    app.call("Lease/LeaseGrant", pb::LeaseGrantRequest { id: 7, ttl: 1 }).await.unwrap();
+    let leases = || root.fetch::<pb::LeaseLeasesResponse>("Lease/LeaseLeases", ());
+    eventually("the lease expires", || async { leases().await.unwrap().leases.is_empty().then_some(()) })
+        .await;
+
+    let large = |key| pb::PutRequest { value: vec![0; 200_000].into(), ..put(key) };
+    let alarms =
+        async || root.fetch::<pb::AlarmResponse>("Maintenance/Alarm", ()).await.unwrap().alarms.len();
+    assert_eq!(outcome(app.call("KV/Put", large("other/a")).await), DENIED);
+    assert_eq!(alarms().await, 0);
+    assert!(outcome(app.call("KV/Put", large("app/a")).await).ends_with("database space exceeded"));
+    assert_eq!(alarms().await, 1);
+}
