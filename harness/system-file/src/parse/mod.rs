@@ -209,10 +209,17 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let protocol = reader.protocol(&document.protocol, document.client)?;
     let usual_login = protocol.built_in().and_then(|client| context.default_account(client));
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
-    let logs_in = usual_login.is_some()
-        || has_running_nodes
-        || compose.is_some()
-        || document.invariant.iter().any(InvariantEntry::has_query);
+    let has_queries = document.invariant.iter().any(InvariantEntry::has_query);
+    let default_nodes = if usual_login.is_some() { 1 } else { 3 };
+    // KurrentDB and Redis only need a login if they have authentication on. With SQL invariants, the login is for the
+    // SQL database instead.
+    let has_own_password = document.password.is_some() && !has_queries;
+    let usual_login = match protocol {
+        Speaks::Known("kurrent") if has_own_password => Some(Account::new("admin", "")),
+        Speaks::Known("redis") if has_own_password => Some(Account::default()),
+        _ => usual_login,
+    };
+    let logs_in = usual_login.is_some() || has_running_nodes || compose.is_some() || has_queries;
     let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
     let login = usual_login.map(|usual| given_login.over(usual));
 
@@ -255,7 +262,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         login: &given_login,
         network,
         has_membership: protocol == Speaks::Known("etcd") && document.role.is_empty(),
-        default_nodes: if login.is_some() { 1 } else { 3 },
+        default_nodes,
         options: &options,
     };
     let roles = reader.roles(document.role, &facts)?;
@@ -554,7 +561,7 @@ impl Reader<'_> {
     fn login(&self, is_used: bool, given: [Option<Spanned<String>>; 3]) -> Result<GivenLogin, ParseError> {
         if let Some(one) = given.iter().flatten().next().filter(|_| !is_used) {
             return Err(
-                self.error(one.span(), "login settings are only for the protocols postgres and mysql")
+                self.error(one.span(), "login settings are only for the protocols postgres and mysql, and for kurrent and redis with a `password`")
             );
         }
         let [user, password, database] = given.map(|part| part.map(Spanned::into_inner));

@@ -109,8 +109,14 @@ fn login_is_the_usual_one_unless_given() {
     assert_eq!(login("protocol = \"mysql\""), ["root", "", "test"]);
     let given = "protocol = \"postgres\"\nuser = \"root\"\npassword = \"p\"\ndatabase = \"defaultdb\"";
     assert_eq!(login(given), ["root", "p", "defaultdb"]);
+    assert_eq!(login("protocol = \"kurrent\"\npassword = \"p\""), ["admin", "p", ""]);
+    assert_eq!(login("protocol = \"redis\"\nuser = \"shop\"\npassword = \"p\""), ["shop", "p", ""]);
     let error = parse("protocol = \"redis\"\nstart = [\"db\"]\nuser = \"a\"").unwrap_err();
-    assert_eq!(error, "line 3: login settings are only for the protocols postgres and mysql");
+    assert_eq!(
+        error,
+        "line 3: login settings are only for the protocols postgres and mysql, and for kurrent and redis with \
+         a `password`"
+    );
 }
 
 #[test]
