@@ -1,6 +1,12 @@
 //! The event store's part of the `cluster` subcommand.
 
+use std::env;
+
+use node::BasicLogin;
 use node::local::{Clients, Node, Server};
+
+use crate::auth::Secret;
+use crate::client::{PASSWORD_FILE_VARIABLE, USER_VARIABLE};
 
 pub(crate) struct EventStore;
 
@@ -16,6 +22,13 @@ impl Server for EventStore {
     fn address_flags(&self, node: &Node) -> Vec<String> {
         let address = node.client_address();
         vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())]
+    }
+
+    /// The login for adding and removing members. If the file can't be read, the node reports the missing login.
+    fn login(&self) -> Option<BasicLogin> {
+        let user = env::var(USER_VARIABLE).ok()?;
+        let password = Secret::from_file(&env::var(PASSWORD_FILE_VARIABLE).ok()?).ok()?;
+        Some(BasicLogin::new(&user, &password.0))
     }
 
     fn examples(&self, clients: &Clients) -> Vec<String> {

@@ -17,10 +17,11 @@ use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
 use node::tls::{Protocols, warn_of_open_port};
-use node::{Accept, End, Hooks, Http, MetricsPage, Share};
+use node::{Accept, End, Handle, Hooks, Http, MetricsPage, Share};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wire::backup::backup_server::BackupServer;
+use wire::etcdserverpb::auth_server::AuthServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::maintenance_server::MaintenanceServer;
 use wire::event_store::client::appends::streams_service_server::StreamsServiceServer;
@@ -78,7 +79,7 @@ pub(crate) enum Failure {
     System(#[from] std::io::Error),
     #[error("the client port: {0}")]
     Clients(#[from] tonic::transport::Error),
-    #[error("authentication is on, but {0}")]
+    #[error("this node cannot run while authentication is on: {0}")]
     PeerPort(#[from] PeerPortError),
 }
 
@@ -150,6 +151,22 @@ fn on_applied(
         figures.update(store);
         file_size.update(store);
     }
+}
+
+/// Copies the users from the node's snapshot, and returns true if authentication is on.
+///
+/// # Errors
+/// Authentication is on while the peer port is open. The node has then been stopped.
+async fn load_access(handle: &Handle<Store>, access: &LocalAccess, plan: &Plan) -> Result<bool, Failure> {
+    // The hook may not have run yet, and the gate must never see the empty initial state.
+    let local = access.clone();
+    handle.inspect(move |store| local.update(store)).await;
+    let has_auth = access.is_enabled();
+    if has_auth && let Err(why) = plan.peer_port.check() {
+        handle.stop().await;
+        return Err(why.into());
+    }
+    Ok(has_auth)
 }
 
 /// Passes each request through the gate, and then limits the memory of its messages.
@@ -237,14 +254,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         join_secured(&plan.cluster, &plan.security, &plan.data_dir, urls, empty_store(plan), hooks, tune)
             .await?;
     clock.get_or_init(|| handle.clock().clone());
-    // The hook may not have run yet, and the gate must never see the empty initial state.
-    let local = access.clone();
-    handle.inspect(move |store| local.update(store)).await;
-    let has_auth = access.is_enabled();
-    if has_auth && let Err(why) = plan.peer_port.check() {
-        handle.stop().await;
-        return Err(why.into());
-    }
+    let has_auth = load_access(&handle, &access, plan).await?;
     tracing::info!(clients = %address, data = %plan.data_dir.display(), "ready");
     node::notify_ready();
     warn_of_addresses(plan, has_auth || plan.admin_setup.is_some());
@@ -298,6 +308,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
         .add_service(UsersServer::from_arc(Arc::clone(&auth)))
+        .add_service(AuthServer::from_arc(Arc::clone(&auth)))
         .into_axum_router()
         .route(deadlines::PATH, post(batch_append));
     let routes = with_pages(auth.add_routes(routes), extension);

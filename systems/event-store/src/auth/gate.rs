@@ -18,6 +18,7 @@ use node::credentials::{CredentialsError, warn_ignored_password};
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Status};
 
+use super::etcd_login::TOKEN_HEADER;
 use super::rules::{Rule, rule};
 use super::{Auth, Login, credentials_status};
 use crate::errors::Error;
@@ -38,7 +39,8 @@ impl Auth {
             // The listener turns this into its usual error for an unknown method or page.
             return Err(Status::unimplemented("").into_http());
         };
-        let header = request.headers().get(AUTHORIZATION).cloned();
+        let headers = request.headers();
+        let header = headers.get(AUTHORIZATION).or_else(|| headers.get(TOKEN_HEADER)).cloned();
         let connection = request.extensions().get::<TcpConnectInfo>();
         let address = connection.and_then(TcpConnectInfo::remote_addr).map(|address| address.ip());
         match self.identify(rule, header.as_ref(), address).await {
@@ -48,16 +50,27 @@ impl Auth {
                 Ok(request)
             }
             Err(status) => {
-                if status.code() == Code::Unauthenticated {
-                    self.failed_logins.log(address);
-                }
                 let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
                 Err(if is_page { http_error(&status, header.is_some()) } else { status.into_http() })
             }
         }
     }
 
-    async fn identify(
+    /// Applies a rule to a request that has this `authorization` header, and returns the caller.
+    pub(super) async fn identify(
+        &self,
+        rule: Rule,
+        header: Option<&HeaderValue>,
+        address: Option<IpAddr>,
+    ) -> Result<Caller, Status> {
+        let result = self.apply_rule(rule, header, address).await;
+        if result.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated) {
+            self.failed_logins.log(address);
+        }
+        result
+    }
+
+    async fn apply_rule(
         &self,
         rule: Rule,
         header: Option<&HeaderValue>,

@@ -5,8 +5,10 @@
 //! rejects requests early, and the authoritative checks come later: a handler authorizes a read against the view that
 //! it reads, and the store authorizes a write when it applies the entry. See [`events::access`].
 //!
-//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off.
+//! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off. `etcd_login` lets
+//! `etcdctl` log in.
 
+mod etcd_login;
 mod gate;
 mod login;
 mod rules;

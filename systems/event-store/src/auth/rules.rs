@@ -85,6 +85,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
 
         // Clients discover the cluster before they log in, and monitoring has no credentials.
         ("event_store.client.gossip.Gossip", "Read")
+        | ("etcdserverpb.Auth", "Authenticate")
         | ("event_store.client.server_features.ServerFeatures", "GetSupportedMethods")
         | ("" | "metrics", "")
         | ("health", "" | "live") => Public,

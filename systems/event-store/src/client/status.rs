@@ -1,7 +1,7 @@
 //! `event-store status`: the role, term and commit index of every member.
 
 use clap::Args;
-use node::ClusterStatus;
+use node::{BasicLogin, ClusterStatus};
 
 use super::{Failure, Node, print_exactly};
 
@@ -21,8 +21,16 @@ pub(crate) struct Status {
 impl Status {
     /// Prints the status itself, because it is also needed if the command fails.
     pub(super) async fn run(self) -> Result<String, Failure> {
-        let status = ClusterStatus::query(self.node.addresses(), self.node.tls()).await;
-        let status = status.map_err(|error| format!("{error}; use --url to ask another node"))?;
+        let login = self.node.login().map(|login| BasicLogin::new(&login.user, &login.password.0));
+        let status = ClusterStatus::query_as(self.node.addresses(), self.node.tls(), login.as_ref()).await;
+        let status = status.map_err(|error| {
+            let hint = if error.is_denied() {
+                "check --user and --password-file"
+            } else {
+                "use --url to ask another node"
+            };
+            format!("{error}; {hint}")
+        })?;
         let text = if self.json { status.to_json() } else { status.to_text() };
         print_exactly(&text).map_err(|error| error.to_string())?;
         if status.is_available() {

@@ -1,5 +1,8 @@
 //! The `Users` service, and the subcommands that use it.
 
+use wire::etcdserverpb::auth_client::AuthClient;
+use wire::etcdserverpb::cluster_client::ClusterClient;
+use wire::etcdserverpb::{AuthenticateRequest, MemberListRequest};
 use wire::event_store::client::users::{
     ChangePasswordReq, DetailsResp, ResetPasswordReq, change_password_req, reset_password_req,
 };
@@ -23,7 +26,7 @@ async fn change_password(client: &Client, user: &str, current: &str, new: &str) 
         .map(drop)
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn user_errors_have_the_names_that_clients_expect() {
     let server = Running::start_with_admin(&[]).await;
     let admin = server.user("admin");
@@ -48,7 +51,7 @@ async fn user_errors_have_the_names_that_clients_expect() {
     assert_denied(server.user("app").manage_user("Details", "admin").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn old_password_stops_working_although_it_was_cached() {
     let server = Running::start_with_admin(&[]).await;
     let admin = server.user("admin");
@@ -75,7 +78,30 @@ async fn old_password_stops_working_although_it_was_cached() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn etcd_clients_log_in_with_a_token() {
+    let server = Running::start_with_admin(&[]).await;
+    server.user("admin").create_user("app", &[]).await.unwrap();
+    let channel = server.anonymous().channel;
+    let authenticate = async |password: String| {
+        AuthClient::new(channel.clone())
+            .authenticate(AuthenticateRequest { name: "app".to_owned(), password })
+            .await
+    };
+    assert_eq!(code(authenticate("guess".to_owned()).await), Code::Unauthenticated);
+
+    let token = authenticate(password("app")).await.unwrap().into_inner().token;
+    let list_members = async || {
+        let mut request = tonic::Request::new(MemberListRequest::default());
+        request.metadata_mut().insert("token", token.parse().unwrap());
+        code(ClusterClient::new(channel.clone()).member_list(request).await)
+    };
+    assert_eq!(list_members().await, Code::Ok);
+    server.user("admin").manage_user("Disable", "app").await.unwrap();
+    assert_eq!(list_members().await, Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn subcommands_manage_users_and_log_in() {
     let server = Running::start();
     server.client().await;

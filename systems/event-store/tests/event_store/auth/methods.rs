@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use wire::etcdserverpb::AuthenticateRequest;
 use wire::event_store::client::appends::{AppendRecordsRequest, AppendRequest};
 use wire::event_store::client::groups::{self, GetInfoReq, get_info_req};
 use wire::event_store::client::streams::{BatchAppendResp, DeleteReq, batch_append_resp, delete_req};
@@ -42,6 +43,7 @@ const METHODS: &[(&str, &str, Needs)] = &[
     ("events.v1.Queries", "Locate", Needs::User),
     ("events.v1.Queries", "Get Range", Needs::Admin),
     ("events.backup.v1.Backup", "State File", Needs::Admin),
+    ("etcdserverpb.Auth", "Authenticate", Needs::Nothing),
     ("etcdserverpb.Cluster", "MemberList", Needs::User),
     ("etcdserverpb.Cluster", "MemberAdd MemberRemove MemberUpdate MemberPromote", Needs::Admin),
     ("etcdserverpb.Maintenance", "Status", Needs::Nothing),
@@ -93,7 +95,13 @@ fn declared_paths() -> BTreeSet<String> {
         let package = between(&proto, "\npackage ", ';').next().unwrap();
         for block in proto.split("\nservice ").skip(1) {
             let service = format!("{package}.{}", block.split(' ').next().unwrap());
-            let is_ours = ["event", "kurrentdb", "etcdserverpb.Cluster", "etcdserverpb.Maintenance"];
+            let is_ours = [
+                "event",
+                "kurrentdb",
+                "etcdserverpb.Auth",
+                "etcdserverpb.Cluster",
+                "etcdserverpb.Maintenance",
+            ];
             if is_ours.iter().any(|prefix| service.starts_with(prefix)) {
                 paths.extend(between(block, "\n  rpc ", '(').map(|method| format!("/{service}/{method}")));
             }
@@ -147,6 +155,9 @@ fn requests(path: &str) -> Vec<Vec<u8>> {
                 change_password_req::Options { login_name: "other".to_owned(), ..Default::default() };
             ChangePasswordReq { options: Some(options) }.encode_to_vec()
         }
+        "Auth/Authenticate" => {
+            AuthenticateRequest { name: "app".to_owned(), password: password("app") }.encode_to_vec()
+        }
         "Queries/Get" => GetRequest { state, key: "all".to_owned() }.encode_to_vec(),
         "Queries/Range" => RangeRequest { state, ..RangeRequest::default() }.encode_to_vec(),
         method if method.starts_with("Admin/") => Bytes::from("{}").encode_to_vec(),
@@ -199,7 +210,7 @@ fn get_page(server: &Running, client: &Client, path: &str) -> u16 {
     response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_method_and_page_has_an_access_rule() {
     let server = Running::start_with_admin(&[]).await;
     let admin = server.user("admin");

@@ -38,7 +38,7 @@ fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
     found
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn ignored_password_is_logged_once_and_formats_stay_old() {
     let server = Running::start();
     server.client().await;
@@ -60,7 +60,7 @@ async fn ignored_password_is_logged_once_and_formats_stay_old() {
     assert_eq!(state["event-store backup 1\n".len() + 4], 2);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn users_survive_a_restore_and_no_file_has_a_password() {
     let server = Running::start_with_admin(&["--peer-password-file", &password_file("peer")]).await;
     let admin = server.user("admin");
@@ -90,7 +90,7 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
     assert!(!events.concat().contains("$2b$"), "hashes aren't events");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn lost_admin_password_is_only_replaced_on_request() {
     let mut server = Running::start_with_admin(&[]).await;
     let new_file = password_file("new");
@@ -103,7 +103,7 @@ async fn lost_admin_password_is_only_replaced_on_request() {
     assert_eq!(code(server.user("admin").read("orders").await), Code::Unauthenticated);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn acls_from_before_the_switch_take_effect() {
     let server = Running::start_with(&["--event-file-size", "4096"]);
     server.client().await;
@@ -124,7 +124,7 @@ async fn acls_from_before_the_switch_take_effect() {
     assert_denied(shop.read("typo").await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn authentication_needs_every_member_and_survives_a_failover() {
     let peers = [(); 3].map(|()| Port::reserve().unwrap());
     let [n1, n2, n3] = peers.each_ref().map(Port::address);

@@ -95,7 +95,7 @@ impl Consumer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn links_categories_and_all_hide_events_that_the_user_may_not_read() {
     let (_server, admin, shop) = shop().await;
     assert_denied(shop.read("salary").await);
@@ -130,7 +130,7 @@ async fn links_categories_and_all_hide_events_that_the_user_may_not_read() {
     assert_denied(shop.read_with(index).await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn append_to_several_streams_needs_permission_for_each_stream_and_condition() {
     let (_server, admin, shop) = shop().await;
     let request = |streams: &[&str], checked: &str| {
@@ -146,7 +146,7 @@ async fn append_to_several_streams_needs_permission_for_each_stream_and_conditio
     assert_eq!(admin.read("order-3").await.unwrap(), ["9"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn open_batch_call_follows_revocations() {
     let (_server, admin, shop) = shop().await;
     let (requests, unsent) = mpsc::channel(1);
@@ -188,7 +188,7 @@ async fn end_of(mut subscription: Streaming<Bytes>) -> Code {
     code(timeout(Duration::from_secs(20), subscription.message()).await.unwrap())
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn idle_subscriptions_end_when_their_permission_is_revoked() {
     let (_server, admin, shop) = shop().await;
     let first = subscribe(&shop, of_stream("order-1", 0)).await;
@@ -212,7 +212,7 @@ async fn idle_subscriptions_end_when_their_permission_is_revoked() {
     assert_eq!(end_of(everything).await, Code::Unauthenticated);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn consumer_gets_only_events_that_it_may_read() {
     let (_server, admin, shop) = shop().await;
     for stream in ["order-links", "$ce-order", "salary"] {
@@ -244,7 +244,7 @@ async fn consumer_gets_only_events_that_it_may_read() {
     assert_eq!(code(consumer.next().await), Code::Unauthenticated);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn group_stores_its_progress_without_a_login() {
     let (_server, admin, shop) = shop().await;
     admin.call(&format!("{GROUPS}/Create"), define_named("order-1", "workers")).await.unwrap();
@@ -271,7 +271,7 @@ async fn group_stores_its_progress_without_a_login() {
     assert_denied(shop.read(parked).await);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn projection_state_and_output_need_their_own_permissions() {
     let (server, admin, shop) = shop().await;
     // Even with access to all ordinary streams, a projection must not reveal `order-vip`.

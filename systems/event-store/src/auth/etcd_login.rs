@@ -1,0 +1,35 @@
+//! Lets `etcdctl --user` log in, so that operators can still change the membership while authentication is on.
+//!
+//! etcd's clients trade their password for a token, and send that in the `token` header. The token that we return is
+//! simply the Basic credentials. Every node therefore accepts it without a table of tokens, and it stops working as
+//! soon as the password does.
+
+use axum::http::HeaderValue;
+use events::access::{Caller, Role};
+use tonic::{Request, Response, Status};
+use wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, auth_server};
+
+use super::rules::Rule;
+use super::{Auth, Login, Secret};
+
+/// The header in which etcd's clients send their token.
+pub(super) const TOKEN_HEADER: &str = "token";
+
+#[tonic::async_trait]
+impl auth_server::Auth for Auth {
+    async fn authenticate(
+        &self,
+        request: Request<AuthenticateRequest>,
+    ) -> Result<Response<AuthenticateResponse>, Status> {
+        let address = request.remote_addr().map(|address| address.ip());
+        let AuthenticateRequest { name, password } = request.into_inner();
+        let header = Login { user: name, password: Secret(password) }.to_header();
+        let token = header.to_str().expect("Base64 is ASCII").to_owned();
+        let header = HeaderValue::from_str(&token).expect("Base64 is ASCII");
+        if self.identify(Rule::Local(Role::User), Some(&header), address).await? == Caller::Anonymous {
+            // Clients compare this text, and then continue without a token.
+            return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
+        }
+        Ok(Response::new(AuthenticateResponse { token, ..AuthenticateResponse::default() }))
+    }
+}
