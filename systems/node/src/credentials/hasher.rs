@@ -1,6 +1,6 @@
 //! Hashes and verifies passwords off the event loop, one at a time.
 //!
-//! KurrentDB's clients send their password with every call, so successful checks are cached. A cache entry is a salted
+//! `KurrentDB`'s clients send their password with every call, so successful checks are cached. A cache entry is a salted
 //! digest of the password, the stored hash and the client's address:
 //!
 //! - Because it includes the stored hash, changing a password invalidates the entry.
