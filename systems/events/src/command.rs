@@ -201,6 +201,7 @@ impl Command {
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
         match Command::read(command.clone()) {
             Ok(logged) => Ok(logged.level()),
+            Err(Malformed::Short) if command.first() == Some(&WITH_CALLER) => Ok(access::LEVEL),
             // No version can execute a truncated command, so all nodes that know its kind refuse it alike.
             Err(Malformed::Short) => Ok(0),
             Err(why) => Err(why),

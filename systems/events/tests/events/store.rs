@@ -162,8 +162,8 @@ fn commands_of_version_2_keep_their_effect() {
 #[test]
 fn command_of_a_later_version_is_refused() {
     let store = Store::new();
-    let why = store.check(&Bytes::from_static(&[4, 0])).unwrap_err();
-    assert_eq!(why.to_string(), "a command of the event store has version 4, which this build does not read");
+    let why = store.check(&Bytes::from_static(&[5, 0])).unwrap_err();
+    assert_eq!(why.to_string(), "a command of the event store has version 5, which this build does not read");
     assert_eq!(store.check(&Bytes::from_static(&[3, 0])), Ok(()));
     assert!(store.check(&Bytes::from_static(&[1, 99])).is_err(), "a later kind");
 }

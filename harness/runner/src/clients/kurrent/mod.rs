@@ -3,6 +3,7 @@
 //! Appends use the call `BatchAppend`, where an error is part of the response. So it certainly comes from the
 //! server. With the other calls, a lost connection can look like a refusal.
 
+mod login;
 mod probe;
 mod queue;
 mod read_models;
@@ -20,13 +21,13 @@ use checker::projection;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use history::{Key, Operation};
+use login::{AuthorizedChannel, Credentials, LoggedIn};
 use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal};
 use prost::Message as _;
 use read_models::ReadModels;
 pub use system::EventStore;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use wire::event_store::client::streams::batch_append_req::options::ExpectedStreamPosition;
 use wire::event_store::client::streams::batch_append_resp::{self, success};
@@ -81,7 +82,9 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     name: "kurrent",
     description: "the KurrentDB (EventStoreDB) streams API",
     login: None,
-    create: |_| Box::new(Kurrent::KURRENT),
+    create: |login| {
+        if login.password.is_empty() { Box::new(Kurrent::KURRENT) } else { Box::new(LoggedIn::new(&login)) }
+    },
     for_running: None,
     for_sql: None,
 };
@@ -92,11 +95,7 @@ impl Protocol for Kurrent {
     }
 
     fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        let channel = channel(endpoints.client);
-        let streams = StreamsClient::new(channel.clone()).max_decoding_message_size(LARGEST);
-        let queue = queue::Queue::new(channel.clone());
-        let (read_models, positions) = (ReadModels::new(channel, reads), topic::Positions::new());
-        Box::new(Client { streams, reads, read_models, positions, queue })
+        Box::new(Client::new(endpoints.client, &Credentials::default(), reads))
     }
 
     fn serves(&self, workload: &Entry) -> bool {
@@ -113,7 +112,7 @@ impl Protocol for Kurrent {
     }
 
     fn probe(&self, _: NodeId, endpoints: &Endpoints) -> Arc<dyn protocol::Probe> {
-        Arc::new(probe::Probe::new(endpoints.client))
+        Arc::new(probe::Probe::new(endpoints.client, Credentials::default()))
     }
 
     fn disagreement<'a>(
@@ -138,7 +137,7 @@ impl Protocol for Kurrent {
 
 /// A client of one node.
 struct Client {
-    streams: StreamsClient<Channel>,
+    streams: StreamsClient<AuthorizedChannel>,
     reads: Reads,
     read_models: ReadModels,
     positions: topic::Positions,
@@ -161,6 +160,19 @@ impl protocol::Client for Client {
 }
 
 impl Client {
+    fn new(address: SocketAddr, credentials: &Credentials, reads: Reads) -> Client {
+        let channel = channel(address);
+        let authorized = credentials.authorize(channel.clone());
+        Client {
+            streams: StreamsClient::new(authorized.clone()).max_decoding_message_size(LARGEST),
+            reads,
+            // Only the bundled `event-store` runs the workload with projections, and it has no users.
+            read_models: ReadModels::new(channel, reads),
+            positions: topic::Positions::new(),
+            queue: queue::Queue::new(authorized),
+        }
+    }
+
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let (key, asked) = pending.asked();

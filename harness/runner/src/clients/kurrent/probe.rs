@@ -17,6 +17,7 @@ use wire::event_store::client::server_features::server_features_client::ServerFe
 use wire::event_store::client::streams::streams_client::StreamsClient;
 use wire::event_store::client::{Empty, uuid};
 
+use super::login::Credentials;
 use crate::clients::etcd::channel;
 use crate::clients::grpc::STATUS;
 use crate::cluster::interface::protocol::{self, NodeStatus};
@@ -24,12 +25,13 @@ use crate::cluster::interface::protocol::{self, NodeStatus};
 /// A probe of one node.
 pub(super) struct Probe {
     channel: Channel,
+    credentials: Credentials,
     port: u16,
 }
 
 impl Probe {
-    pub(super) fn new(address: SocketAddr) -> Probe {
-        Probe { channel: channel(address), port: address.port() }
+    pub(super) fn new(address: SocketAddr, credentials: Credentials) -> Probe {
+        Probe { channel: channel(address), credentials, port: address.port() }
     }
 
     /// `event-store` has the same status call as `raft-node`; other servers have the gossip API.
@@ -78,7 +80,7 @@ impl protocol::Probe for Probe {
 
     /// Whether it answers a linearizable read.
     fn serves(&self) -> BoxFuture<'_, bool> {
-        let mut streams = StreamsClient::new(self.channel.clone());
+        let mut streams = StreamsClient::new(self.credentials.authorize(self.channel.clone()));
         let request = super::read(&Key::new("health"), Some(1));
         async move {
             let read = async { streams.read(request).await?.into_inner().message().await };

@@ -12,7 +12,6 @@ use prost::Message as _;
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 use wire::event_store::client::appends::streams_service_client::StreamsServiceClient;
 use wire::event_store::client::appends::{AppendRecord, AppendRecordsRequest, append_record};
@@ -26,6 +25,7 @@ use wire::event_store::client::streams::read_req::{StreamOptions, stream_options
 use wire::event_store::client::{Empty, StreamIdentifier, Uuid};
 use workload::store::InvalidResponse;
 
+use super::login::AuthorizedChannel;
 use super::{Client, Heard, is_refusal, read, told};
 use crate::clients::etcd::was_sent;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
@@ -43,8 +43,8 @@ const TIMED_OUT: u64 = 64;
 
 /// What a client has for this workload.
 pub(super) struct Queue {
-    appends: StreamsServiceClient<Channel>,
-    groups: PersistentSubscriptionsClient<Channel>,
+    appends: StreamsServiceClient<AuthorizedChannel>,
+    groups: PersistentSubscriptionsClient<AuthorizedChannel>,
     consumer: Option<Consumer>,
     /// Counts the events that have arrived, from a random start: a client may not live for a whole cycle.
     arrived: u64,
@@ -72,7 +72,7 @@ fn orders() -> StreamIdentifier {
 }
 
 impl Queue {
-    pub(super) fn new(channel: Channel) -> Queue {
+    pub(super) fn new(channel: AuthorizedChannel) -> Queue {
         let (appends, groups) =
             (StreamsServiceClient::new(channel.clone()), PersistentSubscriptionsClient::new(channel));
         Queue { appends, groups, consumer: None, arrived: rand::random_range(0..CYCLE) }

@@ -3,6 +3,7 @@
 mod cache;
 mod determinism;
 mod disk;
+mod event_access;
 mod events;
 mod executions;
 mod known_bugs;
