@@ -389,7 +389,14 @@ impl StateMachine for Store {
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
-        Command::level_of(command).unwrap_or(u32::MAX)
+        match Command::level_of(command) {
+            // A member that was just added counts as level 0 until it has caught up. With authentication on, every
+            // write has level 3, so adding a member would stop all writes. Waiting wouldn't help either, because an
+            // older release already can't read this store.
+            Ok(..=access::LEVEL) if self.view.level >= access::LEVEL => 0,
+            Ok(level) => level,
+            Err(_) => u32::MAX,
+        }
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {

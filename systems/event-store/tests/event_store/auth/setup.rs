@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use wire::etcdserverpb::MemberAddRequest;
+
 use super::*;
 use crate::backups::start_restored;
 
@@ -101,6 +103,17 @@ async fn lost_admin_password_is_only_replaced_on_request() {
     server.restart_with(&["--admin-password-file", &new_file, "--reset-admin-password"]);
     server.login("admin", &password("new")).wait_until_served().await;
     assert_eq!(code(server.user("admin").read("orders").await), Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn writes_continue_while_a_new_member_has_not_started() {
+    let peers = [(); 2].map(|()| Port::reserve().unwrap());
+    let [own, added] = peers.each_ref().map(|port| format!("http://{}", port.address()));
+    let server = Running::start_with_admin(&["--initial-cluster", &format!("default={own}")]).await;
+    let admin = server.user("admin");
+    let request = MemberAddRequest { peer_urls: vec![added], is_learner: true };
+    admin.call("/etcdserverpb.Cluster/MemberAdd", request).await.unwrap();
+    admin.append("orders", "1").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

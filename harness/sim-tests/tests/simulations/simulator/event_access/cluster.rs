@@ -109,7 +109,7 @@ impl Cluster {
             0 => self.isolated = Some(node),
             1 => {
                 self.isolated =
-                    NODES.into_iter().find(|id| self.nodes[id].replica.status().role == Role::Leader)
+                    NODES.into_iter().find(|id| self.nodes[id].replica.status().role == Role::Leader);
             }
             2 => {
                 let disk = self.nodes.remove(&node).expect("every node is running").disk;
