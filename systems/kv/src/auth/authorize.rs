@@ -122,10 +122,6 @@ impl Operation {
             Write => &role.writable,
         }
     }
-
-    fn is_allowed_by(self, mode: Mode) -> bool {
-        matches!((self, mode), (_, Mode::ReadWrite) | (Read, Mode::Read) | (Write, Mode::Write))
-    }
 }
 
 /// The combined permissions of all roles of a user.
@@ -168,14 +164,9 @@ impl<'a> Rights<'a> {
 
     /// True if the user can access all of these keys. Several roles may each cover a part of a range.
     fn covers(self, operation: Operation, keys: &Keys) -> bool {
-        // Such a range contains no keys. etcd sometimes allows it, but reliably only within a single permission.
-        if let Keys::Between(start, end) = keys
-            && end <= start
-        {
-            let mut permissions = self.roles().flat_map(|role| &role.permissions);
-            return permissions.any(|Permission { keys, mode }| {
-                operation.is_allowed_by(*mode) && keys.first() < end && keys.contains(start)
-            });
+        // etcd's decision for a reversed range is arbitrary, so denying it is the only way to never allow more than etcd.
+        if matches!(keys, Keys::Between(start, end) if end < start) {
+            return false;
         }
 
         let mut first_unchecked = keys.first();
@@ -208,10 +199,7 @@ impl<'a> Rights<'a> {
 
     /// Returns the furthest end of any permitted range that contains this key.
     fn reach(self, operation: Operation, key: &[u8]) -> Option<&'a End> {
-        self.roles().filter_map(|role| operation.permitted_keys(role).end_of_range_with(key)).max()
-    }
-
-    fn roles(self) -> impl Iterator<Item = &'a Role> {
-        self.user.roles.iter().filter_map(|name| self.access.role(name).ok())
+        let roles = self.user.roles.iter().filter_map(|name| self.access.role(name).ok());
+        roles.filter_map(|role| operation.permitted_keys(role).end_of_range_with(key)).max()
     }
 }

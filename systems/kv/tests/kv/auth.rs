@@ -1,5 +1,4 @@
 //! Users, permissions and tokens in the state machine.
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use bytes::Bytes;
 use kv::auth::{

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use kv::auth::{Access, AuthError, Caller, TokenDigest};
 use node::credentials::{CredentialsError, PasswordHasher};
@@ -11,6 +12,9 @@ use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use crate::refusal;
+
+/// The delay before a login is rejected because too many others are waiting.
+const BUSY_DELAY: Duration = Duration::from_millis(500);
 
 /// Checks callers against the last state that this node has applied, without a round trip to the event loop.
 #[derive(Default)]
@@ -75,7 +79,12 @@ impl Authenticator {
         address: Option<IpAddr>,
     ) -> Result<String, Status> {
         let hash = self.access().password_hash(user).map(str::to_owned);
-        self.hasher.verify(password, hash.as_deref(), address).await.map_err(credentials_error)?;
+        let verified = self.hasher.verify(password, hash.as_deref(), address).await;
+        // An immediate error would let a client that retries in a loop keep the event loop busy.
+        if verified == Err(CredentialsError::Busy) {
+            tokio::time::sleep(BUSY_DELAY).await;
+        }
+        verified.map_err(credentials_error)?;
         hash.ok_or_else(|| auth_error(AuthError::LoginFailed))
     }
 }

@@ -141,7 +141,7 @@ impl Generator {
             0 => {
                 let request = range(self.pick(&KEYS), self.pick(&KEYS));
                 // For a range that ends before it starts, etcd's decision depends on the shape of an internal tree.
-                let may_be_stricter = request.range_end <= request.key;
+                let may_be_stricter = request.range_end < request.key;
                 Outcomes { may_be_stricter, ..caller.call("KV/Range", request).await }
             }
             1..5 => caller.call("KV/Range", self.range()).await,
@@ -185,7 +185,7 @@ impl Generator {
         let user = self.pick(&USERS).to_owned();
         let (key, end) = self.keys(0.3);
         let mode = self.pick(&[Type::Read, Type::Write, Type::Readwrite, Type::Readwrite]);
-        let action = self.0.random_range(0..10);
+        let action = self.0.random_range(0..16);
         let mut outcomes = Vec::new();
         for root in &root.0 {
             let role_name = role.to_owned();
@@ -221,7 +221,7 @@ impl Generator {
     }
 }
 
-/// `Maintenance/Status` is missing, because etcd 3.5 reserves it for admins and later releases don't.
+/// `Maintenance/Status` is missing, because etcd 3.5.30 reserves it for admins and later releases don't.
 const METHODS_WITHOUT_ARGUMENTS: [&str; 12] = [
     "Lease/LeaseLeases",
     "Cluster/MemberList",
@@ -239,7 +239,6 @@ const METHODS_WITHOUT_ARGUMENTS: [&str; 12] = [
 
 #[tokio::test]
 #[ignore = "night: needs a recent etcd"]
-#[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
 async fn decisions_match_etcd() {
     let Some(program) = std::env::var_os("RECENT_ETCD") else {
         eprintln!("skipped: RECENT_ETCD does not name etcd 3.5.30 or later");

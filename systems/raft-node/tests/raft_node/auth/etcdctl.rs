@@ -5,7 +5,6 @@ use std::process::Command;
 use crate::cluster::program;
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
 fn etcdctl_manages_users_and_logs_in_with_passwords_and_certificates() {
     // The script opens a peer port to all hosts, so it gets a network of its own.
     let directory = tempfile::tempdir().unwrap();

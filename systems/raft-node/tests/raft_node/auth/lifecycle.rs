@@ -60,7 +60,7 @@ async fn all_members_enforce_the_same_permissions() {
     };
     eventually("the role is added", added).await;
 
-    // A follower misses everything. The others drop their logs, so it can only learn the users from a snapshot.
+    // A follower misses everything. The others take snapshots and drop their logs before it returns.
     let leader = cluster.leader().await;
     let lagging = (leader + 1) % 3;
     let other = (leader + 2) % 3;
@@ -99,14 +99,16 @@ async fn all_members_enforce_the_same_permissions() {
     assert_eq!(members.members.len(), 4);
     app.at(node).logged_in("app").await.call("KV/Put", put("app/c")).await.unwrap();
 
-    // A node that restarts without a quorum still checks its callers, and `status` can still log in.
+    // A node that restarts without a quorum checks its callers against its snapshot, and `status` can still log in.
     cluster.nodes[other].until_logged("authentication is enabled").await;
     cluster.nodes[lagging].kill().await;
     cluster.nodes[other].kill().await;
     cluster.nodes[other].start();
     let node = &cluster.nodes[other];
-    let local_read = pb::RangeRequest { serializable: true, ..range("app/a", "") };
-    assert_eq!(decision(&anonymous.at(node), "KV/Range", local_read).await, NO_CREDENTIALS);
+    let local_read = |key| pb::RangeRequest { serializable: true, ..range(key, "") };
+    assert_eq!(decision(&anonymous.at(node), "KV/Range", local_read("app/a")).await, NO_CREDENTIALS);
+    assert_eq!(decision(&app.at(node), "KV/Range", local_read("app/a")).await, "ok");
+    assert_eq!(decision(&app.at(node), "KV/Range", local_read("other/a")).await, DENIED);
     let app_password = password_file(&cluster, "app", &password_of("app"));
     let status = |flags: &[&str]| {
         let output =

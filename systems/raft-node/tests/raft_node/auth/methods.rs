@@ -104,13 +104,13 @@ impl Caller {
         Caller::Root,
     ];
 
-    async fn client(self, anonymous: &Client) -> Client {
+    fn client(self, anonymous: &Client, root: &Client, app: &Client) -> Client {
         match self {
             Caller::Anonymous => anonymous.clone(),
             Caller::WrongPassword => basic(anonymous, "root", "wrong"),
             Caller::WrongToken => anonymous.with_header("token", "wrong"),
-            Caller::AppWithOwnKey | Caller::AppWithOtherKey => anonymous.logged_in("app").await,
-            Caller::Root => anonymous.logged_in("root").await,
+            Caller::AppWithOwnKey | Caller::AppWithOtherKey => app.clone(),
+            Caller::Root => root.clone(),
         }
     }
 
@@ -147,7 +147,7 @@ fn table_has_every_method() {
 
 #[tokio::test]
 async fn each_method_admits_only_its_callers() {
-    let (cluster, ..) = start_with_users().await;
+    let (cluster, mut root, mut app) = start_with_users().await;
     let node = &cluster.nodes[0];
     let anonymous = Client::new(node.channel());
     let mut calls = 0;
@@ -160,12 +160,11 @@ async fn each_method_admits_only_its_callers() {
                 let prefix = if matches!(caller, Caller::AppWithOwnKey) { "app" } else { "other" };
                 let key = format!("{prefix}/{calls}");
                 if name == "Election/Observe" {
-                    let root = anonymous.logged_in("root").await;
                     root.call("KV/Put", put(&format!("{key}/leader"))).await.unwrap();
                 }
 
                 let request = request.replace("KEY", &STANDARD.encode(key));
-                let client = caller.client(&anonymous).await;
+                let client = caller.client(&anonymous, &root, &app);
                 let response = match route {
                     None => call_grpc(&client, schema_of(name), &request).await,
                     Some(route) => call_http(node, &client, &format!("POST /v3/{route}"), &request).await,
@@ -175,6 +174,8 @@ async fn each_method_admits_only_its_callers() {
 
                 if name == "Auth/AuthDisable" && matches!(caller, Caller::Root) {
                     anonymous.call("Auth/AuthEnable", ()).await.unwrap();
+                    root = anonymous.logged_in("root").await;
+                    app = anonymous.logged_in("app").await;
                 }
             }
         }
@@ -193,11 +194,11 @@ fn assert_decision(response: &str, expected_errors: &[&str], context: &str) {
 
 #[tokio::test]
 async fn health_and_metrics_are_open_and_only_cluster_methods_take_a_password() {
-    let (cluster, ..) = start_with_users().await;
+    let (cluster, root, app) = start_with_users().await;
     let node = &cluster.nodes[0];
     let anonymous = Client::new(node.channel());
     for caller in Caller::ALL {
-        let client = caller.client(&anonymous).await;
+        let client = caller.client(&anonymous, &root, &app);
         for page in ["/version", "/metrics", "/health", "/livez", "/readyz"] {
             let response = call_http(node, &client, &format!("GET {page}"), "").await;
             assert!(response.starts_with("HTTP/1.1 200"), "{page} as {caller:?}: {response}");
