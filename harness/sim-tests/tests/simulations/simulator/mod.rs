@@ -10,6 +10,7 @@ mod known_bugs;
 mod limits;
 mod members;
 mod power;
+mod revocation;
 mod rot;
 mod scripts;
 mod searching;
