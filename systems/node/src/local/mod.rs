@@ -40,7 +40,7 @@ const MAX_NODES: u8 = 9;
 
 /// Flags that would change a node's identity or addresses, or lock this command out. An entry that ends in a dash is
 /// a prefix.
-const RESERVED_FLAGS: &str = "name data-dir port bind config-file etcd-env requirepass listen- advertise- \
+const RESERVED_FLAGS: &str = "name data-dir port bind config-file etcd-env requirepass aclfile user include listen- advertise- \
     initial- cluster-announce- peer- tls- cert-file certificate-file";
 
 const AFTER_HELP: &str = "\
