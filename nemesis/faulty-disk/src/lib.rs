@@ -15,6 +15,8 @@
 //! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. To start a program on the disk, run
 //! your own executable again as [`HELPER`], and pass it [`Disk::helper_arguments`].
 //!
+//! A caller that traces the program can use a [`Mirror`] instead, which needs no mount.
+//!
 //! Start reading at [`model`], which decides what survives a power failure and does no I/O. All `unsafe` code is in
 //! `sys`.
 //!
@@ -30,6 +32,7 @@ mod folder;
 #[cfg(feature = "fuse")]
 mod fuse;
 mod mappings;
+mod mirror;
 pub mod model;
 mod mount;
 mod server;
@@ -43,6 +46,7 @@ use std::io;
 pub use bit_flip::Flip;
 pub use cause::Cause;
 pub use disk::{Counts, Disk, Guard, Settings};
+pub use mirror::{Mirror, RealName};
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};
 
