@@ -10,14 +10,12 @@
 //! All three are in one process group, so signals to the group reach the program as without them. Init is killed
 //! with the helper. So no process of a host outlives the helper, not even a daemon.
 
-use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
 use std::io::{self, PipeWriter, Read as _, Write as _};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
-use std::{env, path};
+use std::{env, fs};
 
 use nemesis::NodeId;
 use nix::mount::{MsFlags, mount};
@@ -29,15 +27,18 @@ use nix::sys::wait::waitpid;
 use nix::unistd::{ForkResult, Pid, getegid, geteuid, sethostname};
 
 use crate::namespaces::become_user;
+use crate::own_files::{SHARED_MEMORY, TMP, needed, replace_directory};
 use crate::{cannot, sys};
 
 /// The name under which this program [starts another one on a host](on_host).
 pub const HELPER: &str = "private-net-host";
 
+/// The name under which this program starts another one with only its own `/tmp` and shared memory. It takes the same
+/// arguments and variables as [`HELPER`].
+pub const FILES_HELPER: &str = "private-files";
+
 pub(crate) const HOSTS: &str = "/etc/hosts";
 const FOR_PROGRAM: &str = "PRIVATE_NET_";
-const TMP: &str = "/tmp";
-const SHARED_MEMORY: &str = "/dev/shm";
 
 /// The user and group that root becomes. Some programs need a name for it, and every machine has one.
 const UNPRIVILEGED: u32 = 65_534;
@@ -54,11 +55,47 @@ pub fn on_host(host: NodeId, folder: &Path, program: &Path, name: &OsStr) -> Vec
 /// The name under which [`HELPER`] takes an environment variable for its program. Those of the dynamic linker must not
 /// affect the helper itself.
 pub fn variable_on_host(name: OsString) -> OsString {
-    if name.as_encoded_bytes().starts_with(b"LD_") {
-        [FOR_PROGRAM.into(), name].into_iter().collect()
-    } else {
-        name
-    }
+    if name.as_encoded_bytes().starts_with(b"LD_") { variable_for_program(&name) } else { name }
+}
+
+/// The name under which a helper takes an environment variable that only its program may have.
+pub fn variable_for_program(name: &OsStr) -> OsString {
+    [FOR_PROGRAM.as_ref(), name].into_iter().collect()
+}
+
+fn command(program: &OsStr, name: &OsStr, arguments: &[OsString]) -> Command {
+    let variables = env::vars_os()
+        .filter_map(|(name, value)| Some((name.to_str()?.strip_prefix(FOR_PROGRAM)?.to_owned(), value)));
+    let mut command = Command::new(program);
+    command.arg0(name).args(arguments).envs(variables);
+    command
+}
+
+/// Replaces this process with the program. Returns only if that fails.
+#[expect(clippy::print_stderr, reason = "in place of the program's own output")]
+fn exec(program: &mut Command) -> ExitCode {
+    let error = program.exec();
+    eprintln!("cannot start {}: {error}", program.get_program().display());
+    NOT_STARTED.into()
+}
+
+/// Runs [`FILES_HELPER`]. The program keeps this process's ID, because a tracer must be able to find it by that ID.
+pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
+    let [_, folder, program, name, arguments @ ..] = words else {
+        return Err(io::Error::other("expected a host, a directory, a program and its name"));
+    };
+    become_user(geteuid().as_raw(), getegid().as_raw())?;
+    unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)
+        .map_err(cannot("create the namespaces of a host"))?;
+
+    // As with `HELPER`, shared memory starts empty each time, and `/tmp` survives a restart.
+    let folder = Path::new(folder);
+    let needed = needed(folder, program, arguments);
+    let shared_memory = Path::new(SHARED_MEMORY).join(FILES_HELPER).join(std::process::id().to_string());
+    replace_directory(TMP, &folder.join("tmp"), &needed)
+        .and_then(|()| replace_directory(SHARED_MEMORY, &shared_memory, &needed))
+        .map_err(cannot("give the host its own files"))?;
+    Ok(exec(&mut command(program, name, arguments)))
 }
 
 /// The helper.
@@ -76,9 +113,7 @@ pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     let (mut reports, report) = io::pipe()?;
     if sys::fork()?.is_child() {
         drop(reports);
-        let variables = env::vars_os()
-            .filter_map(|(name, value)| Some((name.to_str()?.strip_prefix(FOR_PROGRAM)?.to_owned(), value)));
-        return init(Command::new(program).arg0(name).args(arguments).envs(variables), report);
+        return init(&mut command(program, name, arguments), report);
     }
     drop(report);
     let (_, of_init) = sys::wait()?;
@@ -110,7 +145,6 @@ fn create_namespaces() -> io::Result<()> {
 }
 
 /// Process 1. Reports one byte when it has started, and then the wait status of the program.
-#[expect(clippy::print_stderr, reason = "in place of the program's own output")]
 fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     // Fails if the helper has ended before, and no signal will come.
@@ -118,9 +152,7 @@ fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
     mount_proc()?;
     let ForkResult::Parent { child } = sys::fork()? else {
         SigSet::all().thread_unblock()?;
-        let error = program.exec();
-        eprintln!("cannot start {}: {error}", program.get_program().display());
-        return Ok(NOT_STARTED.into());
+        return Ok(exec(program));
     };
     let status = loop {
         // Orphans become children of init.
@@ -149,25 +181,8 @@ fn end_like(status: ExitStatus) -> io::Result<ExitCode> {
     Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX).into())
 }
 
-/// The paths that the program must find even if they are in the machine's `/tmp`: its folders, the files that its
-/// command names, and the search paths of its environment.
-fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
-    let mut paths = vec![folder.to_owned(), ".".into()];
-    for word in arguments.iter().chain([program]) {
-        let value =
-            word.to_str().and_then(|word| word.split_once('=')).map(|(_, value)| PathBuf::from(value));
-        paths.extend([word.into()].into_iter().chain(value).filter(|path| path.is_file()));
-    }
-    for (name, value) in env::vars_os() {
-        if ["PATH", "HOME", "TMPDIR"].iter().any(|end| name.as_encoded_bytes().ends_with(end.as_bytes())) {
-            paths.extend(env::split_paths(&value).filter(|path| path.exists()));
-        }
-    }
-    paths.iter().flat_map(|path| [path::absolute(path), path.canonicalize()]).flatten().collect()
-}
-
 fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
-    let (hosts, tmp) = (folder.join("hosts"), folder.join("tmp"));
+    let hosts = folder.join("hosts");
     if Path::new(HOSTS).exists() {
         if !hosts.exists() {
             fs::copy(HOSTS, &hosts)?;
@@ -177,21 +192,7 @@ fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
     if Path::new(SHARED_MEMORY).exists() && !needed.iter().any(|path| path.starts_with(SHARED_MEMORY)) {
         mount(Some("tmpfs"), SHARED_MEMORY, Some("tmpfs"), MsFlags::empty(), None::<&str>)?;
     }
-    if !Path::new(TMP).exists() {
-        return Ok(());
-    }
-    fs::create_dir_all(&tmp)?;
-    let entries = needed.iter().filter_map(|path| path.strip_prefix(TMP).ok()?.iter().next());
-    for entry in entries.filter(|entry| *entry != "..").collect::<BTreeSet<&OsStr>>() {
-        let (outside, inside) = (Path::new(TMP).join(entry), tmp.join(entry));
-        if outside.is_dir() {
-            fs::create_dir_all(&inside)?;
-        } else {
-            File::options().append(true).create(true).open(&inside)?;
-        }
-        bind(&outside, &inside)?;
-    }
-    bind(&tmp, TMP.as_ref())
+    replace_directory(TMP, &folder.join("tmp"), needed)
 }
 
 /// Shows a file or folder in the place of another one.

@@ -30,6 +30,7 @@ mod host;
 mod namespaces;
 mod netlink;
 mod network;
+mod own_files;
 mod switch;
 mod sys;
 mod wire;
@@ -40,7 +41,7 @@ use std::process::ExitCode;
 
 pub use addresses::address;
 pub use holder::{HOLDER, HeldHost};
-pub use host::{HELPER, on_host, variable_on_host};
+pub use host::{FILES_HELPER, HELPER, on_host, variable_for_program, variable_on_host};
 pub use namespaces::enter;
 pub use network::{Network, Settings};
 pub use wire::Disturbed;
@@ -52,6 +53,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments {
         [name] if name == namespaces::TRIAL => namespaces::trial().map(|()| ExitCode::SUCCESS),
         [name, rest @ ..] if name == HELPER => host::run(rest),
+        [name, rest @ ..] if name == FILES_HELPER => host::run_with_own_files(rest),
         [name, rest @ ..] if name == HOLDER => holder::run(rest).map(|()| ExitCode::SUCCESS),
         _ => return None,
     };
