@@ -14,6 +14,7 @@
 //! thread that created the `Process` exits for any reason.
 //!
 //! In a [`Cluster`], the processes run on several hosts, and their TCP connections go through a [`Network`].
+//! A host can also lose power (see [`Disks`]), or have a wrong wall clock.
 //!
 //! Start reading at `scheduler`. It picks the next thread to run and keeps the virtual time, without doing any I/O.
 //! `tracer` traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
@@ -26,6 +27,7 @@
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]
 
 mod cluster;
+mod disks;
 mod network;
 mod one_core;
 mod process;
@@ -36,6 +38,7 @@ mod sys;
 mod tracer;
 
 pub use cluster::{Cluster, FILES, HOST_VARIABLE};
+pub use disks::Disks;
 pub use network::{Cut, Network, Stopped};
 pub use one_core::OneCore;
 pub use process::{End, Output, Process, Program, Stream, check_machine};

@@ -1,8 +1,10 @@
 //! Takes the place of the tracer on other architectures, where no process can be started.
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use crate::cluster::Cluster;
+use crate::disks::Disks;
 use crate::network::Network;
 use crate::process::{Program, Record};
 use crate::scheduler::Time;
@@ -28,6 +30,18 @@ impl Tracer {
     }
 
     pub(crate) fn network(&mut self) -> Option<&mut Network> {
+        match *self {}
+    }
+
+    pub(crate) fn disks(&mut self) -> Option<&mut Disks> {
+        match *self {}
+    }
+
+    pub(crate) fn shift_clock(&mut self, _host: Ipv4Addr, _offset: i64) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) fn suspected_hang(&self) -> Option<String> {
         match *self {}
     }
 

@@ -1,14 +1,16 @@
 //! A program in virtual time, as its caller sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::marker::PhantomData;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 use std::{env, fmt, io, mem};
 
 use crate::cluster::Cluster;
+use crate::disks::Disks;
 use crate::network::Network;
 use crate::scheduler::Time;
 use crate::tracer::Tracer;
@@ -87,6 +89,8 @@ pub(crate) struct Record {
     pub(crate) end: Option<End>,
     pub(crate) leaks: BTreeMap<&'static str, u64>,
     pub(crate) obstacle: Option<String>,
+    pub(crate) gaps: BTreeMap<&'static str, BTreeSet<String>>,
+    pub(crate) programs: BTreeSet<PathBuf>,
     pub(crate) calls: u64,
 }
 
@@ -121,6 +125,17 @@ impl Process {
         self.tracer.network()
     }
 
+    /// The data directories of the hosts, if it is a cluster.
+    pub fn disks(&mut self) -> Option<&mut Disks> {
+        self.tracer.disks()
+    }
+
+    /// Sets the wall clock of a cluster's host this many nanoseconds ahead of the true time. Returns how often the host
+    /// has read a wrong time since the last call.
+    pub fn shift_clock(&mut self, host: Ipv4Addr, offset: i64) -> u64 {
+        self.tracer.shift_clock(host, offset)
+    }
+
     /// Moves the clock to the next multiple of `period`, and begins the random choices anew. What follows then does not
     /// depend on how many calls the program has made so far.
     pub fn reseed(&mut self, seed: u64, period: Duration) {
@@ -131,6 +146,21 @@ impl Process {
     /// Why a failure in a cluster may not be its programs' fault, such as that one listens for UDP.
     pub fn obstacle(&self) -> Option<&str> {
         self.tracer.record().obstacle.as_deref()
+    }
+
+    /// Describes a process of a cluster that has been silent ever since it used an [unsupported feature](Self::gaps).
+    pub fn suspected_hang(&self) -> Option<String> {
+        self.tracer.suspected_hang()
+    }
+
+    /// The unsupported features that a cluster has tried to use, each with the names of the hosts.
+    pub fn gaps(&self) -> &BTreeMap<&'static str, BTreeSet<String>> {
+        &self.tracer.record().gaps
+    }
+
+    /// The executables that a cluster has run.
+    pub fn programs(&self) -> &BTreeSet<PathBuf> {
+        &self.tracer.record().programs
     }
 
     /// Adds bytes to the standard input. They are kept until the program reads them.

@@ -45,12 +45,22 @@ const CALL_LOAD: Time = 4_000;
 const INTERRUPTION_LOAD: Time = 500_000_000;
 const MAX_LOAD: Time = 2_000_000_000;
 
+const PAGE_SIZE: u64 = 4096;
+
 /// A word of memory that threads wait on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Futex {
     /// None if processes share the word.
     pub(crate) process: Option<ThreadId>,
     pub(crate) address: u64,
+}
+
+impl Futex {
+    /// A word that several processes may share. Each can map it at a different address, so only its offset within the
+    /// page identifies it. Unrelated words can have the same offset, but a waiter must expect spurious wakeups anyway.
+    pub(crate) fn shared(address: u64) -> Futex {
+        Futex { process: None, address: address % PAGE_SIZE }
+    }
 }
 
 /// Why a thread can run.
@@ -227,6 +237,13 @@ impl Scheduler {
         let deadline = deadline.map(|time| time.saturating_add(self.random.random_range(TIMER_SLACK)));
         self.got_input(id);
         self.thread(id).state = State::Waiting { deadline };
+    }
+
+    /// Replaces the deadline of a thread, unless its wait has already ended.
+    pub(crate) fn move_deadline(&mut self, id: ThreadId, new_deadline: Time) {
+        if let State::Waiting { deadline } = &mut self.thread(id).state {
+            *deadline = Some(new_deadline);
+        }
     }
 
     pub(crate) fn wait_on_futex(&mut self, id: ThreadId, futex: Futex, deadline: Option<Time>) {

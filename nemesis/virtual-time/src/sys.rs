@@ -87,6 +87,49 @@ pub(crate) fn signal(process: i32, thread: Option<i32>, signal: i32) -> Result<(
     Errno::result(result).map(drop)
 }
 
+/// Sends the signal of a POSIX timer, which carries the timer's ID and a value.
+pub(crate) fn signal_timer(
+    process: i32,
+    thread: Option<i32>,
+    signal: i32,
+    timer: i32,
+    value: u64,
+) -> Result<(), Errno> {
+    // A `siginfo_t` starts with the signal, an error and a code. The timer and its value follow at byte 16.
+    let mut information = [0_u64; size_of::<libc::siginfo_t>() / 8];
+    let word = |field: i32| u64::from(field.cast_unsigned());
+    information[..4].copy_from_slice(&[word(signal), word(libc::SI_TIMER), word(timer), value]);
+    let information = information.as_ptr();
+    // SAFETY: `information` has the size of a `siginfo_t`, and is valid during the call.
+    let result = unsafe {
+        match thread {
+            Some(thread) => libc::syscall(libc::SYS_rt_tgsigqueueinfo, process, thread, signal, information),
+            None => libc::syscall(libc::SYS_rt_sigqueueinfo, process, signal, information),
+        }
+    };
+    Errno::result(result).map(drop)
+}
+
+/// Polls without waiting. Unlike `nix`, this reports all events, including `POLLRDHUP`.
+pub(crate) fn poll_now(entries: &mut [libc::pollfd]) -> Result<(), Errno> {
+    // SAFETY: the pointer and the length describe a slice.
+    Errno::result(unsafe { libc::poll(entries.as_mut_ptr(), entries.len() as libc::nfds_t, 0) }).map(drop)
+}
+
+/// Makes an `ioctl` whose argument is an `ifreq` with the name of a network interface and this value.
+pub(crate) fn configure_interface(
+    file: &OwnedFd,
+    request: libc::Ioctl,
+    name: &str,
+    value: &[u8],
+) -> Result<(), Errno> {
+    let mut argument = [0_u8; size_of::<libc::ifreq>()];
+    argument[..name.len()].copy_from_slice(name.as_bytes());
+    argument[libc::IFNAMSIZ..][..value.len()].copy_from_slice(value);
+    // SAFETY: the callers' requests access one `ifreq` that contains no pointer, and `argument` has that size.
+    Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), request, argument.as_mut_ptr()) }).map(drop)
+}
+
 /// Replaces the sender of the signal at which a traced thread has stopped.
 pub(crate) fn set_sender(thread: i32, sender: i32) -> Result<(), Errno> {
     let thread = Pid::from_raw(thread);
@@ -154,6 +197,10 @@ VIRTUAL_TIME_CLOCK_CODE:
     mov eax, {clock_gettime}
     cmp edi, 7
     ja 3f
+    # Only the tracer knows the clocks 2 and 3, which measure CPU time.
+    lea ecx, [rdi - 2]
+    cmp ecx, 1
+    jbe 3f
     mov edi, edi
     lea r8, [rip + 4f + 8]
     mov r8, [r8 + 8 * rdi]

@@ -97,10 +97,7 @@ impl Network {
         bytes: &[u8],
         now: Time,
     ) -> Result<Option<bool>, Errno> {
-        let side_of = |connection: &Connection| connection.ends.iter().position(|end| end.socket == Some(id));
-        let found =
-            self.connections.iter().find_map(|(number, connection)| Some((*number, side_of(connection)?)));
-        let Some((number, side)) = found else { return Ok(None) };
+        let Some((number, side)) = self.end_of(id) else { return Ok(None) };
         if self.end(number, side).queued >= WINDOW {
             return Ok(Some(false));
         }
@@ -113,6 +110,21 @@ impl Network {
         }
         self.update_watch(number, side)?;
         Ok(Some(true))
+    }
+
+    /// Empties a socket, unless too much is already on its way. A Unix socket holds only a few dozen small writes.
+    pub(crate) fn make_room(&mut self, id: SocketId, now: Time) -> Result<(), Errno> {
+        match self.end_of(id) {
+            Some((number, side)) if self.end(number, side).takes_more() => {
+                self.take_all_from(number, side, now)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the number and the side of a socket's connection, unless the connection is over.
+    fn end_of(&self, id: SocketId) -> Option<(u64, usize)> {
+        self.sockets.get(&id)?.end.filter(|(number, _)| self.connections.contains_key(number))
     }
 
     fn take_all_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
@@ -272,11 +284,20 @@ impl Network {
     /// Ends a connection at both ends at once.
     fn reset(&mut self, number: u64) {
         let Some(Connection { ends }) = self.connections.remove(&number) else { return };
-        for id in ends.iter().filter_map(|end| end.socket) {
+        let has_seen_finish = [ends[1].is_done, ends[0].is_done];
+        for (end, has_seen_finish) in ends.into_iter().zip(has_seen_finish) {
+            let Some(id) = end.socket else { continue };
             let socket = self.known(id);
-            let is_refused = matches!(socket.state, State::Connecting);
-            socket.error = Some(if is_refused { Errno::ECONNREFUSED } else { Errno::ECONNRESET });
+            socket.error = match socket.state {
+                State::Connecting => Some(Errno::ECONNREFUSED),
+                // Reads then return 0, and writes fail with `EPIPE`, as they do on the Unix socket.
+                _ if has_seen_finish => None,
+                _ => Some(Errno::ECONNRESET),
+            };
             socket.state = State::Closed;
+            if socket.error.is_some() {
+                self.resets.extend(end.stream.map(|stream| (id, stream)));
+            }
         }
     }
 }

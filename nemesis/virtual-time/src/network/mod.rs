@@ -76,6 +76,12 @@ pub(crate) struct Socket {
     pub(crate) error: Option<Errno>,
     /// The options that it has set, by level and name.
     pub(crate) options: BTreeMap<(i32, i32), Vec<u8>>,
+    /// True after a nonblocking `connect`, until another `connect` has reported the result.
+    pub(crate) has_unreported_connect: bool,
+    /// The process that created or accepted the socket, and its descriptor there.
+    pub(crate) owner: (i32, i32),
+    /// The number of its connection, and its side.
+    end: Option<(u64, usize)>,
 }
 
 impl Socket {
@@ -111,6 +117,9 @@ pub struct Network {
     busy: BTreeSet<u64>,
     /// For each connection that waits to be accepted: its number, by the address of its client and its host.
     unaccepted: BTreeMap<(SocketAddrV4, Ipv4Addr), u64>,
+    /// The network's side of each socket that was just reset. See [`Network::take_resets`].
+    resets: Vec<(SocketId, UnixStream)>,
+    may_have_more: bool,
     own_listener: UnixListener,
     /// Has the ends from which bytes may be taken.
     readable: Epoll,
@@ -121,6 +130,12 @@ pub struct Network {
 /// connection to a name whose socket is closed.
 fn name_of(host: Ipv4Addr, address: SocketAddrV4) -> String {
     format!("{host}/{address}")
+}
+
+/// Returns the host and the address that a connection from `host` to `to` reaches.
+fn destination(host: Ipv4Addr, to: SocketAddrV4) -> (Ipv4Addr, SocketAddrV4) {
+    let to = if to.ip().is_unspecified() { SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port()) } else { to };
+    (if to.ip().is_loopback() { host } else { *to.ip() }, to)
 }
 
 fn unix_address(name: &[u8]) -> UnixAddr {
@@ -150,6 +165,8 @@ impl Network {
             opened: 0,
             busy: BTreeSet::new(),
             unaccepted: BTreeMap::new(),
+            resets: Vec::new(),
+            may_have_more: false,
             own_listener: listener.into(),
             readable: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
             buffer: Vec::new(),
@@ -191,7 +208,16 @@ impl Network {
     /// Takes on a new socket of a program.
     pub(crate) fn add(&mut self, id: SocketId, file: &OwnedFd, host: Ipv4Addr) -> Result<&mut Socket, Errno> {
         socket::setsockopt(file, sockopt::SndBuf, &SEND_BUFFER)?;
-        let socket = Socket { host, local: None, state: State::New, error: None, options: BTreeMap::new() };
+        let socket = Socket {
+            host,
+            local: None,
+            state: State::New,
+            error: None,
+            options: BTreeMap::new(),
+            has_unreported_connect: false,
+            owner: (0, 0),
+            end: None,
+        };
         Ok(self.sockets.entry(id).insert_entry(socket).into_mut())
     }
 
@@ -231,6 +257,29 @@ impl Network {
         Ok(())
     }
 
+    /// True if connecting this new socket would be refused because nothing is bound to the address.
+    pub(crate) fn would_refuse(&self, id: SocketId, to: SocketAddrV4) -> Result<bool, Errno> {
+        let Socket { host, state: State::New, .. } = self.sockets[&id] else { return Ok(false) };
+        let (remote_host, to) = destination(host, to);
+        let is_cut =
+            [(host, remote_host), (remote_host, host)].iter().any(|link| self.cuts.contains_key(link));
+        if is_cut || !self.hosts.contains(&remote_host) {
+            return Ok(false);
+        }
+        for bound in [to, SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, to.port())] {
+            let name = name_of(remote_host, bound);
+            if !self.listeners.contains_key(&name) {
+                continue;
+            }
+            // The listener has been closed if its name is free.
+            let probe = socket::socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
+            if socket::bind(probe.as_raw_fd(), &unix_address(name.as_bytes())).is_err() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Begins to connect. The socket becomes writable when that has succeeded or failed.
     pub(crate) fn connect(
         &mut self,
@@ -248,9 +297,7 @@ impl Network {
         }
 
         // Find the two hosts and addresses.
-        let to =
-            if to.ip().is_unspecified() { SocketAddrV4::new(Ipv4Addr::LOCALHOST, to.port()) } else { to };
-        let remote_host = if to.ip().is_loopback() { host } else { *to.ip() };
+        let (remote_host, to) = destination(host, to);
         if !self.hosts.contains(&remote_host) {
             return Err(Errno::ENETUNREACH);
         }
@@ -270,6 +317,7 @@ impl Network {
         client.stream = Some(stream);
         client.socket = Some(id);
         self.opened += 1;
+        self.known(id).end = Some((self.opened, 0));
         self.connections.insert(self.opened, Connection { ends: [client, End::new(remote_host, to)] });
         self.send(self.opened, 0, Segment::Open, now);
         Ok(())
@@ -287,14 +335,28 @@ impl Network {
         };
         let host = *host;
         let (local, peer) = waiting.pop_front().ok_or(Errno::EINVAL)?;
+        let number = self.unaccepted.remove(&(peer, host));
+        let options = self.known(listener).options.clone();
         let socket = self.add(id, file, host)?;
         socket.local = Some(local);
         socket.state = State::Connected(peer);
-        let number = self.unaccepted.remove(&(peer, host));
+        socket.options = options;
+        socket.end = number.map(|number| (number, 1));
         if let Some(connection) = number.and_then(|number| self.connections.get_mut(&number)) {
             connection.ends[1].socket = Some(id);
         }
         Ok(peer)
+    }
+
+    /// Returns the sockets that were reset since the last call, each with the network's side of it. The program sees the
+    /// reset when that side is dropped, and it sees an error too if that side has unread bytes then.
+    pub(crate) fn take_resets(&mut self) -> Vec<(SocketId, UnixStream)> {
+        mem::take(&mut self.resets)
+    }
+
+    /// True if something is on its way, or if the last exchange left bytes in a program's socket.
+    pub(crate) fn has_traffic(&self) -> bool {
+        !self.busy.is_empty() || self.may_have_more
     }
 
     /// When the next thing arrives that is not due yet.
@@ -312,6 +374,8 @@ impl Network {
             let count = self.readable.wait(&mut events, EpollTimeout::ZERO)?;
             keys.extend(events[..count].iter().map(EpollEvent::data));
         }
+        // Delivering can reopen a full window, and the end of a stream only shows after its last bytes.
+        self.may_have_more = !keys.is_empty() || !self.busy.is_empty();
         keys.sort_unstable();
         for key in keys {
             self.take_from(key / 2, usize::from(key % 2 == 1), now)?;

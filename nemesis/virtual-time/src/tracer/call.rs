@@ -1,6 +1,9 @@
 //! A stopped thread: the arguments of its system call, its memory, and the result that it gets.
 
+use std::ffi::OsString;
 use std::io::{IoSlice, IoSliceMut};
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::PathBuf;
 
 use nix::errno::Errno;
 use nix::libc::{c_long, user_regs_struct};
@@ -10,6 +13,10 @@ use nix::unistd::Pid;
 
 use super::waits::Wait;
 use crate::scheduler::ThreadId;
+
+const MAX_PATH: usize = 4096;
+/// Paths are read in aligned pieces of this size.
+const PATH_PIECE: u64 = 256;
 
 /// What becomes of a call.
 pub(super) enum Reply {
@@ -65,6 +72,22 @@ impl Call {
         let remote = RemoteIoVec { base: size(address), len: buffer.len() };
         let count = process_vm_readv(Pid::from_raw(self.thread), &mut [IoSliceMut::new(buffer)], &[remote])?;
         if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    /// Reads a path that ends with a null byte.
+    pub(super) fn read_path(&self, mut address: u64) -> Result<PathBuf, Errno> {
+        let mut bytes = Vec::new();
+        while bytes.len() < MAX_PATH {
+            // The next page may not be mapped, so no read may cross a page boundary.
+            let mut piece = vec![0; size(PATH_PIECE - address % PATH_PIECE)];
+            self.read(address, &mut piece)?;
+            bytes.extend(piece.iter().take_while(|byte| **byte != 0));
+            if piece.contains(&0) {
+                break;
+            }
+            address += piece.len() as u64;
+        }
+        Ok(OsString::from_vec(bytes).into())
     }
 
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {

@@ -43,6 +43,9 @@ pub(super) const ANSWERED: &[(c_long, Handler)] = &[
     (libc::SYS_getrusage, Tracer::getrusage),
     (libc::SYS_alarm, Tracer::alarm),
     (libc::SYS_setitimer, Tracer::setitimer),
+    (libc::SYS_getitimer, Tracer::get_timer),
+    (libc::SYS_timer_gettime, Tracer::get_timer),
+    (libc::SYS_timerfd_gettime, Tracer::get_timer),
     (libc::SYS_timer_create, Tracer::timer_create),
     (libc::SYS_timer_settime, Tracer::timer_settime),
     (libc::SYS_timer_delete, Tracer::timer_delete),
@@ -50,6 +53,10 @@ pub(super) const ANSWERED: &[(c_long, Handler)] = &[
     (libc::SYS_kill, Tracer::kill),
     (libc::SYS_tkill, Tracer::kill_thread),
     (libc::SYS_tgkill, Tracer::kill_thread),
+    (libc::SYS_rt_sigqueueinfo, Tracer::queue_signal),
+    (libc::SYS_rt_tgsigqueueinfo, Tracer::queue_signal),
+    (libc::SYS_signalfd, Tracer::signalfd),
+    (libc::SYS_signalfd4, Tracer::signalfd),
     (libc::SYS_pause, Tracer::await_signal),
     (libc::SYS_rt_sigsuspend, Tracer::await_signal),
     (libc::SYS_rt_sigtimedwait, Tracer::await_signal),
@@ -69,7 +76,6 @@ pub(super) const ANSWERED: &[(c_long, Handler)] = &[
 pub(super) const LEAKS: &[(c_long, &str)] = &[
     (libc::SYS_adjtimex, "adjtimex"),
     (libc::SYS_clock_adjtime, "clock_adjtime"),
-    (libc::SYS_getitimer, "getitimer"),
     (libc::SYS_inotify_add_watch, "inotify_add_watch"),
     (libc::SYS_io_getevents, "io_getevents"),
     (libc::SYS_mq_timedreceive, "mq_timedreceive"),
@@ -77,10 +83,16 @@ pub(super) const LEAKS: &[(c_long, &str)] = &[
     (libc::SYS_perf_event_open, "perf_event_open"),
     (libc::SYS_semop, "semop"),
     (libc::SYS_semtimedop, "semtimedop"),
-    (libc::SYS_signalfd, "signalfd"),
-    (libc::SYS_signalfd4, "signalfd"),
-    (libc::SYS_timer_gettime, "timer_gettime"),
-    (libc::SYS_timerfd_gettime, "timerfd_gettime"),
+];
+
+/// Calls that fail as on an old kernel. Most programs then fall back to calls that the tracer understands.
+pub(super) const UNSUPPORTED: &[(c_long, &str)] = &[
+    (libc::SYS_copy_file_range, "copy_file_range"),
+    (libc::SYS_futex_waitv, "futex_waitv"),
+    (libc::SYS_io_setup, "io_setup"),
+    (libc::SYS_io_uring_setup, "io_uring_setup"),
+    (libc::SYS_pidfd_open, "pidfd_open"),
+    (libc::SYS_splice, "splice"),
 ];
 
 /// Names a call that has blocked in the kernel.
@@ -104,14 +116,18 @@ const MAX_RANDOM: usize = 1 << 20;
 
 impl Tracer {
     pub(super) fn answer(&mut self, call: &Call) -> Answer {
-        self.scheduler.charge(call.thread);
+        self.charge(call);
         if let Some((_, handler)) =
             ANSWERED.iter().chain(CLUSTER_CALLS).chain(ID_CALLS).find(|(number, _)| *number == call.number())
         {
             return handler(self, call);
         }
+        if let Some((_, name)) = UNSUPPORTED.iter().find(|(number, _)| *number == call.number()) {
+            return self.refuse(call, name, Errno::ENOSYS);
+        }
         if let Some((_, name)) = LEAKS.iter().find(|(number, _)| *number == call.number()) {
             self.count_leak(name);
+            self.note_lack(call.process, name);
         }
         Ok(Reply::Kernel)
     }

@@ -23,6 +23,8 @@ const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
 /// A shorter sleep is a way to spin, as in Go's monitor thread.
 const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
+/// In a cluster, such a sleep lasts at least this long. Go's monitor would otherwise cause a large share of all stops.
+const CLUSTER_NAP: Time = 2 * MILLISECOND;
 /// The unit of `times`.
 const TICK: Time = 10 * MILLISECOND;
 
@@ -31,14 +33,19 @@ const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
 
 /// What a clock shows at the time 0.
 pub(super) fn origin(clock: i32) -> Time {
-    match clock {
-        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI => {
-            WALL_ORIGIN
-        }
-        // Negative numbers name the CPU time of a process or thread.
-        libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0 => 0,
-        _ => MONOTONIC_ORIGIN,
-    }
+    if is_wall_clock(clock) { WALL_ORIGIN } else { MONOTONIC_ORIGIN }
+}
+
+pub(super) fn is_wall_clock(clock: i32) -> bool {
+    matches!(
+        clock,
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI
+    )
+}
+
+pub(super) fn is_cpu_clock(clock: i32) -> bool {
+    // Negative numbers name the CPU time of a process or thread.
+    matches!(clock, libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0)
 }
 
 /// Reads a `timespec` or a `timeval`. None for the address 0.
@@ -58,8 +65,19 @@ pub(super) fn write_time(call: &Call, address: u64, time: Time, unit: Time) -> R
 }
 
 impl Tracer {
-    fn reading(&self, clock: i32) -> Time {
-        origin(clock) + self.scheduler.now()
+    fn reading(&mut self, process: ThreadId, clock: i32) -> Time {
+        if is_cpu_clock(clock) {
+            return self.member(process).cpu_time;
+        }
+        self.count_wrong_reading(process, clock);
+        self.origin_for(process, clock) + self.scheduler.now()
+    }
+
+    /// Advances the time by the cost of a call. Only calls count as CPU time.
+    pub(super) fn charge(&mut self, call: &Call) {
+        let before = self.scheduler.now();
+        self.scheduler.charge(call.thread);
+        self.member_mut(call.process).cpu_time += self.scheduler.now() - before;
     }
 
     /// The time that is this far ahead.
@@ -73,33 +91,33 @@ impl Tracer {
 
     pub(super) fn clock_gettime(&mut self, call: &Call) -> Answer {
         let [clock, result, ..] = call.arguments();
-        write_time(call, result, self.reading(int(clock)), NANOSECOND)?;
+        write_time(call, result, self.reading(call.process, int(clock)), NANOSECOND)?;
         SUCCESS
     }
 
     pub(super) fn gettimeofday(&mut self, call: &Call) -> Answer {
         let [result, zone, ..] = call.arguments();
-        write_time(call, result, self.reading(libc::CLOCK_REALTIME), MICROSECOND)?;
+        write_time(call, result, self.reading(call.process, libc::CLOCK_REALTIME), MICROSECOND)?;
         call.write_words(zone, &[0])?;
         SUCCESS
     }
 
     pub(super) fn time(&mut self, call: &Call) -> Answer {
-        let seconds = self.reading(libc::CLOCK_REALTIME) / SECOND;
+        let seconds = self.reading(call.process, libc::CLOCK_REALTIME) / SECOND;
         call.write_words(call.arguments()[0], &[seconds])?;
         Ok(Reply::Value(seconds))
     }
 
     pub(super) fn times(&mut self, call: &Call) -> Answer {
-        call.write_words(call.arguments()[0], &[self.scheduler.now() / TICK, 0, 0, 0])?;
-        Ok(Reply::Value(self.reading(libc::CLOCK_MONOTONIC) / TICK))
+        call.write_words(call.arguments()[0], &[self.member(call.process).cpu_time / TICK, 0, 0, 0])?;
+        Ok(Reply::Value(self.reading(call.process, libc::CLOCK_MONOTONIC) / TICK))
     }
 
-    /// Reports all time as user time, and no use of anything else.
+    /// Reports all CPU time as user time, and no use of anything else.
     pub(super) fn getrusage(&mut self, call: &Call) -> Answer {
         let [_, usage, ..] = call.arguments();
         call.write(usage, &[0; size_of::<libc::rusage>()])?;
-        write_time(call, usage, self.scheduler.now(), MICROSECOND)?;
+        write_time(call, usage, self.member(call.process).cpu_time, MICROSECOND)?;
         SUCCESS
     }
 
@@ -115,7 +133,7 @@ impl Tracer {
         if int(flags) & libc::TIMER_ABSTIME == 0 {
             self.sleep(call.thread, self.after(time), remainder)
         } else {
-            self.sleep(call.thread, time.saturating_sub(origin(int(clock))), 0)
+            self.sleep(call.thread, time.saturating_sub(self.origin_for(call.process, int(clock))), 0)
         }
     }
 
@@ -126,6 +144,7 @@ impl Tracer {
 
     fn sleep(&mut self, thread: ThreadId, deadline: Time, remainder: u64) -> Answer {
         match self.time_left(deadline) {
+            ..SHORTEST_SLEEP if self.hosts.is_some() => self.scheduler.nap(thread, CLUSTER_NAP),
             length @ ..SHORTEST_SLEEP => self.scheduler.nap(thread, length),
             _ => self.scheduler.wait(thread, Some(deadline)),
         }
@@ -149,8 +168,8 @@ impl Tracer {
         } else {
             return Ok(false);
         }
-        self.scheduler.charge(thread);
-        let cycles = self.reading(libc::CLOCK_MONOTONIC);
+        self.charge(&stopped);
+        let cycles = self.reading(stopped.process, libc::CLOCK_MONOTONIC);
         registers.rdx = cycles >> 32;
         registers.rax = cycles & u64::from(u32::MAX);
         ptrace::setregs(Pid::from_raw(thread), registers)?;

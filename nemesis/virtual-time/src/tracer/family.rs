@@ -21,7 +21,7 @@ use super::signals::has_signal;
 use super::vdso::Clock;
 use super::waits::Wait;
 use crate::process::End;
-use crate::scheduler::{Futex, ThreadId};
+use crate::scheduler::{Futex, ThreadId, Time};
 use crate::sys;
 
 /// A process of the program.
@@ -33,6 +33,7 @@ pub(super) struct Member {
     /// Its host, if it belongs to a cluster.
     pub(super) host: Ipv4Addr,
     pub(super) clock: Option<Clock>,
+    pub(super) cpu_time: Time,
     pub(super) lacks: Vec<Lack>,
     pub(super) handle: OwnedFd,
     /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
@@ -117,6 +118,7 @@ impl Tracer {
             ancestors,
             host,
             clock,
+            cpu_time: 0,
             lacks: Vec::new(),
             handle,
             suspended_parent: None,
@@ -190,9 +192,12 @@ impl Tracer {
         if id == process {
             self.on_process_exit(process, status);
         } else if is_exiting {
-            for process in [Some(process), None] {
-                self.scheduler.wake_futex(Futex { process, address: join_address }, usize::MAX);
+            for futex in
+                [Futex { process: Some(process), address: join_address }, Futex::shared(join_address)]
+            {
+                self.scheduler.wake_futex(futex, usize::MAX);
             }
+            self.wake_for_dead_owner();
             self.wake_waiters(process, |wait| matches!(wait, Wait::LastThread));
         }
     }
@@ -202,6 +207,9 @@ impl Tracer {
         self.forget_threads(process);
         self.resume_parent(process);
         self.timers.retain(|timer| timer.process != process);
+        self.hand_over_signal_files(process);
+        self.wake_for_dead_owner();
+        self.notify_orphans(process);
         let parent = self.member(process).parent;
         self.members.retain(|member| member.id != process);
         self.reap_orphans(process);
@@ -212,6 +220,21 @@ impl Tracer {
                 self.interrupt_wait(parent, None);
             }
             None => self.record.end = Some(End::Exited(ExitStatus::from_raw(status))),
+        }
+    }
+
+    /// Handles the signals that the kernel has sent to the children of a process, if they set `PR_SET_PDEATHSIG`.
+    fn notify_orphans(&mut self, parent: ThreadId) {
+        let children = self.members.iter().filter(|member| member.parent == Some(parent));
+        for child in children.map(|member| member.id).collect::<Vec<_>>() {
+            // A stopped thread can only be unreachable because it got SIGKILL.
+            let is_stopped =
+                self.threads.iter().any(|thread| thread.id == child && thread.stopped_in.is_some());
+            if is_stopped && ptrace::getregs(Pid::from_raw(child)) == Err(Errno::ESRCH) {
+                self.dying.push(child);
+            } else {
+                self.interrupt_wait(child, None);
+            }
         }
     }
 

@@ -39,9 +39,13 @@ impl From<&FileStat> for FileId {
     }
 }
 
-/// The option `SO_RCVTIMEO` of a socket, if it is set.
-fn receive_timeout(socket: &OwnedFd) -> Result<Option<Time>, Errno> {
-    let timeout = getsockopt(socket, sockopt::ReceiveTimeout)?;
+/// The option `SO_SNDTIMEO` or `SO_RCVTIMEO` of a socket, if it is set.
+fn socket_timeout(socket: &OwnedFd, is_write: bool) -> Result<Option<Time>, Errno> {
+    let timeout = if is_write {
+        getsockopt(socket, sockopt::SendTimeout)?
+    } else {
+        getsockopt(socket, sockopt::ReceiveTimeout)?
+    };
     let whole = timeout.tv_sec().unsigned_abs().saturating_mul(SECOND);
     let length = whole.saturating_add(timeout.tv_usec().unsigned_abs() * MICROSECOND);
     Ok((length > 0).then_some(length))
@@ -52,11 +56,17 @@ impl Tracer {
         sys::copy_descriptor(&self.member(call.process).handle, descriptor)
     }
 
+    /// Returns a copy of a descriptor, and the status of its file.
+    pub(super) fn inspect(&self, call: &Call, descriptor: u64) -> Result<(OwnedFd, FileStat), Errno> {
+        let file = self.copy_descriptor(call, int(descriptor))?;
+        let status = fstat(&file)?;
+        Ok((file, status))
+    }
+
     /// Answers every call that takes something from one file, and may wait for it.
     pub(super) fn read(&mut self, call: &Call) -> Answer {
         let [descriptor, buffer, third, fourth, ..] = call.arguments();
-        let file = self.copy_descriptor(call, int(descriptor))?;
-        let status = fstat(&file)?;
+        let (file, status) = self.inspected.take().map_or_else(|| self.inspect(call, descriptor), Ok)?;
         match status.st_mode & libc::S_IFMT {
             libc::S_IFREG | libc::S_IFDIR => {
                 // A thread that keeps reading at the end of a file spins.
@@ -79,39 +89,29 @@ impl Tracer {
             libc::SYS_read if third == 0 => return Ok(Reply::Kernel),
             _ => 0,
         };
-        let timeout = match status.st_mode & libc::S_IFMT {
-            libc::S_IFSOCK if flags & libc::MSG_DONTWAIT != 0 => Some(0),
-            libc::S_IFSOCK => receive_timeout(&file)?,
-            _ => None,
-        };
-        self.transfer(call, file, &status, PollFlags::POLLIN, timeout)
+        self.transfer(call, file, &status, PollFlags::POLLIN, flags)
     }
 
     pub(super) fn write_file(&mut self, call: &Call) -> Answer {
         let [descriptor, _, length, fourth, ..] = call.arguments();
-        let file = self.copy_descriptor(call, int(descriptor))?;
-        let status = fstat(&file)?;
+        let (file, status) = self.inspect(call, descriptor)?;
         if let Some((stream, ..)) = self.outputs.iter().find(|(_, id, _)| *id == FileId::from(&status)) {
             return self.capture(call, *stream);
         }
         match status.st_mode & libc::S_IFMT {
             // A pipe that is ready takes one page for certain. A longer write could block with the reader stopped.
-            libc::S_IFIFO if call.number() == libc::SYS_writev || size(length) > libc::PIPE_BUF => {
+            libc::S_IFIFO if call.number() != libc::SYS_write || size(length) > libc::PIPE_BUF => {
                 let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(LARGE_PIPE));
             }
             libc::S_IFIFO | libc::S_IFSOCK => {}
-            _ => {
-                self.touch(&status);
-                self.note_writer(call.process, &file, &status);
-                return Ok(Reply::Kernel);
-            }
+            _ => return self.write_stored_file(call, file, &status),
         }
         let flags = match call.number() {
             libc::SYS_sendto => int(fourth),
             libc::SYS_sendmsg => int(length),
             _ => 0,
         };
-        self.transfer(call, file, &status, PollFlags::POLLOUT, (flags & libc::MSG_DONTWAIT != 0).then_some(0))
+        self.transfer(call, file, &status, PollFlags::POLLOUT, flags)
     }
 
     /// Passes a read or write to the kernel as soon as its file is ready.
@@ -121,23 +121,40 @@ impl Tracer {
         file: OwnedFd,
         status: &FileStat,
         events: PollFlags,
-        timeout: Option<Time>,
+        flags: i32,
     ) -> Answer {
-        let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
-        // A long write to a pipe needs the same care as one to a socket.
-        let is_like_socket = status.st_mode & libc::S_IFMT == libc::S_IFSOCK || events == PollFlags::POLLOUT;
-        let question = if self.hosts.is_some() && is_like_socket {
+        let is_socket = status.st_mode & libc::S_IFMT == libc::S_IFSOCK;
+        let is_write = events == PollFlags::POLLOUT;
+        let file_flags = fcntl(&file, FcntlArg::F_GETFL)?;
+        // The wrong end of a pipe never becomes ready, and the kernel rejects the call without waiting.
+        if file_flags & libc::O_ACCMODE == if is_write { libc::O_RDONLY } else { libc::O_WRONLY } {
+            return Ok(Reply::Kernel);
+        }
+        let never_waits = flags & libc::MSG_DONTWAIT != 0 || file_flags & libc::O_NONBLOCK != 0;
+        let timeout = match (never_waits, is_socket) {
+            (true, _) => Some(0),
+            (false, true) => socket_timeout(&file, is_write)?,
+            (false, false) => None,
+        };
+
+        let question = if self.claim_signal_file(call.process, status.into()) {
+            Question::Signal(status.into())
+        } else if self.hosts.is_some() && (is_socket || is_write) {
+            // A long write to a pipe needs the same care as one to a socket.
             Question::Socket(status.st_ino)
         } else {
             Question::Transfer
         };
-        let wait = FileWait::new(question, vec![Watched::new(file, events)]);
-        self.wait_for_files(call, wait, if never_waits { Some(0) } else { timeout })
+        self.wait_for_files(call, FileWait::new(question, vec![Watched::new(file, events)]), timeout)
     }
 
     /// Takes the bytes of a write to an output from the program's memory. So the write never blocks, and the order
     /// between the two outputs is known.
     fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
+        // Its callers fall back to `write` on this error.
+        if call.number() == libc::SYS_sendfile {
+            return Err(Errno::EINVAL);
+        }
         let bytes = bytes_of_write(call)?;
         let written = bytes.len();
         self.output_size += written;

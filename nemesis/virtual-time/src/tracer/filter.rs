@@ -2,68 +2,111 @@
 
 use nix::libc::{self, c_long, sock_filter};
 
-use super::calls::{ANSWERED, LEAKS};
-use super::disk::LOCK_COMMANDS;
+use super::calls::{ANSWERED, LEAKS, UNSUPPORTED};
 use super::hosts::CLUSTER_CALLS;
 use super::ids::ID_CALLS;
+use super::sockets::INTERFACE_REQUESTS;
+use super::storage::LOCK_COMMANDS;
 
-/// Calls that fail as on an old kernel, so that libraries fall back to others which the tracer understands.
-const MISSING: &[c_long] = &[
-    libc::SYS_clone3,
-    libc::SYS_copy_file_range,
-    libc::SYS_futex_waitv,
-    libc::SYS_io_uring_setup,
-    libc::SYS_pidfd_open,
-    libc::SYS_rseq,
-    libc::SYS_sendfile,
-    libc::SYS_splice,
-];
-/// Without it, databases use threads for their files.
-const MISSING_IN_CLUSTERS: &[c_long] = &[libc::SYS_io_setup];
-
+/// Calls that fail as on an old kernel. libc probes them in every program and always falls back, so they aren't reported.
+const PROBES: &[c_long] = &[libc::SYS_clone3, libc::SYS_rseq];
 /// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process group.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
 const OF_GROUPS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
-/// The offset of the second argument in the filter's input.
-const SECOND_ARGUMENT: u32 = 24;
+/// The offset of the first argument in the filter's input.
+const ARGUMENTS: u32 = 16;
+/// The number of events that Go asks `epoll_pwait` for.
+const GO_POLL_EVENTS: u32 = 128;
+const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
 pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
-    // The ids in a cluster's own namespace are the same in each run.
-    let (own_calls, of_groups) = if is_cluster { (CLUSTER_CALLS, &[][..]) } else { (ID_CALLS, OF_GROUPS) };
-    let is_real = |call: &&c_long| is_cluster && [libc::SYS_getpid, libc::SYS_getppid].contains(call);
-    let answered = ANSWERED.iter().chain(own_calls).map(|(call, _)| call);
-    let traced = answered.filter(|call| !is_real(call) && **call != libc::SYS_fcntl);
-    let traced = traced.chain(LEAKS.iter().map(|(call, _)| call)).map(|call| (call, libc::SECCOMP_RET_TRACE));
-    let missing = MISSING.iter().chain(MISSING_IN_CLUSTERS.iter().filter(|_| is_cluster));
-    let missing = missing.map(|call| (call, libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned()));
-    let ignored = IGNORED.iter().chain(of_groups).map(|call| (call, libc::SECCOMP_RET_ERRNO));
-
-    // The number of the call is the first word of the filter's input.
-    let mut program = vec![instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0)];
-    for (call, action) in traced.chain(missing).chain(ignored) {
-        program.extend(if_equal(*call, action));
-    }
-
-    // Most commands of `fcntl` are frequent and harmless.
+    // The number of the call is the first word of the filter's input. The first rule that matches it applies.
+    let mut program = vec![load(0)];
     if is_cluster {
-        let [is_fcntl, allow] = if_equal(libc::SYS_fcntl, libc::SECCOMP_RET_ALLOW);
-        program.extend([sock_filter { jt: 1, jf: 0, ..is_fcntl }, allow]);
-        program.push(instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, SECOND_ARGUMENT));
-        for (command, _) in LOCK_COMMANDS {
-            program.extend(if_equal(command.into(), libc::SECCOMP_RET_TRACE));
-        }
+        program.extend(rules_on_arguments());
     }
+    let mut add = |calls: &mut dyn Iterator<Item = c_long>, action| {
+        program.extend(calls.flat_map(|call| rule(libc::BPF_JEQ, operand(call), action)));
+    };
+    let mut unsupported = UNSUPPORTED.iter().map(|(call, _)| *call);
+    if is_cluster {
+        // The ids in a cluster's own namespace are the same in each run.
+        add(&mut [libc::SYS_getpid, libc::SYS_getppid].into_iter(), libc::SECCOMP_RET_ALLOW);
+        add(&mut CLUSTER_CALLS.iter().map(|(call, _)| *call).chain(unsupported), libc::SECCOMP_RET_TRACE);
+    } else {
+        add(&mut ID_CALLS.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
+        add(&mut OF_GROUPS.iter().copied(), libc::SECCOMP_RET_ERRNO);
+        // Stopping at these calls would change the timing of stored cases.
+        add(&mut unsupported, MISSING);
+        add(&mut [libc::SYS_sendfile].into_iter(), MISSING);
+    }
+    add(&mut ANSWERED.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
+    add(&mut LEAKS.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
+    add(&mut PROBES.iter().copied(), MISSING);
+    add(&mut IGNORED.iter().copied(), libc::SECCOMP_RET_ERRNO);
     program.push(instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW));
     program
 }
 
-/// Ends the filter with this action if the word that it has loaded has this value.
-fn if_equal(value: c_long, action: u32) -> [sock_filter; 2] {
-    let value = u32::try_from(value).expect("numbers of calls and commands are small");
+/// Returns the rules for frequent calls that only matter with certain arguments.
+fn rules_on_arguments() -> Vec<sock_filter> {
+    let changes_file = [(libc::O_CREAT | libc::O_TRUNC).cast_unsigned()];
     [
-        sock_filter { jf: 1, ..instruction(libc::BPF_JMP | libc::BPF_JEQ, value) },
+        pass_polls_of_go(),
+        only_if(
+            libc::SYS_fcntl,
+            1,
+            libc::BPF_JEQ,
+            &LOCK_COMMANDS.map(|(command, _)| command.cast_unsigned()),
+        ),
+        only_if(libc::SYS_ioctl, 1, libc::BPF_JEQ, &INTERFACE_REQUESTS.map(operand)),
+        only_if(libc::SYS_open, 1, libc::BPF_JSET, &changes_file),
+        only_if(libc::SYS_openat, 2, libc::BPF_JSET, &changes_file),
+        only_if(libc::SYS_mmap, 3, libc::BPF_JSET, &[libc::MAP_SHARED.cast_unsigned()]),
+    ]
+    .concat()
+}
+
+/// Lets Go's scheduler check for network events without a stop, which saves a sixth of all stops in etcd. That call never
+/// waits. Other programs' polls are still traced, because they may be spinning without making any other call.
+fn pass_polls_of_go() -> Vec<sock_filter> {
+    let mut block = vec![load(ARGUMENTS + 8 * 3)];
+    block.extend(rule(libc::BPF_JGT, 0, libc::SECCOMP_RET_TRACE));
+    block.push(load(ARGUMENTS + 8 * 2));
+    block.extend(rule(libc::BPF_JEQ, GO_POLL_EVENTS, libc::SECCOMP_RET_ALLOW));
+    block.push(instruction(libc::BPF_RET, libc::SECCOMP_RET_TRACE));
+    for_call(libc::SYS_epoll_pwait, block)
+}
+
+/// Traces a call only if comparing its argument at `position` with one of the values succeeds.
+fn only_if(call: c_long, position: u32, comparison: u32, values: &[u32]) -> Vec<sock_filter> {
+    let mut block = vec![load(ARGUMENTS + 8 * position)];
+    block.extend(values.iter().flat_map(|value| rule(comparison, *value, libc::SECCOMP_RET_TRACE)));
+    block.push(instruction(libc::BPF_RET, libc::SECCOMP_RET_ALLOW));
+    for_call(call, block)
+}
+
+/// Makes all other calls skip a block of instructions.
+fn for_call(call: c_long, mut block: Vec<sock_filter>) -> Vec<sock_filter> {
+    let length = u8::try_from(block.len()).expect("the block is short");
+    block.insert(0, sock_filter { jf: length, ..instruction(libc::BPF_JMP | libc::BPF_JEQ, operand(call)) });
+    block
+}
+
+/// Ends the filter with this action if comparing the loaded word with the value succeeds.
+fn rule(comparison: u32, value: u32, action: u32) -> [sock_filter; 2] {
+    [
+        sock_filter { jf: 1, ..instruction(libc::BPF_JMP | comparison, value) },
         instruction(libc::BPF_RET, action),
     ]
+}
+
+fn load(offset: u32) -> sock_filter {
+    instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset)
+}
+
+fn operand(value: impl TryInto<u32>) -> u32 {
+    value.try_into().ok().expect("numbers of calls and commands are small")
 }
 
 fn instruction(code: u32, operand: u32) -> sock_filter {

@@ -5,7 +5,7 @@ use nix::libc;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
-use super::clocks::{NANOSECOND, origin, read_time};
+use super::clocks::{NANOSECOND, read_time};
 use super::waits::Wait;
 use crate::scheduler::{Futex, Time};
 
@@ -14,21 +14,23 @@ impl Tracer {
         let [address, operation, value, timeout, ..] = call.arguments();
         let operation = int(operation);
         let is_private = operation & libc::FUTEX_PRIVATE_FLAG != 0;
-        let futex = Futex { process: is_private.then_some(call.process), address };
+        let futex =
+            if is_private { Futex { process: Some(call.process), address } } else { Futex::shared(address) };
 
         match operation & libc::FUTEX_CMD_MASK {
             libc::FUTEX_WAIT => {
                 let deadline = read_time(call, timeout, NANOSECOND)?.map(|delay| self.after(delay));
-                self.wait_on_futex(call, futex, int(value), deadline)
+                self.wait_on_futex(call, futex, deadline)
             }
             libc::FUTEX_WAIT_BITSET => {
                 let is_wall = operation & libc::FUTEX_CLOCK_REALTIME != 0;
-                let origin = origin(if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC });
+                let clock = if is_wall { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
+                let origin = self.origin_for(call.process, clock);
                 let deadline = read_time(call, timeout, NANOSECOND)?.map(|time| time.saturating_sub(origin));
-                self.wait_on_futex(call, futex, int(value), deadline)
+                self.wait_on_futex(call, futex, deadline)
             }
-            // Other programs of a cluster have other words at this address, and must not use up the wakeup.
-            libc::FUTEX_WAKE if !is_private && self.hosts.is_some() => {
+            // Threads that wait on an unrelated word must not use up the wakeup.
+            libc::FUTEX_WAKE if !is_private => {
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX).min(1) as u64))
             }
             libc::FUTEX_WAKE => {
@@ -39,18 +41,41 @@ impl Tracer {
             libc::FUTEX_WAKE_BITSET | libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX) as u64))
             }
-            // The rest is for priority inheritance, which a kernel need not have.
-            _ => Err(Errno::ENOSYS),
+            libc::FUTEX_WAKE_OP => self.refuse(call, "FUTEX_WAKE_OP", Errno::ENOSYS),
+            _ => self.refuse(call, "futexes with priority inheritance", Errno::ENOSYS),
         }
     }
 
-    fn wait_on_futex(&mut self, call: &Call, futex: Futex, expected: i32, deadline: Option<Time>) -> Answer {
-        let mut value = [0; 4];
-        call.read(futex.address, &mut value)?;
-        if i32::from_ne_bytes(value) != expected {
+    fn wait_on_futex(&mut self, call: &Call, futex: Futex, deadline: Option<Time>) -> Answer {
+        if has_changed(call)? {
             return Err(Errno::EAGAIN);
         }
         self.scheduler.wait_on_futex(call.thread, futex, deadline);
         Ok(Reply::Wait(Wait::Futex))
     }
+
+    /// Wakes the waiters of robust mutexes whose owner has just exited. The kernel has changed their words, but it
+    /// doesn't know about the waiters.
+    pub(super) fn wake_for_dead_owner(&mut self) {
+        for thread in &self.threads {
+            if let Some((call, Wait::Futex)) = &thread.stopped_in
+                && int(call.arguments()[1]) & libc::FUTEX_PRIVATE_FLAG == 0
+                && read_word(call).is_ok_and(|word| word & libc::FUTEX_OWNER_DIED != 0)
+                && has_changed(call) == Ok(true)
+            {
+                self.scheduler.wake(thread.id);
+            }
+        }
+    }
+}
+
+fn read_word(call: &Call) -> Result<u32, Errno> {
+    let mut word = [0; 4];
+    call.read(call.arguments()[0], &mut word)?;
+    Ok(u32::from_ne_bytes(word))
+}
+
+/// True if the word of a waiting call doesn't have the value that the call expects.
+fn has_changed(call: &Call) -> Result<bool, Errno> {
+    Ok(read_word(call)?.cast_signed() != int(call.arguments()[2]))
 }

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
 use std::time::SystemTime;
 use std::{io, str};
 
@@ -17,11 +16,15 @@ use super::Tracer;
 use super::call::{Answer, Call};
 use super::calls::Handler;
 use super::returns::Return;
+use super::sockets::Interface;
+use super::stalls::Stalls;
+use super::wall_clocks::WallClock;
 use crate::cluster::{Cluster, FILES, HOST_VARIABLE};
+use crate::disks::Disks;
 use crate::network::Network;
 use crate::scheduler::{ThreadId, Time};
 
-/// The calls that are traced only in a cluster. Of `fcntl`, those are only the commands that wait for a lock.
+/// The calls that are traced only in a cluster. The filter traces a few of them only for certain arguments.
 pub(super) const CLUSTER_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_sendto, Tracer::write_file),
     (libc::SYS_sendmsg, Tracer::write_file),
@@ -32,6 +35,33 @@ pub(super) const CLUSTER_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_lstat, Tracer::stat),
     (libc::SYS_pwrite64, Tracer::write_file),
     (libc::SYS_pwritev, Tracer::write_file),
+    (libc::SYS_pwritev2, Tracer::write_file),
+    (libc::SYS_sendfile, Tracer::write_file),
+    (libc::SYS_open, Tracer::change_file),
+    (libc::SYS_openat, Tracer::change_file),
+    (libc::SYS_creat, Tracer::change_file),
+    (libc::SYS_mkdir, Tracer::change_file),
+    (libc::SYS_mkdirat, Tracer::change_file),
+    (libc::SYS_mknod, Tracer::change_file),
+    (libc::SYS_mknodat, Tracer::change_file),
+    (libc::SYS_link, Tracer::change_file),
+    (libc::SYS_linkat, Tracer::change_file),
+    (libc::SYS_symlink, Tracer::change_file),
+    (libc::SYS_symlinkat, Tracer::change_file),
+    (libc::SYS_unlink, Tracer::change_file),
+    (libc::SYS_unlinkat, Tracer::change_file),
+    (libc::SYS_rmdir, Tracer::change_file),
+    (libc::SYS_rename, Tracer::change_file),
+    (libc::SYS_renameat, Tracer::change_file),
+    (libc::SYS_renameat2, Tracer::change_file),
+    (libc::SYS_truncate, Tracer::change_file),
+    (libc::SYS_ftruncate, Tracer::change_file),
+    (libc::SYS_fallocate, Tracer::change_file),
+    (libc::SYS_utimensat, Tracer::change_file),
+    (libc::SYS_mmap, Tracer::map_file),
+    (libc::SYS_msync, Tracer::sync),
+    (libc::SYS_sync, Tracer::sync),
+    (libc::SYS_syncfs, Tracer::sync),
     (libc::SYS_fsync, Tracer::sync),
     (libc::SYS_fdatasync, Tracer::sync),
     (libc::SYS_flock, Tracer::lock),
@@ -43,6 +73,7 @@ pub(super) const CLUSTER_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_getpeername, Tracer::socket_address),
     (libc::SYS_getsockopt, Tracer::get_option),
     (libc::SYS_setsockopt, Tracer::set_option),
+    (libc::SYS_ioctl, Tracer::query_interfaces),
     (libc::SYS_uname, Tracer::uname),
 ];
 
@@ -52,15 +83,20 @@ const NAME_OFFSET: u64 = 65;
 pub(super) struct Hosts {
     pub(super) cluster: Cluster,
     pub(super) network: Network,
+    /// None if this machine can't create a network interface.
+    pub(super) interface: Option<Interface>,
+    pub(super) disks: Disks,
+    pub(super) clocks: BTreeMap<Ipv4Addr, WallClock>,
+    pub(super) stalls: Stalls,
     /// The random bytes of each host, so that what one host does changes no other's.
     pub(super) random: BTreeMap<Ipv4Addr, ChaCha8Rng>,
-    /// The device of the cluster's own files, and the virtual time of each by its inode.
+    /// The device of the cluster's own files, and the modification time of each by its inode.
     pub(super) device: libc::dev_t,
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
     /// What a process on each host has [done without](super::obstacles).
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
-    /// The node that first wrote each file in `/tmp`.
-    pub(super) writers: BTreeMap<PathBuf, Ipv4Addr>,
+    /// The last time at which each host wrote to a TCP socket.
+    pub(super) last_sent: BTreeMap<Ipv4Addr, Time>,
     /// The real time of the start.
     pub(super) started: SystemTime,
 }
@@ -70,11 +106,15 @@ impl Hosts {
         let mut hosts = Hosts {
             cluster: cluster.clone(),
             network: Network::new(cluster.names.keys().copied().collect(), cluster.delay, seed)?,
+            interface: Interface::create().ok(),
+            disks: Disks::default(),
+            clocks: BTreeMap::new(),
+            stalls: Stalls::new(seed),
             random: BTreeMap::new(),
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
             needless: BTreeSet::new(),
-            writers: BTreeMap::new(),
+            last_sent: BTreeMap::new(),
             started: SystemTime::now(),
         };
         hosts.reseed(seed);
@@ -82,6 +122,7 @@ impl Hosts {
     }
 
     pub(super) fn reseed(&mut self, seed: u64) {
+        self.stalls = Stalls::new(seed);
         for address in self.cluster.names.keys() {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
             random.set_stream(address.to_bits().into());
@@ -90,13 +131,18 @@ impl Hosts {
     }
 
     pub(super) fn first(&self) -> Ipv4Addr {
-        self.cluster.names.keys().last().copied().unwrap_or(Ipv4Addr::LOCALHOST)
+        self.cluster.names.keys().next_back().copied().unwrap_or(Ipv4Addr::LOCALHOST)
     }
 }
 
 impl Tracer {
     pub(super) fn hosts(&mut self) -> &mut Hosts {
         self.hosts.as_mut().expect("only a cluster traces this call")
+    }
+
+    /// True if a process runs in a cluster, but not on the first program's host.
+    pub(super) fn is_on_node(&self, process: ThreadId) -> bool {
+        self.hosts.as_ref().is_some_and(|hosts| hosts.first() != self.member(process).host)
     }
 
     pub(super) fn name_of_host(&self, process: ThreadId) -> &str {

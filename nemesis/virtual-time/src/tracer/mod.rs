@@ -10,7 +10,6 @@
 mod call;
 mod calls;
 mod clocks;
-mod disk;
 mod family;
 mod files;
 mod filter;
@@ -22,19 +21,26 @@ mod input;
 mod obstacles;
 mod polling;
 mod returns;
+mod signal_files;
 mod signals;
 mod sockets;
+mod stalls;
 mod start;
+mod storage;
 mod timers;
 mod vdso;
 mod waits;
+mod wall_clocks;
 mod watchdog;
 
 use std::io;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::ptrace;
+use nix::sys::stat::FileStat;
 use nix::unistd::Pid;
 use rand_chacha::ChaCha8Rng;
 
@@ -44,9 +50,11 @@ use self::files::FileId;
 use self::hosts::Hosts;
 use self::ids::{ID_CALLS, Ids};
 use self::input::Input;
+use self::signal_files::SignalFile;
 use self::timers::Timer;
 use self::waits::Wait;
 use self::watchdog::Watchdog;
+use crate::disks::Disks;
 use crate::network::Network;
 use crate::process::{End, Record, Stream};
 use crate::scheduler::{Scheduler, ThreadId, Time, Wakeup};
@@ -55,6 +63,8 @@ pub(crate) use crate::sys::continue_in_child;
 
 /// How far a busy program may get ahead of the time that its caller has set.
 const MAX_LEAD: Time = 1_000_000;
+/// How long an interrupted thread of a cluster sleeps. This is enough for a short timeout to end a runaway process.
+const CLUSTER_INTERRUPTION: Time = 100_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
 /// So many of the [`ID_CALLS`] cost a thread no time. Stored cases were timed without them, and only a thread that spins
@@ -84,6 +94,7 @@ const PROGRAM_ERRORS: &[Errno] = &[
     Errno::ENETUNREACH,
     Errno::ENOSYS,
     Errno::ENOTCONN,
+    Errno::EPERM,
     Errno::ESRCH,
     Errno::ETIMEDOUT,
 ];
@@ -102,7 +113,16 @@ pub(crate) struct Tracer {
     early_threads: Vec<ThreadId>,
     /// Processes that have ended, each with its parent, which may not have waited for it yet.
     zombies: Vec<(ThreadId, ThreadId)>,
+    /// Processes that the kernel is killing because their parent has ended.
+    dying: Vec<ThreadId>,
     timers: Vec<Timer>,
+    signal_files: Vec<SignalFile>,
+    /// The file that the current call reads, if it has been inspected already.
+    inspected: Option<(OwnedFd, FileStat)>,
+    /// True if a thread has run or a timer has fired since the files were last polled.
+    may_be_ready: bool,
+    /// True if the running thread could notice that its [clock](vdso) is a few microseconds behind.
+    is_clock_stale: bool,
     input: Input,
     /// The pipes that stand for the outputs. Writes to them are answered by the tracer, so they stay empty.
     outputs: [(Stream, FileId, io::PipeReader); 2],
@@ -122,6 +142,10 @@ impl Tracer {
 
     pub(crate) fn network(&mut self) -> Option<&mut Network> {
         Some(&mut self.hosts.as_mut()?.network)
+    }
+
+    pub(crate) fn disks(&mut self) -> Option<&mut Disks> {
+        Some(&mut self.hosts.as_mut()?.disks)
     }
 
     pub(crate) fn reseed(&mut self, seed: u64, now: Time) {
@@ -164,16 +188,21 @@ impl Tracer {
         self.output_size = 0;
         let limit = self.scheduler.now().saturating_add(MAX_LEAD);
 
+        if let Some(hosts) = &mut self.hosts {
+            let wall_time = clocks::origin(libc::CLOCK_REALTIME) + self.scheduler.now();
+            hosts.disks.advance_to(Duration::from_nanos(wall_time));
+        }
+
         // Files are looked at only when no thread can run, since that is a system call of ours.
         let mut look_at_files = true;
         while self.record.end.is_none() {
-            self.fire_timers();
+            self.may_be_ready |= self.fire_timers();
+            while let Some(process) = self.dying.pop() {
+                self.await_end_of_process(process)?;
+                self.may_be_ready = true;
+            }
             if look_at_files {
-                self.input.fill_pipe();
-                if let Some(hosts) = &mut self.hosts {
-                    hosts.network.exchange(self.scheduler.now())?;
-                }
-                self.wake_for_files()?;
+                self.look_at_files()?;
             }
             let must_stop = self.scheduler.now() > limit || self.output_size > MAX_OUTPUT;
             let turn = if must_stop { None } else { self.scheduler.next_turn() };
@@ -191,8 +220,23 @@ impl Tracer {
         Ok(())
     }
 
+    /// Passes on input and network traffic, and wakes the threads whose files have become ready.
+    fn look_at_files(&mut self) -> io::Result<()> {
+        // Often only time has passed since the last look. No file can then have changed, unless something arrives.
+        let has_changes = std::mem::take(&mut self.may_be_ready) || self.input.has_changed();
+        let has_traffic = self.hosts.as_ref().is_some_and(|hosts| hosts.network.has_traffic());
+        if has_changes || has_traffic {
+            self.input.fill_pipe();
+            self.exchange_network()?;
+            self.wake_for_files()?;
+        }
+        Ok(())
+    }
+
     /// Runs a thread until it waits, ends or is preempted.
     fn take_turn(&mut self, id: ThreadId, wakeup: Wakeup) -> io::Result<()> {
+        self.may_be_ready = true;
+        self.is_clock_stale = true;
         match self.try_turn(id, wakeup) {
             // A thread that cannot be reached has been killed, by the program or from outside.
             Err(Errno::ESRCH) => Ok(self.await_end_of_process(id)?),
@@ -243,7 +287,9 @@ impl Tracer {
     /// Resumes a thread, and returns its wait status when it stops again. None if it has ended.
     fn run_to_next_stop(&mut self, id: ThreadId, signal: i32) -> Result<Option<i32>, Errno> {
         let process = self.thread(id).process;
-        self.set_clock(process, id)?;
+        if std::mem::take(&mut self.is_clock_stale) {
+            self.set_clock(process, id)?;
+        }
         // The thread must not find a file still open that the tracer has closed.
         forks::wait_for_exec();
         let _watch = self.watchdog.watch(process, id);
@@ -273,6 +319,7 @@ impl Tracer {
     fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
         self.record.calls += 1;
         let call = Call::of(self.thread(id).process, id)?;
+        self.is_clock_stale |= !vdso::REVEALS_NO_TIME.contains(&call.number());
         if let Some((_, handler)) = ID_CALLS.iter().find(|(number, _)| *number == call.number())
             && self.thread(id).free_calls < FREE_ID_QUERIES
         {
@@ -280,17 +327,21 @@ impl Tracer {
             let reply = handler(self, &call);
             return self.carry_out(call, reply);
         }
-        if self.thread(id).free_calls < FREE_LOOKS && self.looks_at_foreign_file(&call) {
+        if self.thread(id).free_calls < FREE_LOOKS
+            && let Some(reply) = self.answer_for_free(&call)
+        {
             self.thread(id).free_calls += 1;
-            return Ok(true);
+            return self.carry_out(call, reply);
         }
-        let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT;
+        let must_stop = self.scheduler.preempts(id) || self.output_size > MAX_OUTPUT || self.stalls(&call);
         let reply = if must_stop { Ok(Reply::Wait(Wait::Turn)) } else { self.answer(&call) };
         self.carry_out(call, reply)
     }
 
     /// Returns whether the thread goes on. An error of the program in `reply` is the result of its call.
     fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
+        // A copy that is still open would keep the program from closing its file.
+        self.inspected = None;
         match reply {
             Ok(Reply::Kernel) => {}
             Ok(Reply::Value(value)) => call.skip(value)?,
@@ -314,7 +365,7 @@ impl Tracer {
             ("a system call that waits in real time", End::Blocked(calls::blocking_name(call)))
         };
         self.count_leak(leak);
-        self.scheduler.nap(id, 10 * MAX_LEAD);
+        self.scheduler.nap(id, if self.hosts.is_some() { CLUSTER_INTERRUPTION } else { 10 * MAX_LEAD });
         self.scheduler.charge_interruption();
         if self.scheduler.is_overloaded() {
             self.record.end = Some(end);

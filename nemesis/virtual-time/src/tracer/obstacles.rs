@@ -1,23 +1,24 @@
 //! What a program needs and a cluster does not have. A failure that follows from that is not the program's.
 //!
-//! Many programs ask for IPv6 or UDP, and do well without. So such a lack counts only if the program fails right after it,
-//! and no earlier process on its host has done without.
+//! Many programs ask for IPv6 or `io_uring`, and do well without. So such a lack is always reported, but it only excuses
+//! a crash or a hang that follows right after it, and only if no earlier process on the same host has done without.
 
-use std::fs;
-use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
 use nix::errno::Errno;
 use nix::libc;
-use nix::sys::stat::FileStat;
 
 use super::Tracer;
 use super::call::{Answer, Call};
+use super::family::Member;
 use crate::scheduler::{ThreadId, Time};
 
 /// A process that is still running this long after a refusal did not need what was refused.
 const SURVIVAL: Time = 500_000_000;
+
+/// A host that sends nothing for this long may be hanging.
+const HANG: Time = 5_000_000_000;
 
 /// Something that a process has not got.
 #[derive(Clone, Copy)]
@@ -39,6 +40,12 @@ impl Tracer {
     }
 
     pub(super) fn note_lack(&mut self, process: ThreadId, what: &'static str) {
+        if !self.is_on_node(process) {
+            return;
+        }
+        let host = self.name_of_host(process).to_owned();
+        self.record.gaps.entry(what).or_default().insert(host);
+
         let since = self.scheduler.now();
         let lacks = &mut self.member_mut(process).lacks;
         if lacks.iter().all(|lack| lack.what != what) {
@@ -46,27 +53,19 @@ impl Tracer {
         }
     }
 
-    /// Notices a file in `/tmp` that two nodes write. On real machines each would have its own, and here they seem to agree.
-    pub(super) fn note_writer(&mut self, process: ThreadId, file: &OwnedFd, status: &FileStat) {
-        let host = self.member(process).host;
-        let Some(hosts) = &mut self.hosts else { return };
-        let is_named_file = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_nlink > 0;
-        if !is_named_file || status.st_dev == hosts.device || host == hosts.first() {
-            return;
-        }
-        let Ok(path) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())) else { return };
-        if !path.starts_with("/tmp") {
-            return;
-        }
-        let first = *hosts.writers.entry(path.clone()).or_insert(host);
-        if first != host {
-            let other = &hosts.cluster.names[&first];
-            let predicate = format!(
-                "writes {} as {other} does, and all nodes share /tmp in virtual time; use {{data}} or TMPDIR",
-                path.display()
-            );
-            self.record_obstacle(process, &predicate);
-        }
+    pub(crate) fn suspected_hang(&self) -> Option<String> {
+        self.members.iter().find_map(|member| {
+            let predicate = explain("stopped responding", self.lack_before_silence(member)?);
+            Some(format!("{} {predicate}", self.name_of_host(member.id)))
+        })
+    }
+
+    /// Returns the last thing that a process lacked, if its host has sent nothing since shortly afterwards.
+    fn lack_before_silence(&self, member: &Member) -> Option<&'static str> {
+        let hosts = self.hosts.as_ref()?;
+        let lack = member.lacks.iter().rfind(|lack| !hosts.needless.contains(&(member.host, lack.what)))?;
+        let last_sent = hosts.last_sent.get(&member.host).copied().unwrap_or_default();
+        (last_sent < lack.since + SURVIVAL && self.scheduler.now() > lack.since + HANG).then_some(lack.what)
     }
 
     /// Decides whether a process has ended because of what it lacked.
@@ -78,12 +77,15 @@ impl Tracer {
             if self.scheduler.now() - since >= SURVIVAL {
                 self.hosts().needless.insert((host, what));
             } else if has_failed && !self.hosts().needless.contains(&(host, what)) {
-                let predicate = format!(
-                    "failed right after it requested {what}, which virtual time does not support (if it \
-                     also fails in real time, this is not the cause)"
-                );
-                self.record_obstacle(process, &predicate);
+                self.record_obstacle(process, &explain("failed", what));
             }
         }
     }
+}
+
+fn explain(symptom: &str, what: &str) -> String {
+    format!(
+        "{symptom} right after it requested {what}, which virtual time does not support (if it also fails in real \
+         time, this is not the cause)"
+    )
 }

@@ -3,19 +3,21 @@
 //! The tracer polls its copies of the files, without a timeout. Every other thread that could make them ready is
 //! stopped then, so the answer does not depend on real time.
 
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
 use nix::libc;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollFlags;
 
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
 use super::clocks::{MICROSECOND, MILLISECOND, NANOSECOND, read_time, write_time};
+use super::files::FileId;
 use super::signals::has_signal;
 use super::waits::Wait;
 use super::{Tracer, forks};
 use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time, Wakeup};
+use crate::sys;
 
 /// The most files in one call. The tracer needs a descriptor for each.
 const MAX_FILES: usize = 1024;
@@ -43,6 +45,8 @@ pub(super) enum Question {
     Transfer,
     /// The same in a cluster, for the socket with this inode.
     Socket(SocketId),
+    /// A read of this `signalfd`.
+    Signal(FileId),
     Epoll,
     /// The program's array of `pollfd`, and the position in it of each watched file.
     Poll {
@@ -71,20 +75,23 @@ impl FileWait {
 
 /// The events of each file.
 fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFlags>, Errno> {
-    let entry = |watched: &'a Watched| PollFd::new(watched.file.as_fd(), watched.events);
+    let entry = |watched: &&Watched| libc::pollfd {
+        fd: watched.file.as_raw_fd(),
+        events: watched.events.bits(),
+        revents: 0,
+    };
     let files: Vec<&Watched> = files.into_iter().collect();
-    let mut entries: Vec<PollFd<'_>> = files.iter().copied().map(entry).collect();
+    let mut entries: Vec<libc::pollfd> = files.iter().map(entry).collect();
     while !entries.is_empty() {
         // A pipe reports its end only after every copy of its other end has been closed.
         forks::wait_for_exec();
-        match poll(&mut entries, PollTimeout::ZERO) {
-            Ok(_) => break,
+        match sys::poll_now(&mut entries) {
+            Ok(()) => break,
             Err(Errno::EINTR) => {}
             Err(error) => return Err(error),
         }
     }
-    // `nix` has no flags for some events, such as the end of a socket's input.
-    let reported = entries.iter().map(|entry| entry.revents().unwrap_or(PollFlags::POLLHUP));
+    let reported = entries.iter().map(|entry| PollFlags::from_bits_retain(entry.revents));
     Ok(reported.zip(files).map(|(events, watched)| events.difference(watched.ignored)).collect())
 }
 
@@ -191,7 +198,15 @@ impl Tracer {
         timeout: Option<Time>,
     ) -> Answer {
         wait.deadline = timeout.map(|delay| self.after(delay));
-        let events = events(&wait.files)?;
+        let mut events = events(&wait.files)?;
+        if let Question::Socket(id) = wait.question
+            && wait.files[0].events == PollFlags::POLLOUT
+            && !any_ready(&events)
+        {
+            let now = self.scheduler.now();
+            self.hosts().network.make_room(id, now)?;
+            events = self::events(&wait.files)?;
+        }
         if any_ready(&events) {
             return self.report(call, wait, &events);
         }
@@ -242,7 +257,7 @@ impl Tracer {
         if is_signalled && has_signal(call.thread, wait.blocked) {
             // The kernel knows whether the handler wants a read to be restarted, and only it can change the mask. It does
             // not block with a signal pending.
-            return if matches!(wait.question, Question::Transfer | Question::Socket(_))
+            return if matches!(wait.question, Question::Transfer | Question::Socket(_) | Question::Signal(_))
                 && call.number() != libc::SYS_connect
                 || wait.blocked.is_some()
             {
@@ -266,7 +281,8 @@ impl Tracer {
         match wait.question {
             Question::Transfer | Question::Epoll if ready > 0 => return Ok(Reply::Kernel),
             Question::Socket(id) if ready > 0 => return self.use_socket(call, id, wait.files.remove(0).file),
-            Question::Transfer | Question::Socket(_) => return Err(Errno::EAGAIN),
+            Question::Signal(id) if ready > 0 => return self.read_signal(call, id),
+            Question::Transfer | Question::Socket(_) | Question::Signal(_) => return Err(Errno::EAGAIN),
             Question::Epoll => return SUCCESS,
             Question::Poll { mut entries, positions } => {
                 for (position, events) in positions.into_iter().zip(events) {

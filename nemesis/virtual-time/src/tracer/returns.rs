@@ -10,6 +10,7 @@ use nix::unistd::Pid;
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, int};
+use super::signal_files::RECORD_SIZE;
 use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time};
 
@@ -29,6 +30,20 @@ pub(super) enum Return {
     /// It has described a file.
     Status,
     HostName,
+    /// It may have created, removed, renamed, resized or touched a file.
+    FileChange,
+    /// It has written to a file whose changes are mirrored.
+    FileWrite(OwnedFd),
+    /// It has received from a TCP socket, and the length of the sender's address is at this address.
+    Received(u64),
+    /// It returns a socket that stands for a `signalfd` with these signals.
+    SignalFile(u64),
+    /// It has taken a signal for a read of a `signalfd`.
+    Signal,
+    /// It has sent a signal to this process.
+    Signalled(ThreadId),
+    /// Only its arguments were changed.
+    Plain,
     /// It was a write to this socket, which had these flags before it was kept from blocking.
     Write(OwnedFd, OFlag),
     /// It has tried to get a lock without waiting, and is made again if that has failed.
@@ -48,9 +63,9 @@ impl Tracer {
     /// Handles a thread at the end of such a call. Returns whether it goes on.
     pub(super) fn on_return(&mut self, id: ThreadId) -> Result<bool, Errno> {
         let Some((call, then)) = self.thread(id).followed.take() else { return Ok(true) };
-        let user_regs_struct { rdi, rsi, rdx, orig_rax, .. } = call.registers();
+        let user_regs_struct { rdi, rsi, rdx, r10, r8, r9, orig_rax, .. } = call.registers();
         let found = ptrace::getregs(Pid::from_raw(id))?;
-        let mut registers = user_regs_struct { rdi, rsi, rdx, ..found };
+        let mut registers = user_regs_struct { rdi, rsi, rdx, r10, r8, r9, orig_rax, ..found };
         let result = int(found.rax);
 
         let mut goes_on = true;
@@ -68,7 +83,16 @@ impl Tracer {
             Return::Accepted(listener) => self.add_accepted(&call, listener, result)?,
             Return::Status => self.write_file_times(&call)?,
             Return::HostName => self.write_host_name(&call)?,
-            Return::Lock => {}
+            Return::FileChange => self.record_file_change(&call, result),
+            Return::FileWrite(file) => self.record_write(&call, &file, found.rax)?,
+            Return::Received(length) => call.write(length, &[0; 4])?,
+            Return::SignalFile(signals) => self.add_signal_file(&call, result, signals)?,
+            Return::Signal => {
+                self.finish_signal_read(&call)?;
+                registers.rax = RECORD_SIZE as u64;
+            }
+            Return::Signalled(process) => self.interrupt_wait(process, None),
+            Return::Lock | Return::Plain => {}
         }
         if registers != found {
             ptrace::setregs(Pid::from_raw(id), registers)?;

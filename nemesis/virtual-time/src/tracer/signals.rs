@@ -13,6 +13,7 @@ use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int};
 use super::clocks::{NANOSECOND, read_time};
 use super::family::Member;
+use super::returns::Return;
 use super::waits::Wait;
 use crate::scheduler::ThreadId;
 use crate::sys;
@@ -26,7 +27,7 @@ const LIBC_SIGNALS: [i32; 2] = [32, 33];
 /// The signal that only asks whether its target exists.
 const PROBE: i32 = 0;
 
-const fn bit(signal: i32) -> u64 {
+pub(super) const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
@@ -38,18 +39,33 @@ impl Status {
         Status(fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default())
     }
 
+    fn pending(&self) -> u64 {
+        self.set("SigPnd:") | self.set("ShdPnd:")
+    }
+
     fn set(&self, name: &str) -> u64 {
         let digits = self.0.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
         u64::from_str_radix(digits.trim(), 16).unwrap_or_default()
     }
 }
 
+/// Returns the signals that are pending for a thread or its process.
+pub(super) fn pending_signals(thread: ThreadId) -> u64 {
+    Status::of(thread).pending()
+}
+
 /// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own mask.
 pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
     let status = Status::of(thread);
-    let pending = status.set("SigPnd:") | status.set("ShdPnd:");
     let ignored = status.set("SigIgn:") | (HARMLESS & !status.set("SigCgt:"));
-    pending & !ignored & !blocked.unwrap_or_else(|| status.set("SigBlk:")) != 0
+    status.pending() & !ignored & !blocked.unwrap_or_else(|| status.set("SigBlk:")) != 0
+}
+
+/// True if a pending signal ends this wait.
+fn is_interrupted(thread: ThreadId, wait: &Wait) -> bool {
+    // A thread can wait for a signal that it would otherwise ignore.
+    let is_awaited = matches!(wait, Wait::Signal { awaited, .. } if pending_signals(thread) & awaited != 0);
+    is_awaited || has_signal(thread, wait.blocked_signals())
 }
 
 impl Tracer {
@@ -118,20 +134,31 @@ impl Tracer {
         SUCCESS
     }
 
+    /// Handles `sigqueue`. The kernel sends the signal, because it carries a value and the sender's ID.
+    pub(super) fn queue_signal(&mut self, call: &Call) -> Answer {
+        let mut registers = call.registers();
+        let process = self.ids.to_real(int(registers.rdi));
+        registers.rdi = process.cast_unsigned().into();
+        self.follow(call, registers, Return::Signalled(process))
+    }
+
     pub(super) fn await_signal(&mut self, call: &Call) -> Answer {
         let [set, _, timeout, ..] = call.arguments();
-        let (blocked, timeout) = match call.number() {
-            libc::SYS_rt_sigsuspend => (Some(call.read_words::<1>(set)?[0]), None),
+        let (blocked, awaited, timeout) = match call.number() {
+            libc::SYS_rt_sigsuspend => (Some(call.read_words::<1>(set)?[0]), 0, None),
             libc::SYS_rt_sigtimedwait => {
-                (Some(!call.read_words::<1>(set)?[0]), read_time(call, timeout, NANOSECOND)?)
+                let [awaited] = call.read_words(set)?;
+                let blocked = Status::of(call.thread).set("SigBlk:") & !awaited;
+                (Some(blocked), awaited, read_time(call, timeout, NANOSECOND)?)
             }
-            _ => (None, None),
+            _ => (None, 0, None),
         };
-        if has_signal(call.thread, blocked) {
+        let wait = Wait::Signal { blocked, awaited };
+        if is_interrupted(call.thread, &wait) {
             return Ok(Reply::Kernel);
         }
         self.scheduler.wait(call.thread, timeout.map(|delay| self.after(delay)));
-        Ok(Reply::Wait(Wait::Signal { blocked }))
+        Ok(Reply::Wait(wait))
     }
 
     pub(super) fn send_signal(
@@ -171,7 +198,7 @@ impl Tracer {
 
     /// The thread that gets a signal for its process: as in Linux, the main thread unless that blocks it. Left to the
     /// kernel, the signal would go to whichever thread is resumed first.
-    fn receiver(&self, process: ThreadId, signal: i32) -> Option<ThreadId> {
+    pub(super) fn receiver(&self, process: ThreadId, signal: i32) -> Option<ThreadId> {
         if !(1..=64).contains(&signal) {
             return None;
         }
@@ -189,15 +216,16 @@ impl Tracer {
 
     /// Wakes the first thread of a process that waits and can take a pending signal, or only this one.
     pub(super) fn interrupt_wait(&mut self, process: ThreadId, only: Option<ThreadId>) {
+        self.update_signal_files(process);
         for thread in &mut self.threads {
             if thread.process != process || only.is_some_and(|id| id != thread.id) {
                 continue;
             }
-            let blocked = match &thread.stopped_in {
-                None | Some((_, Wait::Yield | Wait::LastThread)) => continue,
-                Some((_, wait)) => wait.blocked_signals(),
+            let wait = match &thread.stopped_in {
+                None | Some((_, Wait::Yield | Wait::Sync | Wait::LastThread)) => continue,
+                Some((_, wait)) => wait,
             };
-            if has_signal(thread.id, blocked) {
+            if is_interrupted(thread.id, wait) {
                 thread.is_signalled = true;
                 self.scheduler.wake(thread.id);
                 return;

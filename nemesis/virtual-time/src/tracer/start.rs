@@ -78,7 +78,12 @@ impl Tracer {
             threads: Vec::new(),
             early_threads: Vec::new(),
             zombies: Vec::new(),
+            dying: Vec::new(),
             timers: Vec::new(),
+            signal_files: Vec::new(),
+            inspected: None,
+            may_be_ready: true,
+            is_clock_stale: true,
             input,
             outputs,
             output_size: 0,
@@ -122,6 +127,9 @@ impl Tracer {
     /// by system calls; in a cluster, it gets [another one](super::vdso). The 16 random bytes there come from the seed.
     pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
         let stopped = Call::of(process, process)?;
+        if self.hosts.is_some() {
+            self.record.programs.extend(fs::read_link(format!("/proc/{process}/exe")));
+        }
 
         // The stack holds the number of arguments, two lists that end with null, and then pairs of key and value.
         let mut address = stopped.stack_pointer() + WORD;

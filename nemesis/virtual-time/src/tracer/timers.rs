@@ -9,7 +9,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int};
-use super::clocks::{MICROSECOND, NANOSECOND, SECOND, origin, read_time, write_time};
+use super::clocks::{MICROSECOND, NANOSECOND, SECOND, is_cpu_clock, is_wall_clock, read_time, write_time};
+use super::signals::{bit, pending_signals};
 use crate::scheduler::{ThreadId, Time};
 use crate::sys;
 
@@ -25,7 +26,15 @@ enum Name {
 }
 
 enum Effect {
-    Signal(i32),
+    None,
+    Alarm,
+    /// The signal of a POSIX timer. It goes to the whole process unless there is a thread.
+    Signal {
+        signal: i32,
+        timer: i32,
+        value: u64,
+        thread: Option<ThreadId>,
+    },
     Readable(OwnedFd),
 }
 
@@ -37,6 +46,17 @@ pub(super) struct Timer {
     due: Option<Time>,
     /// 0 for a timer that fires once.
     interval: Time,
+    /// True if it is due at a certain time of day.
+    follows_wall_clock: bool,
+}
+
+impl Timer {
+    /// Adjusts the timer after the wall clock has jumped ahead by this many nanoseconds.
+    pub(super) fn follow_jump(&mut self, jump: i64) {
+        if self.follows_wall_clock {
+            self.due = self.due.map(|due| due.saturating_add_signed(jump.saturating_neg()));
+        }
+    }
 }
 
 impl Tracer {
@@ -44,11 +64,15 @@ impl Tracer {
         self.timers.iter().filter_map(|timer| timer.due).min()
     }
 
-    pub(super) fn fire_timers(&mut self) {
+    /// Returns true if any timer was due.
+    pub(super) fn fire_timers(&mut self) -> bool {
         let now = self.scheduler.now();
+        if self.next_timer().is_none_or(|due| due > now) {
+            return false;
+        }
         for position in 0..self.timers.len() {
             // A signal may have ended a process, and its timers with it.
-            let Some(timer) = self.timers.get_mut(position) else { return };
+            let Some(timer) = self.timers.get_mut(position) else { break };
             let Some(due) = timer.due.filter(|due| *due <= now) else { continue };
             // Expirations that were missed in a pause count as one.
             timer.due = (now - due)
@@ -58,10 +82,25 @@ impl Tracer {
             // These fail only if the process was killed, which its next turn reports.
             let process = timer.process;
             let _ = match timer.effect {
-                Effect::Signal(signal) => self.send_signal(process, None, signal),
+                Effect::None => Ok(()),
+                Effect::Alarm => self.send_signal(process, None, libc::SIGALRM),
+                Effect::Signal { signal: libc::SIGKILL, .. } => {
+                    self.send_signal(process, None, libc::SIGKILL)
+                }
+                Effect::Signal { signal, timer, value, thread } => {
+                    let thread = thread.or_else(|| self.receiver(process, signal));
+                    // Linux queues a timer's signal only once, but real-time signals from others would pile up.
+                    if pending_signals(thread.unwrap_or(process)) & bit(signal) != 0 {
+                        continue;
+                    }
+                    let sent = sys::signal_timer(process, thread, signal, timer, value);
+                    self.interrupt_wait(process, thread);
+                    sent
+                }
                 Effect::Readable(ref file) => expire(file),
             };
         }
+        true
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
@@ -86,23 +125,60 @@ impl Tracer {
 
     pub(super) fn timer_create(&mut self, call: &Call) -> Answer {
         let [clock, event, result, ..] = call.arguments();
-        let mut signal = libc::SIGALRM;
-        if event != 0 {
-            // A `sigevent` begins with a value, the signal, and the way to deliver it.
-            let [_, fields] = call.read_words(event)?;
-            if int(fields >> 32) != libc::SIGEV_SIGNAL {
-                self.count_leak("timer_create for a thread");
-                return Ok(Reply::Kernel);
-            }
-            signal = int(fields);
+        if is_cpu_clock(int(clock)) {
+            self.count_leak("timer_create for CPU time");
+            return Ok(Reply::Kernel);
         }
         // The kernel numbers its timers from 0.
         let mut numbers = 1 << 20..i32::MAX;
-        let number = numbers.find(|number| self.find_timer(call, Name::Posix(*number)).is_none());
-        let number = number.ok_or(Errno::EAGAIN)?;
-        call.write(result, &number.to_ne_bytes())?;
-        self.add_timer(call, Name::Posix(number), Effect::Signal(signal), int(clock));
+        let timer = numbers.find(|number| self.find_timer(call, Name::Posix(*number)).is_none());
+        let timer = timer.ok_or(Errno::EAGAIN)?;
+
+        let mut effect = Effect::Signal {
+            signal: libc::SIGALRM,
+            timer,
+            value: timer.cast_unsigned().into(),
+            thread: None,
+        };
+        if event != 0 {
+            // A `sigevent` begins with a value, the signal, the way to deliver it, and a thread.
+            let [value, fields, thread] = call.read_words(event)?;
+            let signal = int(fields);
+            effect = match int(fields >> 32) {
+                libc::SIGEV_NONE => Effect::None,
+                _ if !(1..=64).contains(&signal) => return Err(Errno::EINVAL),
+                libc::SIGEV_THREAD_ID => {
+                    Effect::Signal { signal, timer, value, thread: Some(self.ids.to_real(int(thread))) }
+                }
+                _ => Effect::Signal { signal, timer, value, thread: None },
+            };
+        }
+        call.write(result, &timer.to_ne_bytes())?;
+        self.add_timer(call, Name::Posix(timer), effect, int(clock));
         SUCCESS
+    }
+
+    /// Answers `getitimer`, `timer_gettime` and `timerfd_gettime`.
+    pub(super) fn get_timer(&mut self, call: &Call) -> Answer {
+        let [which, result, ..] = call.arguments();
+        let (name, unit) = match call.number() {
+            libc::SYS_timer_gettime => (Name::Posix(int(which)), NANOSECOND),
+            libc::SYS_timerfd_gettime => (Name::Descriptor(int(which)), NANOSECOND),
+            _ if int(which) == libc::ITIMER_REAL => (Name::Alarm, MICROSECOND),
+            _ => return Ok(Reply::Kernel),
+        };
+        let Some(position) = self.find_timer(call, name) else { return Ok(Reply::Kernel) };
+        self.write_setting(call, position, result, unit)?;
+        SUCCESS
+    }
+
+    fn write_setting(&self, call: &Call, position: usize, address: u64, unit: Time) -> Result<(), Errno> {
+        if address == 0 {
+            return Ok(());
+        }
+        let timer = &self.timers[position];
+        write_time(call, address, timer.interval, unit)?;
+        write_time(call, address + TIME_SIZE, self.time_left(timer.due.unwrap_or(0)), unit)
     }
 
     pub(super) fn timer_settime(&mut self, call: &Call) -> Answer {
@@ -143,23 +219,22 @@ impl Tracer {
         let [setting, previous] = addresses;
         let interval = read_time(call, setting, unit)?.ok_or(Errno::EFAULT)?;
         let first = read_time(call, setting + TIME_SIZE, unit)?.ok_or(Errno::EFAULT)?;
-        let timer = &self.timers[position];
-        if previous != 0 {
-            write_time(call, previous, timer.interval, unit)?;
-            write_time(call, previous + TIME_SIZE, self.time_left(timer.due.unwrap_or(0)), unit)?;
-        }
+        self.write_setting(call, position, previous, unit)?;
+        let clock = self.timers[position].clock;
+        let is_absolute = flags & libc::TIMER_ABSTIME != 0;
         self.timers[position].due = match first {
             0 => None,
-            _ if flags & libc::TIMER_ABSTIME != 0 => Some(first.saturating_sub(origin(timer.clock))),
+            _ if is_absolute => Some(first.saturating_sub(self.origin_for(call.process, clock))),
             _ => Some(self.after(first)),
         };
+        self.timers[position].follows_wall_clock = is_absolute && is_wall_clock(clock);
         self.timers[position].interval = interval;
         SUCCESS
     }
 
     fn alarm_timer(&mut self, call: &Call) -> usize {
         let existing = self.find_timer(call, Name::Alarm);
-        existing.unwrap_or_else(|| self.add_timer(call, Name::Alarm, Effect::Signal(libc::SIGALRM), 0))
+        existing.unwrap_or_else(|| self.add_timer(call, Name::Alarm, Effect::Alarm, 0))
     }
 
     fn find_timer(&self, call: &Call, name: Name) -> Option<usize> {
@@ -167,7 +242,16 @@ impl Tracer {
     }
 
     fn add_timer(&mut self, call: &Call, name: Name, effect: Effect, clock: i32) -> usize {
-        self.timers.push(Timer { process: call.process, name, effect, clock, due: None, interval: 0 });
+        let process = call.process;
+        self.timers.push(Timer {
+            process,
+            name,
+            effect,
+            clock,
+            due: None,
+            interval: 0,
+            follows_wall_clock: false,
+        });
         self.timers.len() - 1
     }
 }

@@ -19,6 +19,19 @@ use crate::sys::{CLOCK_CODE_SIZE, clock_code};
 
 /// Twice this is less than any call takes, so no reading is ahead of a later one. The library's code has it, too.
 const STRIDE: Time = 128;
+/// A value of the word at which the library makes the system call.
+const USED_UP: Time = STRIDE - 4;
+/// Frequent calls after which the word isn't updated until the thread's next turn, because their results contain no time.
+pub(super) const REVEALS_NO_TIME: &[libc::c_long] = &[
+    libc::SYS_epoll_pwait,
+    libc::SYS_epoll_wait,
+    libc::SYS_read,
+    libc::SYS_write,
+    libc::SYS_futex,
+    libc::SYS_recvfrom,
+    libc::SYS_sendto,
+    libc::SYS_writev,
+];
 /// The functions of the library, and where each begins in its code.
 const FUNCTIONS: [(&str, u64); 2] = [("__vdso_clock_gettime", 0), ("__vdso_gettimeofday", 64)];
 
@@ -102,7 +115,11 @@ impl Tracer {
 
     /// Brings the clock of a process up to date, before this thread of it runs.
     pub(super) fn set_clock(&mut self, process: ThreadId, thread: ThreadId) -> Result<(), Errno> {
-        let now = self.scheduler.now().next_multiple_of(STRIDE);
+        // A wrong clock is read through the tracer, which adds the offset and counts the reading.
+        let now = match self.clock_offset(process) {
+            0 => self.scheduler.now().next_multiple_of(STRIDE),
+            _ => USED_UP,
+        };
         let Some(clock) = self.member_mut(process).clock.as_mut().filter(|clock| clock.written != now) else {
             return Ok(());
         };

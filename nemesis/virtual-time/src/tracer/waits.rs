@@ -18,12 +18,15 @@ pub(super) enum Wait {
         remainder: u64,
     },
     Futex,
+    /// The disk, for a sync or a synchronous write.
+    Sync,
     Files(FileWait),
     /// The end of a child process.
     Child,
-    /// A signal. `blocked` replaces the mask of the thread.
+    /// A signal. `blocked` replaces the mask of the thread, and the call takes the `awaited` signals itself.
     Signal {
         blocked: Option<u64>,
+        awaited: u64,
     },
     /// The end of the other threads of its process.
     LastThread,
@@ -33,7 +36,7 @@ impl Wait {
     /// The mask that replaces the thread's own during this wait.
     pub(super) fn blocked_signals(&self) -> Option<u64> {
         match self {
-            Wait::Signal { blocked } => *blocked,
+            Wait::Signal { blocked, .. } => *blocked,
             Wait::Files(wait) => wait.blocked,
             _ => None,
         }
@@ -46,6 +49,7 @@ impl Tracer {
         let is_signalled = std::mem::take(&mut self.thread(call.thread).is_signalled);
         match (wait, wakeup) {
             (Wait::Files(wait), _) => self.end_file_wait(call, wait, wakeup, is_signalled),
+            (Wait::Sync, _) => self.end_sync(call),
             (Wait::Futex, Wakeup::TimedOut) => Err(Errno::ETIMEDOUT),
             (Wait::Futex, Wakeup::Ready) if is_signalled => Err(Errno::EINTR),
             (Wait::Sleep { deadline, remainder }, Wakeup::Ready) => {

@@ -81,11 +81,11 @@ fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
     }
 }
 
-/// Whether the thread sleeps, and the CPU time that it has used.
+/// Whether the thread sleeps, and the CPU time that its own code has used. Time in the kernel doesn't count, because
+/// it depends on whether the program's pages are cached.
 fn activity(Stretch { process, thread, .. }: Stretch) -> Option<(bool, u64)> {
     let status = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
     // The fields after the name, which may contain anything. See proc_pid_stat(5).
     let fields: Vec<&str> = status.rsplit_once(')')?.1.split_whitespace().collect();
-    let ticks = |position: usize| fields.get(position)?.parse::<u64>().ok();
-    Some((*fields.first()? == "S", ticks(11)? + ticks(12)?))
+    Some((*fields.first()? == "S", fields.get(11)?.parse().ok()?))
 }

@@ -1,5 +1,9 @@
 //! The calls on the TCP sockets of a cluster. The [network](crate::network) has their state.
 
+mod interfaces;
+mod options;
+
+use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 
@@ -7,22 +11,21 @@ use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc::{self, user_regs_struct};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::socket::{MsgFlags, SockType, getsockopt, recv, sockopt};
+use nix::sys::socket::{MsgFlags, SockType, getsockopt, recv, send, setsockopt, sockopt};
 use nix::sys::stat::fstat;
 
+pub(super) use self::interfaces::{INTERFACE_REQUESTS, Interface};
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
 use super::files::bytes_of_write;
 use super::polling::{FileWait, Question, Watched};
 use super::returns::Return;
+use super::signals::has_signal;
 use super::waits::Wait;
 use crate::network::{Socket, SocketId, State};
 use crate::scheduler::Time;
+use crate::sys;
 
-/// The most bytes of an option that are kept.
-const MAX_OPTION: usize = 64;
-/// The options that work on a Unix socket as on a TCP socket.
-const KERNEL_OPTIONS: [i32; 4] = [libc::SO_ACCEPTCONN, libc::SO_RCVTIMEO, libc::SO_SNDTIMEO, libc::SO_TYPE];
 /// A socket holds at least so many bytes that have arrived.
 const MAX_ARRIVED: usize = 100_000;
 /// The least time until a call that waits for the network looks again.
@@ -37,6 +40,14 @@ fn arrived(file: &OwnedFd, limit: usize) -> usize {
 fn has_ended(file: &OwnedFd) -> Result<bool, Errno> {
     let mut entry = [PollFd::new(file.as_fd(), PollFlags::from_bits_retain(libc::POLLRDHUP))];
     Ok(poll(&mut entry, PollTimeout::ZERO)? > 0)
+}
+
+/// Returns the pending error of a socket, and clears it.
+fn take_error(socket: &mut Socket, file: &OwnedFd) -> Option<Errno> {
+    let error = socket.error.take()?;
+    // The Unix socket has the same error, and must not report it a second time.
+    let _ = getsockopt(file, sockopt::SocketError);
+    Some(error)
 }
 
 fn read_address(call: &Call) -> Result<SocketAddrV4, Errno> {
@@ -93,7 +104,7 @@ impl Tracer {
             libc::AF_INET | libc::AF_INET6 if self.hosts.is_none() => self.count_leak("socket"),
             _ if self.hosts.is_none() => {}
             // The kernel knows no address of a host, and programs that ask it would conclude that there is none.
-            libc::AF_NETLINK => {
+            libc::AF_NETLINK if self.hosts().interface.is_none() => {
                 return self.refuse(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
             }
             libc::AF_INET6 => return self.refuse(call, "IPv6", Errno::EAFNOSUPPORT),
@@ -102,8 +113,6 @@ impl Tracer {
                     user_regs_struct { rdi: libc::AF_UNIX.unsigned_abs().into(), rdx: 0, ..call.registers() };
                 return self.follow(call, registers, Return::Socket);
             }
-            // Resolvers open UDP sockets. These reach nothing.
-            libc::AF_INET => self.note_lack(call.process, "UDP"),
             _ => {}
         }
         Ok(Reply::Kernel)
@@ -112,7 +121,8 @@ impl Tracer {
     pub(super) fn add_socket(&mut self, call: &Call, descriptor: i32) -> Result<(), Errno> {
         let file = self.copy_descriptor(call, descriptor)?;
         let host = self.member(call.process).host;
-        self.hosts().network.add(fstat(&file)?.st_ino, &file, host).map(drop)
+        self.hosts().network.add(fstat(&file)?.st_ino, &file, host)?.owner = (call.process, descriptor);
+        Ok(())
     }
 
     pub(super) fn bind(&mut self, call: &Call) -> Answer {
@@ -125,6 +135,7 @@ impl Tracer {
             };
         }
         let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
+        self.show_interface(call, &file)?;
         let is_udp = getsockopt(&file, sockopt::SockType) == Ok(SockType::Datagram);
         if let Some(address) = read_address(call).ok().filter(|address| is_udp && address.port() != 0) {
             let what = format!("listens on UDP port {}, which virtual time does not support", address.port());
@@ -140,15 +151,33 @@ impl Tracer {
     }
 
     pub(super) fn connect(&mut self, call: &Call) -> Answer {
-        let Some((id, file)) = self.socket_of(call)? else { return Ok(Reply::Kernel) };
+        let Some((id, file)) = self.socket_of(call)? else {
+            let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
+            return self.show_interface(call, &file).map(|()| Reply::Kernel);
+        };
+        let address = read_address(call)?;
+        let never_waits = fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
+
+        // A program can learn the result of a nonblocking `connect` by calling it again.
+        let socket = self.tcp_socket(id).expect("it was just found");
+        if matches!(socket.state, State::Connected(_)) && std::mem::take(&mut socket.has_unreported_connect) {
+            return SUCCESS;
+        }
+        // A Unix socket can only be connected once. Leaving it untouched lets the program try again.
+        if !never_waits && self.hosts().network.would_refuse(id, address)? {
+            return Err(Errno::ECONNREFUSED);
+        }
+
         let now = self.scheduler.now();
-        match self.hosts().network.connect(id, &file, read_address(call)?, now) {
-            Err(Errno::ENETUNREACH) => {
-                return self.refuse(call, "a route to another machine", Errno::ENETUNREACH);
+        match self.hosts().network.connect(id, &file, address, now) {
+            Err(error @ Errno::ENETUNREACH) => return self.refuse(call, "a route to another machine", error),
+            Err(error @ Errno::ECONNABORTED) => {
+                return self.refuse(call, "reusing a socket after a failed nonblocking connect", error);
             }
             begun => begun?,
         }
-        if fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0 {
+        if never_waits {
+            self.tcp_socket(id).expect("it was just found").has_unreported_connect = true;
             return Err(Errno::EINPROGRESS);
         }
         let watched = Watched::new(file, PollFlags::POLLOUT);
@@ -162,38 +191,65 @@ impl Tracer {
             libc::SYS_read | libc::SYS_readv | libc::SYS_recvfrom | libc::SYS_recvmsg
         );
         let is_tcp = self.tcp_socket(id).is_some();
-        // What has arrived before a reset is read first.
-        let is_due = |_: &mut Errno| !is_read || arrived(&file, 1) == 0;
-        if let Some(error) = self.tcp_socket(id).and_then(|socket| socket.error.take_if(is_due)) {
-            return Err(error);
+        if let Some(socket) = self.tcp_socket(id).filter(|socket| socket.error.is_some())
+            // What has arrived before a reset is read first.
+            && (!is_read || arrived(&file, 1) == 0)
+        {
+            return Err(take_error(socket, &file).expect("there is an error"));
         }
+        if !is_tcp {
+            self.use_other_socket(call, &file)?;
+        }
+
+        let [_, message, third, flags, address, length] = call.arguments();
         match call.number() {
             libc::SYS_connect => SUCCESS,
             // The kernel would write the address of a Unix socket.
             libc::SYS_accept | libc::SYS_accept4 if is_tcp => {
                 self.follow(call, user_regs_struct { rsi: 0, ..call.registers() }, Return::Accepted(id))
             }
-            libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg => {
-                self.send(call, id, file)
+            libc::SYS_write
+            | libc::SYS_writev
+            | libc::SYS_sendto
+            | libc::SYS_sendmsg
+            | libc::SYS_sendfile => self.send(call, id, file),
+            libc::SYS_recvfrom if self.must_wait_for_all(call, &file, third, flags)? => {
+                self.try_again_soon(call)
             }
-            libc::SYS_recvfrom if int(call.arguments()[3]) & libc::MSG_WAITALL != 0 => {
-                self.receive_all(call, &file)
+            // TCP reports no sender.
+            libc::SYS_recvfrom if is_tcp && address != 0 => self.follow(
+                call,
+                user_regs_struct { r8: 0, r9: 0, ..call.registers() },
+                Return::Received(length),
+            ),
+            libc::SYS_recvmsg if is_tcp && call.read_words(message)? != [0] => {
+                let length = message + offset_of!(libc::msghdr, msg_namelen) as u64;
+                self.follow(call, call.registers(), Return::Received(length))
             }
             _ => Ok(Reply::Kernel),
         }
     }
 
-    /// Waits until all that the call asks for has arrived, or nothing more will.
-    fn receive_all(&mut self, call: &Call, file: &OwnedFd) -> Answer {
-        let [_, _, length, flags, ..] = call.arguments();
-        let never_waits =
-            int(flags) & libc::MSG_DONTWAIT != 0 || fcntl(file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
-        let wanted = size(length).min(MAX_ARRIVED);
-        if never_waits || has_ended(file)? {
-            return Ok(Reply::Kernel);
+    /// True if a receive with `MSG_WAITALL` would block in the kernel, because more bytes can still arrive.
+    fn must_wait_for_all(
+        &mut self,
+        call: &Call,
+        file: &OwnedFd,
+        length: u64,
+        flags: u64,
+    ) -> Result<bool, Errno> {
+        if int(flags) & (libc::MSG_WAITALL | libc::MSG_DONTWAIT) != libc::MSG_WAITALL {
+            return Ok(false);
         }
+        let never_waits = fcntl(file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0;
+        let is_stream = getsockopt(file, sockopt::SockType)? == SockType::Stream;
+        // With a signal pending, the kernel returns the bytes that it has.
+        if never_waits || !is_stream || has_ended(file)? || has_signal(call.thread, None) {
+            return Ok(false);
+        }
+        let wanted = size(length).min(MAX_ARRIVED);
         if arrived(file, wanted) < wanted {
-            return self.try_again_soon(call);
+            return Ok(true);
         }
         if wanted < size(length) {
             self.record_obstacle(
@@ -201,7 +257,7 @@ impl Tracer {
                 "waits for more than 100 KB with MSG_WAITALL, which virtual time does not support",
             );
         }
-        Ok(Reply::Kernel)
+        Ok(false)
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
@@ -213,32 +269,48 @@ impl Tracer {
     /// A long write would wait in the kernel for a reader that cannot run. So the network takes its bytes from the
     /// program's memory. A pipe, or a Unix socket of the program's own, takes what fits, as after a signal.
     fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
+        let is_tcp = self.tcp_socket(id).is_some();
+        if is_tcp {
+            let host = self.member(call.process).host;
+            let now = self.scheduler.now();
+            self.hosts().last_sent.insert(host, now);
+        }
+        // TCP ignores the address of a receiver, but a Unix socket would reject it.
+        let mut registers = call.registers();
+        if is_tcp && call.number() == libc::SYS_sendto {
+            registers.r8 = 0;
+            registers.r9 = 0;
+        }
         let is_short = matches!(call.number(), libc::SYS_write | libc::SYS_sendto)
             && size(call.arguments()[2]) <= libc::PIPE_BUF;
-        if is_short {
-            return Ok(Reply::Kernel);
-        }
-        let flags = OFlag::from_bits_retain(fcntl(&file, FcntlArg::F_GETFL)?);
-        if flags.contains(OFlag::O_NONBLOCK) {
-            return Ok(Reply::Kernel);
+        if is_short || fcntl(&file, FcntlArg::F_GETFL)? & libc::O_NONBLOCK != 0 {
+            let is_unchanged = registers == call.registers();
+            return if is_unchanged {
+                Ok(Reply::Kernel)
+            } else {
+                self.follow(call, registers, Return::Plain)
+            };
         }
         let [_, _, third, fourth, ..] = call.arguments().map(int);
         let never_waits = match call.number() {
             libc::SYS_sendto => fourth & libc::MSG_DONTWAIT != 0,
             libc::SYS_sendmsg => third & libc::MSG_DONTWAIT != 0,
+            // Its callers expect that it may send only a part.
+            libc::SYS_sendfile => true,
             _ => false,
         };
-        if !never_waits && self.tcp_socket(id).is_some() {
+        if !never_waits && is_tcp {
             let bytes = bytes_of_write(call)?;
             let now = self.scheduler.now();
             match self.hosts().network.send_whole(id, &bytes, now)? {
                 Some(true) => return Ok(Reply::Value(bytes.len() as u64)),
-                Some(false) => return self.try_again_soon(call),
-                None => {}
+                Some(false) if !has_signal(call.thread, None) => return self.try_again_soon(call),
+                Some(false) | None => {}
             }
         }
+        let flags = OFlag::from_bits_retain(fcntl(&file, FcntlArg::F_GETFL)?);
         fcntl(&file, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
-        self.follow(call, call.registers(), Return::Write(file, flags))
+        self.follow(call, registers, Return::Write(file, flags))
     }
 
     pub(super) fn add_accepted(
@@ -248,8 +320,32 @@ impl Tracer {
         descriptor: i32,
     ) -> Result<(), Errno> {
         let file = self.copy_descriptor(call, descriptor)?;
-        let peer = self.hosts().network.accepted(listener, fstat(&file)?.st_ino, &file)?;
+        let id = fstat(&file)?.st_ino;
+        let peer = self.hosts().network.accepted(listener, id, &file)?;
+        self.tcp_socket(id).expect("it was just added").owner = (call.process, descriptor);
+
+        // A TCP socket inherits the timeouts of its listener, but a Unix socket doesn't.
+        let listening = self.copy_descriptor(call, int(call.arguments()[0]))?;
+        setsockopt(&file, sockopt::ReceiveTimeout, &getsockopt(&listening, sockopt::ReceiveTimeout)?)?;
+        setsockopt(&file, sockopt::SendTimeout, &getsockopt(&listening, sockopt::SendTimeout)?)?;
         write_address(call, peer)
+    }
+
+    /// Moves bytes through the network, and passes resets on to the programs.
+    pub(super) fn exchange_network(&mut self) -> Result<(), Errno> {
+        let Some(hosts) = &mut self.hosts else { return Ok(()) };
+        hosts.network.exchange(self.scheduler.now())?;
+        for (id, _other_side) in hosts.network.take_resets() {
+            // A Unix socket only reports `POLLERR` if its other side is closed with unread bytes, so send it one.
+            let (process, descriptor) = hosts.network.socket(id).expect("sockets are never forgotten").owner;
+            if let Some(owner) = self.members.iter().find(|member| member.id == process)
+                && let Ok(file) = sys::copy_descriptor(&owner.handle, descriptor)
+                && fstat(&file)?.st_ino == id
+            {
+                let _ = send(file.as_raw_fd(), &[0], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
+            }
+        }
+        Ok(())
     }
 
     /// Answers `getsockname` and `getpeername`.
@@ -266,40 +362,4 @@ impl Tracer {
         write_address(call, address)?;
         SUCCESS
     }
-
-    pub(super) fn set_option(&mut self, call: &Call) -> Answer {
-        let [_, level, name, value, length, _] = call.arguments();
-        let option = (int(level), int(name));
-        let Some((id, _)) = self.socket_of(call)?.filter(|_| !is_for_kernel(option)) else {
-            return Ok(Reply::Kernel);
-        };
-        let mut bytes = vec![0; size(int(length).unsigned_abs().into()).min(MAX_OPTION)];
-        call.read(value, &mut bytes)?;
-        self.tcp_socket(id).expect("it was just found").options.insert(option, bytes);
-        SUCCESS
-    }
-
-    pub(super) fn get_option(&mut self, call: &Call) -> Answer {
-        let [_, level, name, value, length, _] = call.arguments();
-        let option = (int(level), int(name));
-        let Some((id, _)) = self.socket_of(call)?.filter(|_| !is_for_kernel(option)) else {
-            return Ok(Reply::Kernel);
-        };
-        let socket = self.tcp_socket(id).expect("it was just found");
-        let number = match option {
-            (libc::SOL_SOCKET, libc::SO_ERROR) => socket.error.take().map_or(0, |error| error as i32),
-            (libc::SOL_SOCKET, libc::SO_DOMAIN) => libc::AF_INET,
-            (libc::SOL_SOCKET, libc::SO_PROTOCOL) => libc::IPPROTO_TCP,
-            (libc::SOL_SOCKET, libc::SO_SNDBUF | libc::SO_RCVBUF) => 1 << 17,
-            (libc::IPPROTO_TCP, libc::TCP_MAXSEG) => 1460,
-            _ => 0,
-        };
-        let bytes = socket.options.get(&option).cloned().unwrap_or_else(|| number.to_ne_bytes().into());
-        write_sized(call, value, length, &bytes)?;
-        SUCCESS
-    }
-}
-
-fn is_for_kernel((level, name): (i32, i32)) -> bool {
-    level == libc::SOL_SOCKET && KERNEL_OPTIONS.contains(&name)
 }

@@ -1,0 +1,75 @@
+//! The data directories of a cluster's hosts, for power failures.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use faulty_disk::{Mirror, Settings};
+
+/// The directories whose changes are [mirrored](Mirror) into a crash model. Each host can have one.
+#[derive(Default)]
+pub struct Disks {
+    mirrors: BTreeMap<Ipv4Addr, Mirror>,
+    /// The hosts on which no sync can complete.
+    held: BTreeSet<Ipv4Addr>,
+    /// The time since the Unix epoch.
+    now: Duration,
+    failure: Option<String>,
+}
+
+impl Disks {
+    /// Starts to follow a directory, which must be below [`FILES`](crate::FILES).
+    pub fn open(&mut self, host: Ipv4Addr, directory: &Path, settings: Settings) -> io::Result<()> {
+        self.mirrors.insert(host, Mirror::open(directory, settings, self.now)?);
+        Ok(())
+    }
+
+    /// Returns the mirror of a host's directory.
+    pub fn mirror(&mut self, host: Ipv4Addr) -> Option<&mut Mirror> {
+        self.mirrors.get_mut(&host)
+    }
+
+    /// Keeps the syncs of a host from completing, or lets them complete again.
+    pub fn hold_syncs(&mut self, host: Ipv4Addr, is_held: bool) {
+        if is_held {
+            self.held.insert(host);
+        } else {
+            self.held.remove(&host);
+        }
+    }
+
+    /// Says why a mirror has missed a change, if one has.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    pub(crate) fn is_held(&self, host: Ipv4Addr) -> bool {
+        self.held.contains(&host)
+    }
+
+    /// True if a mirror follows the file with this inode number.
+    pub(crate) fn contains(&self, file: u64) -> bool {
+        self.mirrors.values().any(|mirror| mirror.contains(file))
+    }
+
+    /// Syncs everything on one host.
+    pub(crate) fn sync_all(&mut self, host: Ipv4Addr) {
+        if let Some(Err(error)) = self.mirror(host).map(Mirror::sync_all) {
+            self.failure.get_or_insert(error.to_string());
+        }
+    }
+
+    pub(crate) fn advance_to(&mut self, now: Duration) {
+        self.now = now;
+        self.record(|mirror| mirror.advance_to(now));
+    }
+
+    /// Reports a change to all mirrors. Each of them ignores the files of the others.
+    pub(crate) fn record(&mut self, mut change: impl FnMut(&mut Mirror) -> io::Result<()>) {
+        if let Err(error) = self.mirrors.values_mut().try_for_each(&mut change) {
+            self.failure.get_or_insert(error.to_string());
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! `signalfd`, which lets a program read its signals from a file.
+//!
+//! The tracer can't poll a real `signalfd`, because the kernel would check the tracer's own signals. So the program gets
+//! a datagram socket instead, which is connected to itself. The tracer keeps a datagram in that socket while one of the
+//! signals is pending. A read becomes a call of `rt_sigtimedwait`, whose result is converted.
+
+use std::mem::offset_of;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+
+use nix::errno::Errno;
+use nix::libc::{self, signalfd_siginfo, user_regs_struct};
+use nix::sys::socket::{self, MsgFlags, UnixAddr};
+
+use super::Tracer;
+use super::call::{Answer, Call, Reply, int, size};
+use super::files::FileId;
+use super::returns::Return;
+use super::signals::pending_signals;
+use crate::scheduler::ThreadId;
+
+/// The size of both `siginfo_t` and `signalfd_siginfo`.
+pub(super) const RECORD_SIZE: usize = size_of::<signalfd_siginfo>();
+
+pub(super) struct SignalFile {
+    id: FileId,
+    socket: OwnedFd,
+    /// The process whose signals it reports.
+    process: ThreadId,
+    signals: u64,
+    is_readable: bool,
+}
+
+impl Tracer {
+    pub(super) fn signalfd(&mut self, call: &Call) -> Answer {
+        let [descriptor, set, _, flags, ..] = call.arguments();
+        let [signals] = call.read_words(set)?;
+        if int(descriptor) == -1 {
+            // The flags of both calls have the same values.
+            let flags = if call.number() == libc::SYS_signalfd4 { int(flags) } else { 0 };
+            let registers = user_regs_struct {
+                orig_rax: libc::SYS_socket.cast_unsigned(),
+                rdi: libc::AF_UNIX.cast_unsigned().into(),
+                rsi: (libc::SOCK_DGRAM | flags).cast_unsigned().into(),
+                rdx: 0,
+                ..call.registers()
+            };
+            return self.follow(call, registers, Return::SignalFile(signals));
+        }
+
+        // The program changes the signals of an existing file.
+        let id = FileId::of(self.copy_descriptor(call, int(descriptor))?)?;
+        let file = self.signal_files.iter_mut().find(|file| file.id == id).ok_or(Errno::EINVAL)?;
+        file.signals = signals;
+        file.process = call.process;
+        self.update_signal_files(call.process);
+        Ok(Reply::Value(int(descriptor).cast_unsigned().into()))
+    }
+
+    pub(super) fn add_signal_file(
+        &mut self,
+        call: &Call,
+        descriptor: i32,
+        signals: u64,
+    ) -> Result<(), Errno> {
+        let socket = self.copy_descriptor(call, descriptor)?;
+        // Binding to an unnamed address makes the kernel choose a name.
+        socket::bind(socket.as_raw_fd(), &UnixAddr::new_unnamed())?;
+        socket::connect(socket.as_raw_fd(), &socket::getsockname::<UnixAddr>(socket.as_raw_fd())?)?;
+        let id = FileId::of(&socket)?;
+        self.signal_files.push(SignalFile { id, socket, process: call.process, signals, is_readable: false });
+        self.update_signal_files(call.process);
+        Ok(())
+    }
+
+    /// True if this is a `signalfd`. It then reports the signals of this process, which may have inherited it.
+    pub(super) fn claim_signal_file(&mut self, process: ThreadId, id: FileId) -> bool {
+        let Some(file) = self.signal_files.iter_mut().find(|file| file.id == id) else { return false };
+        file.process = process;
+        self.update_signal_files(process);
+        true
+    }
+
+    /// Passes the files of a process that has exited to its first child, as a daemon needs, or forgets them.
+    pub(super) fn hand_over_signal_files(&mut self, process: ThreadId) {
+        let child = self.members.iter().find(|member| member.parent == Some(process)).map(|member| member.id);
+        for file in self.signal_files.iter_mut().filter(|file| file.process == process) {
+            file.process = child.unwrap_or(process);
+        }
+        self.signal_files.retain(|file| file.process != process);
+    }
+
+    /// Makes each `signalfd` of a process readable if, and only if, one of its signals is pending.
+    pub(super) fn update_signal_files(&mut self, process: ThreadId) {
+        for file in self.signal_files.iter_mut().filter(|file| file.process == process) {
+            let mut threads = self.threads.iter().filter(|thread| thread.process == process);
+            let is_pending = threads.any(|thread| pending_signals(thread.id) & file.signals != 0);
+            // These calls can't fail, because the socket holds at most one datagram.
+            if file.is_readable {
+                let _ = socket::recv(file.socket.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
+            }
+            // Sending a new datagram also notifies an edge-triggered `epoll`.
+            if is_pending {
+                let _ = socket::send(file.socket.as_raw_fd(), &[0], MsgFlags::MSG_DONTWAIT);
+            }
+            file.is_readable = is_pending;
+        }
+    }
+
+    /// Lets the kernel take one pending signal for a read of a `signalfd`.
+    pub(super) fn read_signal(&mut self, call: &Call, id: FileId) -> Answer {
+        let [_, buffer, length, ..] = call.arguments();
+        if call.number() != libc::SYS_read {
+            return self.refuse(call, "readv on a signalfd", Errno::EINVAL);
+        }
+        if size(length) < RECORD_SIZE {
+            return Err(Errno::EINVAL);
+        }
+        let file = self.signal_files.iter().find(|file| file.id == id).ok_or(Errno::EBADF)?;
+
+        // The kernel reads the set and the zero timeout before it writes the result, so all three can share the buffer.
+        call.write_words(buffer, &[file.signals, 0, 0])?;
+        let registers = user_regs_struct {
+            orig_rax: libc::SYS_rt_sigtimedwait.cast_unsigned(),
+            rdi: buffer,
+            rsi: buffer,
+            rdx: buffer + 8,
+            r10: 8,
+            ..call.registers()
+        };
+        self.follow(call, registers, Return::Signal)
+    }
+
+    /// Converts the `siginfo_t` in the buffer of a read into a `signalfd_siginfo`.
+    pub(super) fn finish_signal_read(&mut self, call: &Call) -> Result<(), Errno> {
+        let buffer = call.arguments()[1];
+        let mut information = [0; RECORD_SIZE];
+        call.read(buffer, &mut information)?;
+        let is_from_child = information[..4] == libc::SIGCHLD.to_ne_bytes();
+
+        let mut record = [0; RECORD_SIZE];
+        let mut copy = |to: usize, from: usize, length| {
+            record[to..][..length].copy_from_slice(&information[from..][..length]);
+        };
+        // Both start with the signal, an error and a code. The sender's process and user follow, and then a value.
+        copy(0, 0, 12);
+        copy(offset_of!(signalfd_siginfo, ssi_pid), 16, 8);
+        if is_from_child {
+            copy(offset_of!(signalfd_siginfo, ssi_status), 24, 4);
+        } else {
+            copy(offset_of!(signalfd_siginfo, ssi_int), 24, 4);
+            copy(offset_of!(signalfd_siginfo, ssi_ptr), 24, 8);
+        }
+        call.write(buffer, &record)?;
+        self.update_signal_files(call.process);
+        Ok(())
+    }
+}

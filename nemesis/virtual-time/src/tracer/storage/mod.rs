@@ -1,0 +1,50 @@
+//! The regular files of a cluster: their times, their locks, and the changes that a power failure can undo.
+
+mod changes;
+mod locks;
+mod syncs;
+mod times;
+
+use std::os::unix::ffi::OsStrExt as _;
+
+use nix::libc;
+
+pub(super) use self::changes::changes_files;
+pub(super) use self::locks::LOCK_COMMANDS;
+use super::Tracer;
+use super::call::{Answer, Call, Reply};
+use crate::cluster::FILES;
+
+impl Tracer {
+    /// Answers a call that must not take time, because the number of such calls depends on the machine. For example, a
+    /// longer `PATH` makes a shell look at more files. Returns `None` for all other calls.
+    pub(super) fn answer_for_free(&mut self, call: &Call) -> Option<Answer> {
+        let device = self.hosts.as_ref()?.device;
+        let [first, second, ..] = call.arguments();
+        let path = match call.number() {
+            libc::SYS_stat | libc::SYS_lstat => first,
+            libc::SYS_newfstatat | libc::SYS_statx => second,
+            libc::SYS_read => {
+                let (file, status) = self.inspect(call, first).ok()?;
+                self.inspected = Some((file, status));
+                let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;
+                return is_foreign.then_some(Ok(Reply::Kernel));
+            }
+            // The first host prepares the nodes' directories, in a way that depends on the working directory.
+            _ if changes_files(call) && !self.is_on_node(call.process) => return Some(Ok(Reply::Kernel)),
+            _ => return None,
+        };
+
+        let path = call.read_path(path).ok()?;
+        if path.as_os_str().as_bytes().starts_with(b"/tmp") {
+            // This is either a node's own file, which needs a virtual time, or a file of the user's project.
+            return Some(self.stat(call));
+        }
+        let is_foreign = path.is_absolute() && !path.starts_with(FILES);
+        let is_preparation = !self.is_on_node(call.process) && !path.as_os_str().is_empty();
+        if is_foreign {
+            return Some(Ok(Reply::Kernel));
+        }
+        is_preparation.then(|| self.stat(call))
+    }
+}

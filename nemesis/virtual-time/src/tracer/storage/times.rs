@@ -1,0 +1,83 @@
+//! The timestamps of a cluster's files.
+//!
+//! A file has the time of its last change, or else the time at which it was first looked at. The kernel's own times
+//! can't even tell whether a file has changed, since they advance in steps of real time.
+#![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it must recognize real times")]
+
+use std::mem::offset_of;
+use std::time::{Duration, SystemTime};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::stat::{FileStat, makedev};
+
+use crate::scheduler::{ThreadId, Time};
+use crate::tracer::Tracer;
+use crate::tracer::call::{Answer, Call};
+use crate::tracer::clocks::{NANOSECOND, write_time};
+use crate::tracer::returns::Return;
+
+/// Where the four times are in a `statx`, and the three in a `stat`.
+const STATX_TIMES: [usize; 4] = [
+    offset_of!(libc::statx, stx_atime),
+    offset_of!(libc::statx, stx_btime),
+    offset_of!(libc::statx, stx_ctime),
+    offset_of!(libc::statx, stx_mtime),
+];
+const STAT_TIMES: [usize; 3] =
+    [offset_of!(libc::stat, st_atime), offset_of!(libc::stat, st_ctime), offset_of!(libc::stat, st_mtime)];
+/// A time that is further from the real time of the run was set by a program, and stays.
+const MARGIN: Duration = Duration::from_secs(2);
+
+impl Tracer {
+    pub(in crate::tracer) fn stat(&mut self, call: &Call) -> Answer {
+        self.follow(call, call.registers(), Return::Status)
+    }
+
+    /// Sets the modification time of a file to the current time of this process.
+    pub(super) fn touch(&mut self, process: ThreadId, file: &FileStat) {
+        let now = self.wall_time(process);
+        if let Some(hosts) = self.hosts.as_mut().filter(|hosts| hosts.device == file.st_dev) {
+            hosts.file_times.insert(file.st_ino, now);
+        }
+    }
+
+    fn wall_time(&self, process: ThreadId) -> Time {
+        self.origin_for(process, libc::CLOCK_REALTIME) + self.scheduler.now()
+    }
+
+    /// Replaces the times in the description that a call has returned.
+    pub(in crate::tracer) fn write_file_times(&mut self, call: &Call) -> Result<(), Errno> {
+        let [_, second, third, _, fifth, _] = call.arguments();
+        let word =
+            |address: u64, offset: usize| Ok::<_, Errno>(call.read_words::<1>(address + offset as u64)?[0]);
+        let (address, device, inode, times) = if call.number() == libc::SYS_statx {
+            let numbers = word(fifth, offset_of!(libc::statx, stx_dev_major))?;
+            let device = makedev(numbers & u64::from(u32::MAX), numbers >> 32);
+            (fifth, device, offset_of!(libc::statx, stx_ino), &STATX_TIMES[..])
+        } else {
+            let address = if call.number() == libc::SYS_newfstatat { third } else { second };
+            (
+                address,
+                word(address, offset_of!(libc::stat, st_dev))?,
+                offset_of!(libc::stat, st_ino),
+                &STAT_TIMES[..],
+            )
+        };
+        let now = self.wall_time(call.process);
+        let hosts = self.hosts();
+        if device != hosts.device {
+            return Ok(());
+        }
+
+        let time = *hosts.file_times.entry(word(address, inode)?).or_insert(now);
+        let real_times = hosts.started - MARGIN..SystemTime::now() + MARGIN;
+        for offset in times {
+            let real = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(word(address, *offset)?));
+            if real.is_some_and(|real| real_times.contains(&real)) {
+                write_time(call, address + *offset as u64, time, NANOSECOND)?;
+            }
+        }
+        Ok(())
+    }
+}
