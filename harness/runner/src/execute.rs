@@ -163,7 +163,9 @@ fn leave_machine(
     folder: &Folder,
     create_folder: impl FnOnce(SystemTime) -> Result<Folder, Error>,
 ) -> Result<(Outcome, Folder), Error> {
-    let Inspection { started, obstacle, .. } = Request::Inspect.send().map_err(machine_failed)?;
+    let Inspection { started, obstacle, suspected_hang, .. } =
+        Request::Inspect.send().map_err(machine_failed)?;
+    let obstacle = obstacle.or(suspected_hang);
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
         // Unless the tracer lacks something that the node needed, a crash is the same finding as in real time.

@@ -1,21 +1,29 @@
 //! The machine in which a run in virtual time is made.
 //!
 //! The machine traces one program, which makes the run with [`Overrides::is_virtual`](crate::Overrides::is_virtual) and
-//! so starts the nodes. It moves the clock, and carries out what that run asks of the network.
+//! so starts the nodes. It moves the clock, and executes that run's requests for the network, the disks and the clocks.
 
 use std::io::{self, Write as _};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, SystemTime};
 use std::{env, panic, process, thread};
 
+use faulty_disk::Mirror;
+use faulty_disk::model::{NameModel, Sector};
+use itertools::Itertools as _;
 use nemesis::NodeId;
 use private_net::address;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 pub use virtual_time::FILES;
-use virtual_time::{Cluster, Cut, End, OneCore, Process, Program, Stopped, Stream};
+use virtual_time::{Cluster, Cut, Disks, End, OneCore, Process, Program, Stopped, Stream};
 
+use crate::cluster::disks::damage::{Damage, choose_pattern};
+use crate::cluster::disks::traced::DiskRequest;
 use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
 use crate::folder::copy_without_data;
 use crate::settings::overrides::Overrides;
@@ -35,12 +43,20 @@ pub fn start_afresh<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     Ok(ended?.unwrap_or_else(|panic| panic::resume_unwind(panic)))
 }
 
+/// Returns the executables that have run in this machine so far. Only the traced program can call this.
+pub fn programs() -> io::Result<Vec<PathBuf>> {
+    Request::Programs.send()
+}
+
 /// What a machine must know of its run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
     seed: u64,
     link_delay: Duration,
     sync_time: Duration,
+    has_small_sectors: bool,
+    has_posix_names: bool,
+    disk_capacity: u64,
     rescue: PathBuf,
 }
 
@@ -51,6 +67,9 @@ impl Machine {
             seed: plan.seed,
             link_delay: plan.link_delay,
             sync_time: overrides.disks.sync_delay,
+            has_small_sectors: overrides.disks.rules.sector == Sector::Small,
+            has_posix_names: overrides.disks.rules.names == NameModel::Posix,
+            disk_capacity: overrides.disks.capacity,
             rescue: plan.out.join(format!("unfinished-{}", plan.seed)),
         }
     }
@@ -144,14 +163,63 @@ impl Machine {
                 return json!([refused, held, bytes]);
             }
             Request::Listening(host) => return json!(network.listening(host)),
+            Request::Disk(host, ref request) => {
+                let disks = run.disks().expect("it is a cluster");
+                let response = self.answer_for_disk(host, request, disks);
+                return json!(response.map_err(|error| error.to_string()));
+            }
+            Request::ShiftClock(host, offset) => return json!(run.shift_clock(host, offset)),
+            Request::Programs => {
+                return json!(run.programs().iter().filter_map(|path| path.to_str()).collect_vec());
+            }
             Request::Inspect => {
-                let obstacle = run.obstacle().map(str::to_owned);
-                let leaks = run.leaks().iter().map(|(name, times)| ((*name).to_owned(), *times)).collect();
-                return json!(Inspection { obstacle, leaks, started });
+                return json!(Inspection {
+                    obstacle: run.obstacle().map(str::to_owned),
+                    suspected_hang: run.suspected_hang(),
+                    gaps: run
+                        .gaps()
+                        .iter()
+                        .map(|(what, nodes)| ((*what).to_owned(), nodes.clone()))
+                        .collect(),
+                    leaks: run.leaks().iter().map(|(name, times)| ((*name).to_owned(), *times)).collect(),
+                    started,
+                });
             }
         }
         Value::Null
     }
+
+    fn answer_for_disk(&self, host: Ipv4Addr, request: &DiskRequest, disks: &mut Disks) -> io::Result<Value> {
+        if let Some(why) = disks.failure() {
+            return Err(io::Error::other(why));
+        }
+        match request {
+            DiskRequest::Open(directory) => disks.open(host, directory, self.disk_settings())?,
+            DiskRequest::HoldSyncs(is_held) => disks.hold_syncs(host, *is_held),
+            DiskRequest::Syncs => return Ok(json!(mirror(disks, host)?.syncs())),
+            DiskRequest::EndStartup => mirror(disks, host)?.end_startup(),
+            DiskRequest::Settle => mirror(disks, host)?.settle()?,
+            DiskRequest::SparedFiles => return Ok(json!(mirror(disks, host)?.spared_startup_files())),
+            DiskRequest::CutPower { number, seed, record } => {
+                let rng = &mut ChaCha8Rng::seed_from_u64(*seed);
+                let outcome = mirror(disks, host)?.cut_power(choose_pattern(*number, rng), rng)?;
+                return Ok(json!(Damage::record(&outcome, *number, record)?));
+            }
+        }
+        Ok(Value::Null)
+    }
+
+    fn disk_settings(&self) -> faulty_disk::Settings {
+        let mut settings = faulty_disk::Settings::default();
+        settings.rules.sector = if self.has_small_sectors { Sector::Small } else { Sector::Page };
+        settings.rules.names = if self.has_posix_names { NameModel::Posix } else { NameModel::Journal };
+        settings.capacity = self.disk_capacity;
+        settings
+    }
+}
+
+fn mirror(disks: &mut Disks, host: Ipv4Addr) -> io::Result<&mut Mirror> {
+    disks.mirror(host).ok_or_else(|| io::Error::other("the disk has not been opened"))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use runner::ScriptedOp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Case, released};
+use super::{Case, Environment, released};
 use crate::args::{RunFlags, words_of_object};
 
 /// The name of the file in a run directory.
@@ -36,6 +36,8 @@ struct CaseFile {
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     checksum: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    environment: Option<Environment>,
 }
 
 impl CaseFile {
@@ -71,6 +73,7 @@ impl Case {
             schedule: case.schedule,
             ops: case.ops,
             checksum: case.checksum,
+            environment: case.environment,
         };
         file.flags = Some(file.rendered_flags());
         serde_json::to_string_pretty(&file).expect("a case is JSON") + "\n"
@@ -124,8 +127,8 @@ impl Case {
         }
         case.chosen.check_limits()?;
         case.generated.check_limits()?;
-        let CaseFile { password_variable, schedule, ops, checksum, .. } = file;
-        Ok(Case { schedule, ops, checksum, password_variable, ..case })
+        let CaseFile { password_variable, schedule, ops, checksum, environment, .. } = file;
+        Ok(Case { schedule, ops, checksum, environment, password_variable, ..case })
     }
 }
 

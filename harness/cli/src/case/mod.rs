@@ -7,6 +7,7 @@
 //! Every run saves its case as `case.json`. Child processes, `search`, `reduce` and `--replay` pass the value around, and
 //! the commands that we print are rendered from it.
 
+mod environment;
 mod file;
 mod released;
 pub(crate) mod report;
@@ -20,6 +21,7 @@ use itertools::Itertools as _;
 use runner::ScriptedOp;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::environment::{Environment, Variables, variables_for_run};
 pub(crate) use self::file::FILE;
 use self::report::Unpacked;
 pub(crate) use self::secrets::{PASSWORD_VARIABLE, variable_for};
@@ -38,6 +40,8 @@ pub(crate) struct Case {
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The checksum of the run that saved the case, if that run repeats exactly.
     pub(crate) checksum: Option<String>,
+    /// The environment of that run.
+    pub(crate) environment: Option<Environment>,
     /// The environment variable that can supply the password of the system's URL, if the URL had one.
     pub(crate) password_variable: Option<String>,
     /// The file that the case was read from or saved to.

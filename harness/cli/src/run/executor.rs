@@ -105,7 +105,7 @@ impl Executor {
             case.clear_faults();
             case.generated.common.time_limit = Some(plan.time_limit.as_secs_f64());
         }
-        Case { checksum: None, ..case }
+        Case { checksum: None, environment: None, ..case }
     }
 
     /// Executes one run.

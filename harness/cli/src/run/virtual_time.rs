@@ -13,7 +13,7 @@
 
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,25 +24,20 @@ use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
 use runner::Plan;
-use runner::virtual_time::{FILES, Machine, start_afresh};
+use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use terminal::live::Screen;
 
 use super::{Executor, Failure, Finished, Job, executor};
 use crate::args::KeepArg;
-use crate::case::{self, Case, run_command};
+use crate::case::{self, Case, Environment, Variables, run_command, variables_for_run};
 
 const MACHINE: &str = "harness-machine";
 const TRACED: &str = "harness-traced";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The files that must be identical in two runs of the same seed.
 const COMPARED_FILES: [&str; 2] = ["history.jsonl", "nodes.log"];
-/// Environment variables that describe a terminal or a login session. They are removed from the traced programs'
-/// environment, because they differ between shells and could change the run. An entry such as `SSH_` matches every
-/// variable with that prefix.
-const SHELL_VARIABLES: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
-    SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
 
 /// The description of a run, which is sent to the tracer and then to the traced process.
 #[derive(Clone, Serialize, Deserialize)]
@@ -51,8 +46,9 @@ struct Request {
     job: Job,
 }
 
-/// The result of a run. The error explains why the run could not finish under the tracer.
-type Ended = Result<Finished, String>;
+/// The result of a run, and the programs that it executed. The error explains why the run could not finish under the
+/// tracer.
+type Ended = Result<(Finished, Vec<PathBuf>), String>;
 
 /// Executes a run in virtual time. To verify that the run is reproducible, executes it a second time in two cases:
 /// when `--check` was given, and when the run found a bug and the job has `repeats_failures` set.
@@ -65,8 +61,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
-    let mut finished = match start_machine(executor, &request, Stdio::inherit())? {
-        Ok(finished) => finished,
+    let (mut finished, programs) = match start_machine(executor, &request, Stdio::inherit())? {
+        Ok(ended) => ended,
         Err(mut why) => {
             if let Ok(rescued) = Folder::open(request.machine.rescue_folder())
                 && rescued.path().is_dir()
@@ -100,8 +96,10 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
             repetition = Some(repeated);
         }
     }
-    save(&Case { checksum: Some(format!("{:08x}", finished.outcome.checksum)), ..case }, &folder)?;
-    describe(&mut finished, executor, &folder, repetition.as_ref())?;
+    let environment = Environment::new(&variables(executor), &programs);
+    describe(&mut finished, executor, &folder, repetition.as_ref(), &environment)?;
+    let checksum = Some(format!("{:08x}", finished.outcome.checksum));
+    save(&Case { checksum, environment: Some(environment), ..case }, &folder)?;
     Ok(finished)
 }
 
@@ -127,10 +125,7 @@ fn broken(why: impl std::fmt::Display) -> Failure {
 fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("harness").arg(MACHINE);
-    for (name, _) in env::vars_os().filter(|(name, _)| is_shell_variable(&name.to_string_lossy())) {
-        command.env_remove(name);
-    }
+    command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
     // The tracer exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches only
     // this process. The loop below then stops the tracer by closing the pipe.
     command
@@ -160,9 +155,8 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
     }
 }
 
-fn is_shell_variable(variable: &str) -> bool {
-    let is_prefix = |name: &str| name.len() > 1 && name.ends_with('_');
-    SHELL_VARIABLES.split(' ').any(|name| name == variable || is_prefix(name) && variable.starts_with(name))
+fn variables(executor: &Executor) -> Variables {
+    variables_for_run(env::vars_os().collect(), executor.job.case.environment.as_ref())
 }
 
 fn checksum(folder: &Path) -> io::Result<u32> {
@@ -182,8 +176,8 @@ fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Rep
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, &again, Stdio::null())? {
-        Ok(Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }) => folder,
-        Ok(second) => return Ok(Err(second.reason)),
+        Ok((Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
+        Ok((second, _)) => return Ok(Err(second.reason)),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
 
@@ -215,6 +209,7 @@ fn describe(
     executor: &Executor,
     folder: &Folder,
     repetition: Option<&Repetition>,
+    environment: &Environment,
 ) -> Result<(), Failure> {
     let checksum = format!("{:08x}", finished.outcome.checksum);
     let recorded = executor.job.case.checksum.as_ref();
@@ -237,9 +232,8 @@ fn describe(
         finished.text += &lines.to_string();
     } else {
         if let Some(recorded) = recorded.filter(|recorded| **recorded != checksum) {
-            notes.push(format!(
-                "this is not the recorded run (checksum {recorded}): a flag, a program, a file or the environment differs"
-            ));
+            let cause = explain_divergence(environment, executor.job.case.environment.as_ref());
+            notes.push(format!("this is not the recorded run (checksum {recorded}); {cause}"));
         }
         lines.add(format_args!("virtual time: checksum {checksum}"));
         finished.text.insert_str(0, &lines.to_string());
@@ -263,6 +257,18 @@ fn describe(
         "is_recorded_run": recorded.map(|recorded| *recorded == checksum),
     });
     folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)
+}
+
+/// Says why a replay may have differed from the run that its case recorded.
+fn explain_divergence(environment: &Environment, recorded: Option<&Environment>) -> String {
+    let Some(recorded) = recorded else {
+        return "the case is from an earlier release, whose runs have a different timing".to_owned();
+    };
+    let differences = environment.differences_from(recorded);
+    if differences.is_empty() {
+        return "the programs are the same, so a flag, a file or the value of a variable differs".to_owned();
+    }
+    differences.join("; ")
 }
 
 /// Runs this process as the tracer (the *machine*) or as the traced process, if the arguments name one of those
@@ -307,6 +313,7 @@ fn run_traced(job: Job) -> Result<Ended, Failure> {
     match ended.map_err(broken)? {
         // The tracer may be the reason why the system failed to start, so don't blame the system.
         Err(failure) if failure.is_of_system => Ok(Err(failure.why)),
-        ended => ended.map(Ok),
+        Err(failure) => Err(failure),
+        Ok(finished) => Ok(Ok((finished, programs().map_err(broken)?))),
     }
 }

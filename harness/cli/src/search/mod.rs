@@ -26,6 +26,7 @@ mod overload;
 mod passes;
 pub(crate) mod process;
 mod progress;
+mod real_time;
 mod recorded;
 pub(crate) mod reduce;
 mod reduction;
@@ -119,6 +120,11 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     }
     let Some(directory) = directory else { return series.conclude_part(ended, output) };
 
+    let mut attempts = real_time::Attempts::new();
+    if ended.is_ok() && mix.settings().place.has_own_clock() {
+        ended = real_time::try_findings(series.totals(), &launcher).map(|found| attempts = found);
+    }
+
     // If the search ended in an error, still print the summary of any findings. If there are no findings, report only
     // the error.
     let summary = series.summary_saved_in(&directory);
@@ -129,9 +135,9 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
         ended => ended.err(),
     };
     let printed = if output.json {
-        output::print_json(&summary, &reductions, calibration, error.as_ref())
+        output::print_json(&summary, &reductions, &attempts, calibration, error.as_ref())
     } else {
-        output::print_text(&summary, &novelty, output)
+        output::print_text(&summary, &novelty, &attempts, output)
     };
     let exit =
         output.report(&summary.title(), summary.cases(), printed.map(|()| summary.verdict().into()))?;

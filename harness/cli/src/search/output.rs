@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::calibration::Calibration;
 use super::novelty::Novelty;
+use super::real_time::Attempts;
 use super::reduction::Reduction;
 
 /// The reduction of each finding, by its signature.
@@ -20,6 +21,7 @@ pub(super) type Reductions = BTreeMap<String, Reduction>;
 pub(super) fn print_json(
     summary: &Summary,
     reductions: &Reductions,
+    attempts: &Attempts,
     calibration: Option<Calibration>,
     error: Option<&Refusal>,
 ) -> Result<(), Refusal> {
@@ -36,6 +38,7 @@ pub(super) fn print_json(
             "repeat": repeat,
             "folder": folder.as_deref().map(Path::to_string_lossy),
             "reduction": reductions.get(signature).map(Reduction::object),
+            "real_time": attempts.get(signature),
         })
     };
     let known = |(path, known): (&String, &Known)| json!({ "name": known.name, "path": path, "runs": known.seeds.len() });
@@ -50,9 +53,17 @@ pub(super) fn print_json(
     }))
 }
 
-pub(super) fn print_text(summary: &Summary, novelty: &Novelty, output: &Output) -> Result<(), Refusal> {
+pub(super) fn print_text(
+    summary: &Summary,
+    novelty: &Novelty,
+    attempts: &Attempts,
+    output: &Output,
+) -> Result<(), Refusal> {
     let mut details = summary.details();
     let mut terminal = summary.terminal();
+    for (signature, attempt) in attempts {
+        terminal.field("note", format!("`{signature}` {attempt}"));
+    }
     // A system that must fail over has made the verdict unknown instead.
     if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
         terminal.field("note", "faults hit the leader, but no other node took over while they lasted");

@@ -147,6 +147,9 @@ pub(super) fn reduce_run(
     let results = RecordedRun::read(&reduced_run).unwrap_or_default();
     let mut case = candidate.to_case();
     case.checksum = (outcome.checksum != 0).then(|| format!("{:08x}", outcome.checksum));
+    if case.checksum.is_some() {
+        case.environment = Case::read(&reduced_run)?.environment;
+    }
     let (plan, settings) = resolve(&case)?;
     let steps = steps_in_words(&candidate, &plan, &results);
     let report = BugReport {

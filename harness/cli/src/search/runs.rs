@@ -19,12 +19,12 @@ use super::known::KnownFindings;
 use super::mix::Mix;
 use super::novelty::{Novelty, line_kinds};
 use super::output::Reductions;
-use super::overload;
 use super::process::{Ended, Launcher, discount};
 use super::progress::Announcer;
 use super::reduce::{self, Original};
 use super::tries::Target;
 use super::unsupported::UnsupportedWorkloads;
+use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
 use crate::case::{Case, run_command};
 use crate::run::{Failure, Job};
@@ -135,6 +135,13 @@ impl<'a> Search<'a> {
         if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
             case = self.unsupported.avoid(case);
             response = run(&case)?;
+        }
+        if let Some(real) = real_time::second_opinion(&case, &response.ended) {
+            let ended =
+                self.launcher.run(Job::new(real.clone(), folder.join("real-time"), self.keep), &must_stop)?;
+            if real_time::has_bug(&ended) {
+                return Ok((real, ended));
+            }
         }
         if !response.may_be_overload {
             return Ok((case, response.ended));

@@ -60,12 +60,16 @@ impl Member {
         // A system that does not make its clocks wrong itself gets them from outside.
         let mut clock = None;
         if settings.faults.kinds().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
-            let mut roles = settings.layout.roles.as_slice().iter();
-            let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
-            let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
-            let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
-            launch = with_library;
-            clock = Some(started);
+            if Capabilities::of(&settings.overrides).has_own_clock() {
+                clock = Some(ForeignClock::start_traced(node, &endpoints.faults())?);
+            } else {
+                let mut roles = settings.layout.roles.as_slice().iter();
+                let is_target = roles.any(|role| role.nodes().contains(&node) && role.allows(Kind::Clock));
+                let scope = if is_target { patch_scope(&system.program(&launch)) } else { None };
+                let (started, with_library) = ForeignClock::start(node, launch, scope, &endpoints.faults())?;
+                launch = with_library;
+                clock = Some(started);
+            }
         }
 
         launch.stdout = endpoints.folder.join("stdout");
@@ -153,7 +157,11 @@ impl Cluster {
             place,
             cut_from_clients: [].into(),
             closing_notes: Vec::new(),
-            mounted: MountedDisks::new(disk_settings, plan.seed),
+            mounted: MountedDisks::new(
+                disk_settings,
+                Capabilities::of(overrides).has_own_machine(),
+                plan.seed,
+            ),
             members,
             probes,
             unexpected_exits: Vec::new(),
@@ -196,7 +204,7 @@ impl Cluster {
 
     /// Starts the nodes of one role, and waits until they serve.
     async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
-        let Stage { nodes, prepare, setup } = &stage;
+        let Stage { nodes, prepare, setup, serves_before_setup } = &stage;
         for node in nodes {
             // Not every program creates its data folder.
             let data = self.members[node].endpoints.data();
@@ -212,7 +220,8 @@ impl Cluster {
             member.start(*node, &*self.place, &mut self.mounted)?;
         }
         if setup.is_some() {
-            self.await_start(nodes, Readiness::Listening).await?;
+            let readiness = if *serves_before_setup { Readiness::Serving } else { Readiness::Listening };
+            self.await_start(nodes, readiness).await?;
             self.set_up(&stage, folder).await?;
         }
         self.await_start(nodes, Readiness::Serving).await

@@ -111,10 +111,10 @@ impl Watch {
         };
         let mut sources = Vec::new();
         for started in cluster.table().filter(|started| nodes.contains(&started.node)) {
-            let source = match (call, cluster.mounted.get(started.node)) {
-                (Some(call), Some(own)) => {
+            let source = match (call, cluster.mounted.get(started.node).and_then(|own| own.disk.mounted())) {
+                (Some(call), Some(disk)) => {
                     let meant = moment.clone();
-                    Source::Disk(own.disk.trap(call, moment.nth, move |path| meant.matches(path)))
+                    Source::Disk(disk.trap(call, moment.nth, move |path| meant.matches(path)))
                 }
                 (Some(_), None) => continue,
                 (None, _) => {

@@ -5,7 +5,7 @@
 
 use std::io::ErrorKind;
 
-use nemesis::{Kind, Schedule};
+use nemesis::{Activity, Kind, Schedule};
 
 use crate::cluster::addresses::Links;
 use crate::cluster::interface::system::System;
@@ -63,13 +63,13 @@ pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) 
 
 /// The part of a plan that is not possible in virtual time.
 fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
-    let kinds = overrides.requested_faults(plan).kinds();
+    let faults = overrides.requested_faults(plan);
+    let kinds = faults.kinds();
     let why = if let Some(kind) = kinds.as_slice().iter().find(|kind| !VIRTUAL_FAULTS.contains(kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
-        format!(
-            "the fault `{kind}`: virtual time has no packets, only one clock, and a disk in memory, so it \
-             supports only {known}"
-        )
+        format!("the fault `{kind}`: virtual time supports only {known}")
+    } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
+        "a step that waits for a sync, write or rename: virtual time supports `on` only for output".to_owned()
     } else if system.has_running_nodes() {
         "external nodes: the tracer must start the nodes".to_owned()
     } else if plan.capture || plan.toxiproxy.is_some() || plan.network == Some(NetworkKind::Proxy) {

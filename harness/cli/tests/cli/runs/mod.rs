@@ -23,6 +23,7 @@ mod bench_cache;
 mod brokers;
 mod cache;
 mod cleanup;
+mod conformance;
 mod containers;
 mod course;
 mod coverage;
@@ -53,6 +54,7 @@ mod sql_deployments;
 mod system_files;
 mod upgrade;
 mod virtual_clusters;
+mod virtual_faults;
 mod virtual_time;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");

@@ -11,9 +11,10 @@ use super::{Run, command, folder, has_namespaces, is_installed, record, run};
 use crate::commands::json_keys::assert_keys_of_a_finding;
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
-const REDIS: &str = "exec redis-server --bind {host} --port {port} --dir {data} --protected-mode no";
+pub(super) const REDIS: &str =
+    "exec redis-server --bind {host} --port {port} --dir {data} --protected-mode no";
 
-fn is_skipped() -> bool {
+pub(super) fn is_skipped() -> bool {
     super::virtual_time::is_skipped() || !has_namespaces()
 }
 
@@ -22,7 +23,7 @@ fn checksum(run: &Run) -> &str {
 }
 
 /// A folder with a system of one node, which runs this shell command and speaks the protocol of Redis.
-fn one_node(script: &str) -> TempDir {
+pub(super) fn one_node(script: &str) -> TempDir {
     let system = format!("protocol = 'redis'\nnodes = 1\nstart = ['sh', '-c', '''{script}''']");
     folder(&[("system.toml", &system), ("machine_calls.py", include_str!("machine_calls.py"))])
 }
@@ -48,16 +49,20 @@ fn failure_repeats_in_another_folder_and_shell() {
 
     let other_folder = folder(&[]);
     let case = first_folder.path().join("latest/case.json");
+    let path = format!("/nonexistent/bin:{}", std::env::var("PATH").unwrap());
     let mut replay = command(other_folder.path(), "--virtual-time --replay");
-    let replayed = Run::of(replay.arg(&case).env("TMUX_PANE", "%7"));
+    let replayed =
+        Run::of(replay.arg(&case).env("TMUX_PANE", "%7").env("TZ", "Asia/Tokyo").env("PATH", path));
     assert_eq!(checksum(&replayed), checksum(&first));
     assert_eq!(replayed.reason(), first.reason());
 
     // The checksum must be able to tell two runs apart.
     let [second, third] = [2, 3].map(|seed| {
         let flags = format!("--virtual-time --seed {seed} --time-limit 0.2 --replay");
-        Run::of(command(other_folder.path(), &flags).arg(&case))
+        Run::of(command(other_folder.path(), &flags).arg(&case).env("EXTRA", "1"))
     });
+    let note = second.report["virtual_time"]["notes"][0].as_str().unwrap();
+    assert!(note.ends_with("; new variables: EXTRA"), "{note}");
     assert_ne!(checksum(&second), checksum(&third));
     let is_recorded_run = |run: &Run| run.report["virtual_time"]["is_recorded_run"].as_bool();
     assert_eq!([&first, &replayed, &second].map(is_recorded_run), [None, Some(true), Some(false)]);
@@ -110,21 +115,47 @@ fn what_the_tracer_lacks_is_named() {
     ipv6.assert_verdict("unknown");
     assert!(ipv6.reason().contains("n1 failed right after it requested IPv6"), "{ipv6}");
 
-    let power = run(&folder, "--virtual-time --nemesis power");
-    assert_eq!(power.code, Some(254), "{power}");
-    assert!(power.stderr.contains("cannot be combined with the fault `power`"), "{power}");
+    let packets = run(&folder, "--virtual-time --nemesis packets");
+    assert_eq!(packets.code, Some(254), "{packets}");
+    assert!(packets.stderr.contains("cannot be combined with the fault `packets`"), "{packets}");
 }
 
 #[test]
-fn nodes_that_share_a_file_in_tmp_are_not_valid() {
+fn unsupported_call_excuses_only_a_failure_right_after_it() {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    let shared = tempfile::NamedTempFile::new_in("/tmp").unwrap();
-    let folder = one_node(&format!("echo {{host}} >> {}; {REDIS}", shared.path().display()));
-    let run = run(&folder, "--virtual-time --system system.toml --nodes 2 --time-limit 1");
-    run.assert_verdict("unknown");
-    assert!(run.reason().contains("all nodes share /tmp"), "{run}");
+    let after_io_setup = |then: &str| {
+        let script = format!("import ctypes, os, time; ctypes.CDLL(None).syscall(206, 1, 0); {then}");
+        let folder = one_node(&format!(r#"exec python3 -c "{script}""#));
+        run(&folder, "--virtual-time --system system.toml --fail-on-crash --start-timeout 10")
+    };
+    let crash = after_io_setup("os.abort()");
+    crash.assert_verdict("unknown");
+    assert!(crash.reason().contains("n1 failed right after it requested io_setup"), "{crash}");
+
+    let hang = after_io_setup("time.sleep(1000)");
+    hang.assert_verdict("unknown");
+    assert!(hang.reason().contains("n1 stopped responding right after it requested io_setup"), "{hang}");
+
+    after_io_setup("time.sleep(2); os.abort()").assert_verdict("invalid");
+}
+
+#[test]
+fn nodes_share_neither_tmp_nor_shared_memory() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    // Each of the three steps fails if the other node has already taken it.
+    let create_segment = "import ctypes; assert ctypes.CDLL(None).shmget(7, 1, 0o3600) >= 0";
+    let folder =
+        one_node(&format!(r#"mkdir /tmp/own /dev/shm/own && python3 -c "{create_segment}" && {REDIS}"#));
+    let run =
+        run(&folder, "--virtual-time --system system.toml --nodes 2 --workload set --time-limit 1 --seed 1");
+
+    // The two servers don't replicate, so each lacks the other's writes.
+    run.assert_verdict("invalid");
+    assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(10), "{run}");
 }
 
 #[test]
@@ -198,6 +229,7 @@ fn json_keys_of_a_finding_stay() {
     let search = harness(&format!("search {flags} --reduce-for 1ms"));
     let reduce = harness("reduce latest --for 1ms");
     assert_keys_of_a_finding(&runs, &search, &reduce);
+    assert!(search["findings"][0]["real_time"]["runs"].as_u64() > Some(0), "{search}");
 }
 
 #[test]

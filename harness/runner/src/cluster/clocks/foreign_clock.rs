@@ -5,10 +5,12 @@
 //! [`machine::clock`] describes it, and records the program's readings as evidence. So it does for such a program what
 //! our servers do themselves.
 //!
-//! A script may start either kind of program, so it gets both, and the patch leaves out programs that use libc.
+//! A script may start either kind of program, so it gets both, and the patch leaves out programs that use libc. In
+//! virtual time, the tracer adds the offset instead.
 
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, LazyLock};
@@ -18,10 +20,12 @@ use std::time::Duration;
 use machine::clock::{Both, ClockFiles, ClockUse};
 use nemesis::NodeId;
 use nemesis_net::Launch;
+use private_net::address;
 use wrong_clock::{Clock, HELPER, Scope};
 
 use crate::cluster::clocks::faketime::{self, OffsetFile};
 use crate::cluster::clocks::now;
+use crate::cluster::places::traced::Request;
 use crate::paths::find_program_of;
 
 /// How often an offset that changes is written, and how often readings are counted.
@@ -93,7 +97,20 @@ impl ForeignClock {
             keeper.patched = Some(Arc::new(Clock::open(&folder.join(PATCHED_CLOCK))?));
         }
         let patch = keeper.patched.clone().zip(scope);
+        Ok((ForeignClock::keep(node, keeper, patch)?, launch))
+    }
 
+    /// Starts to keep the clock of a node in virtual time.
+    pub(in crate::cluster) fn start_traced(node: NodeId, folder: &Path) -> io::Result<ForeignClock> {
+        let keeper = Keeper { traced_host: Some(address(node)), ..Keeper::open(folder)? };
+        ForeignClock::keep(node, keeper, None)
+    }
+
+    fn keep(
+        node: NodeId,
+        mut keeper: Keeper,
+        patch: Option<(Arc<Clock>, Scope)>,
+    ) -> io::Result<ForeignClock> {
         let (ends, end) = mpsc::channel();
         thread::Builder::new().name("clock".to_owned()).spawn(move || {
             while end.recv_timeout(TURN) == Err(RecvTimeoutError::Timeout) {
@@ -102,7 +119,7 @@ impl ForeignClock {
                 }
             }
         })?;
-        Ok((ForeignClock { patch, _ends: ends }, launch))
+        Ok(ForeignClock { patch, _ends: ends })
     }
 
     /// The command that starts this one with the patch, if the node gets it.
@@ -123,6 +140,7 @@ struct Keeper {
     files: ClockFiles,
     library: Option<OffsetFile>,
     patched: Option<Arc<Clock>>,
+    traced_host: Option<Ipv4Addr>,
     /// How many readings of the patched clock are counted in `used`.
     counted: u64,
     /// The offset that the program gets, and the last time at which that was checked.
@@ -134,7 +152,16 @@ struct Keeper {
 impl Keeper {
     fn open(folder: &Path) -> io::Result<Keeper> {
         let (files, used) = (ClockFiles::open(folder)?, ClockUse::default());
-        Ok(Keeper { files, library: None, patched: None, counted: 0, offset: 0, at: 0, used })
+        Ok(Keeper {
+            files,
+            library: None,
+            patched: None,
+            traced_host: None,
+            counted: 0,
+            offset: 0,
+            at: 0,
+            used,
+        })
     }
 
     fn turn(&mut self) -> io::Result<()> {
@@ -151,6 +178,9 @@ impl Keeper {
         if offset != self.offset {
             self.library.iter().try_for_each(|file| file.set(offset))?;
             self.patched.iter().for_each(|clock| clock.set_offset(offset));
+            if let Some(host) = self.traced_host {
+                Request::ShiftClock(host, offset).send::<u64>()?;
+            }
             self.offset = offset;
         }
         self.at = now;
@@ -167,6 +197,10 @@ impl Keeper {
                 count += readings.count - self.counted;
             }
             self.counted = readings.count;
+        }
+        // The tracer only sees the readings of a wrong clock.
+        if let Some(host) = self.traced_host.filter(|_| self.offset != 0) {
+            count += Request::ShiftClock(host, self.offset).send::<u64>()?;
         }
         Ok(count)
     }

@@ -1,13 +1,17 @@
 //! Faults of disks.
 //!
 //! Any program can get them through a [file system of the harness](mounted) in place of its data folder. Our own servers
-//! also [carry out some themselves](cooperative), which works on machines without FUSE.
+//! also [carry out some themselves](cooperative), which works on machines without FUSE. In virtual time,
+//! [the tracer](traced) provides power failures instead.
 
+mod backing;
 pub(super) mod cooperative;
+pub(crate) mod damage;
 pub(super) mod mounted;
 mod power;
 mod recovery;
 mod startup;
+pub(crate) mod traced;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,6 +24,7 @@ pub(crate) use self::power::PowerLoss;
 pub(crate) use self::recovery::{FailedRecovery, Repair};
 use super::Cluster;
 use crate::cluster::interface::system::System;
+use crate::cluster::places::Capabilities;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
@@ -38,6 +43,9 @@ pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrid
 /// Why this run cannot have the file system that it needs.
 pub(crate) fn obstacle(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     static OF_MACHINE: OnceLock<Option<String>> = OnceLock::new();
+    if Capabilities::of(overrides).has_own_machine() {
+        return None;
+    }
     let part = needs_mounts(plan, system, overrides)?;
     let why = OF_MACHINE.get_or_init(|| faulty_disk::check_machine().err().map(|error| error.to_string()));
     Some(format!("{part} needs a FUSE file system, which is not available here: {}", why.as_ref()?))

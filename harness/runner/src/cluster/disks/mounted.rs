@@ -12,11 +12,14 @@ use faulty_disk::{Counts, Disk, Flip, Guard, HELPER, Settings};
 use itertools::Itertools as _;
 use nemesis::{DiskCounts, NodeId, Nodes, Pace, Rot, Trouble};
 use nemesis_net::Launch;
+use private_net::address;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
+use super::backing::Backing;
 use super::power::PowerLoss;
 use super::recovery::{Recovery, Repair};
+use super::traced::{DiskRequest, TracedDisk};
 use crate::cluster::addresses::Endpoints;
 
 /// The random stream of disks, apart from those of the schedule.
@@ -31,6 +34,8 @@ type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 /// The disks of a cluster. It has none unless the run needs them.
 pub(crate) struct MountedDisks {
     settings: Option<Settings>,
+    /// True if a tracer follows the real directories, so that nothing is mounted.
+    is_traced: bool,
     pub(super) nodes: BTreeMap<NodeId, NodeDisk>,
     pub(super) rng: ChaCha8Rng,
     pub(crate) losses: Vec<PowerLoss>,
@@ -39,7 +44,7 @@ pub(crate) struct MountedDisks {
 
 /// The disk of one node.
 pub(crate) struct NodeDisk {
-    pub(crate) disk: Disk,
+    pub(crate) disk: Backing,
     data: PathBuf,
     /// The plain folder when the disk took it over. The node does not see later changes.
     taken_over: Listing,
@@ -61,17 +66,30 @@ pub(crate) struct NodeDisk {
 }
 
 impl MountedDisks {
-    pub(crate) fn new(settings: Option<Settings>, seed: u64) -> MountedDisks {
+    pub(crate) fn new(settings: Option<Settings>, is_traced: bool, seed: u64) -> MountedDisks {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         rng.set_stream(STREAM);
-        MountedDisks { settings, nodes: BTreeMap::new(), rng, losses: Vec::new(), repairs: Vec::new() }
+        MountedDisks {
+            settings,
+            is_traced,
+            nodes: BTreeMap::new(),
+            rng,
+            losses: Vec::new(),
+            repairs: Vec::new(),
+        }
     }
 
     /// Takes over the data folder of a node, if the run needs that.
     pub(crate) fn open(&mut self, node: NodeId, endpoints: &Endpoints) -> io::Result<()> {
         let Some(settings) = self.settings else { return Ok(()) };
         let data = endpoints.data();
-        let disk = Disk::open(&data, &endpoints.folder.join("disk.sock"), settings)?;
+        let disk = if self.is_traced {
+            let disk = TracedDisk(address(node));
+            disk.request::<()>(DiskRequest::Open(data.clone()))?;
+            Backing::Traced(disk)
+        } else {
+            Backing::Mounted(Disk::open(&data, &endpoints.folder.join("disk.sock"), settings)?)
+        };
         let own = NodeDisk {
             disk,
             taken_over: list(&data)?,
@@ -106,9 +124,10 @@ impl MountedDisks {
         own.at_start = own.disk.counts();
         // A start script can then sync the files that it creates, without slowing down other runs.
         launch.environment.push(("HARNESS_FAULTY_DISK".into(), Some("yes".into())));
+        let Some(disk) = own.disk.mounted() else { return launch };
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
         Launch {
-            arguments: [own.disk.helper_arguments(&launch.program, name), launch.arguments].concat(),
+            arguments: [disk.helper_arguments(&launch.program, name), launch.arguments].concat(),
             program: "/proc/self/exe".into(),
             name: Some(HELPER.into()),
             ..launch
@@ -117,14 +136,14 @@ impl MountedDisks {
 
     /// Applies a guard to the disk of each of these nodes.
     pub(crate) fn guards(&self, nodes: &Nodes, guard: fn(&Disk) -> Guard) -> Vec<Guard> {
-        nodes.iter().filter_map(|node| self.get(*node)).map(|own| guard(&own.disk)).collect()
+        nodes.iter().filter_map(|node| self.get(*node)?.disk.mounted()).map(guard).collect()
     }
 
     /// Flips a bit on each of these disks that has data.
     pub(crate) fn flip_bits(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, Rot> {
         let mut flipped = BTreeMap::new();
         for (node, own) in self.nodes.iter_mut().filter(|(node, _)| nodes.contains(node)) {
-            if let Some(flip) = own.disk.flip_bit(&mut self.rng) {
+            if let Some(flip) = own.disk.mounted().and_then(|disk| disk.flip_bit(&mut self.rng)) {
                 flipped.insert(*node, rot(&flip));
                 own.flip = Some(flip);
             }
@@ -185,8 +204,9 @@ impl MountedDisks {
     /// Replaces each data folder by the files of its disk. The nodes must have ended.
     pub(crate) fn write_back(&self) -> io::Result<()> {
         for own in self.nodes.values() {
+            let Some(disk) = own.disk.mounted() else { continue };
             fs::remove_dir_all(&own.data)?;
-            own.disk.image().save(&own.data)?;
+            disk.image().save(&own.data)?;
         }
         Ok(())
     }
@@ -195,6 +215,7 @@ impl MountedDisks {
 impl NodeDisk {
     /// A path in the plain folder that another program has created, changed or removed.
     fn hidden_change(&self) -> Option<PathBuf> {
+        self.disk.mounted()?;
         let Ok(now) = list(&self.data) else { return Some(".".into()) };
         let mut paths = now.keys().chain(self.taken_over.keys());
         paths.find(|path| now.get(*path) != self.taken_over.get(*path)).cloned()
@@ -226,13 +247,14 @@ impl NodeDisk {
     }
 
     fn set(&self, trouble: Trouble, is_on: bool) {
+        let Some(disk) = self.disk.mounted() else { return };
         match trouble {
             Trouble::Slow(Pace::Sync(span)) => {
-                self.disk.set_extra_delay(if is_on { span.duration() } else { Duration::ZERO });
+                disk.set_extra_delay(if is_on { span.duration() } else { Duration::ZERO });
             }
-            Trouble::Slow(Pace::Stuck) => self.disk.set_stuck(is_on),
-            Trouble::Full => self.disk.set_full(is_on),
-            Trouble::FailedSync => self.disk.set_failing(is_on),
+            Trouble::Slow(Pace::Stuck) => disk.set_stuck(is_on),
+            Trouble::Full => disk.set_full(is_on),
+            Trouble::FailedSync => disk.set_failing(is_on),
         }
     }
 
@@ -279,7 +301,9 @@ impl NodeDisk {
 
     /// Deletes all files, for a new member.
     pub(crate) fn erase(&mut self) {
-        self.disk.erase();
+        if let Some(disk) = self.disk.mounted() {
+            disk.erase();
+        }
         self.flip = None;
         self.recovery = None;
     }

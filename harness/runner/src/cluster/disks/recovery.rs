@@ -145,7 +145,9 @@ impl Cluster {
         let running = nodes.iter().copied().filter(|node| !ended.contains_key(node)).collect();
         self.kill(&running)?;
         for node in nodes {
-            self.mounted.of(*node)?.disk.repair_bits();
+            if let Some(disk) = self.mounted.of(*node)?.disk.mounted() {
+                disk.repair_bits();
+            }
         }
         self.restart(nodes).map(drop)
     }

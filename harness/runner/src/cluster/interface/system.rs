@@ -266,6 +266,8 @@ pub(crate) struct Stage {
     pub(crate) prepare: BTreeMap<NodeId, Launch>,
     /// A command to run on the first node, after all nodes of the stage have started accepting connections.
     pub(crate) setup: Option<Launch>,
+    /// True if `setup` also waits until the nodes serve. A database accepts connections before it has started up.
+    pub(crate) serves_before_setup: bool,
 }
 
 impl Plan {

@@ -11,20 +11,23 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use engine::words::count;
+use itertools::Itertools as _;
 use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
 use nemesis_net::process::{self, VIRTUAL_HOST};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
-use private_net::address;
+use private_net::{FILES_HELPER, address, on_host, variable_for_program, variable_on_host};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Capabilities, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
+use crate::cluster::disks::traced::DiskRequest;
 use crate::error::Error;
 use crate::settings::overrides::Overrides;
 
 /// The faults that a cluster in virtual time can have.
-pub const VIRTUAL_FAULTS: &[Kind] = &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart];
+pub const VIRTUAL_FAULTS: &[Kind] =
+    &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
 /// Where a run keeps its files inside the machine: the file system, the group and the name. Nodes print that path and hash
 /// it, so it is the same for all runs.
 pub(crate) const RUN_FOLDER: [&str; 3] = ["/dev/shm", "harness", "run"];
@@ -69,6 +72,11 @@ pub(crate) enum Request {
     },
     /// Answered with addresses.
     Listening(Ipv4Addr),
+    Disk(Ipv4Addr, DiskRequest),
+    /// Sets a wall clock this many nanoseconds ahead. Answered with the number of wrong readings since the last request.
+    ShiftClock(Ipv4Addr, i64),
+    /// Answered with the paths of all executables that have run.
+    Programs,
     /// Answered with an [`Inspection`].
     Inspect,
 }
@@ -78,10 +86,23 @@ pub(crate) enum Request {
 pub(crate) struct Inspection {
     /// What a program needs, and cannot have in virtual time.
     pub(crate) obstacle: Option<String>,
+    /// Describes a node that may be hanging because of something that it cannot have.
+    pub(crate) suspected_hang: Option<String>,
+    /// The unsupported features that nodes have tried to use, each with the names of those nodes.
+    pub(crate) gaps: BTreeMap<String, BTreeSet<String>>,
     /// What may have let real time or chance in, and how often.
     pub(crate) leaks: BTreeMap<String, u64>,
     /// When the machine was started, in real time.
     pub(crate) started: SystemTime,
+}
+
+impl Inspection {
+    /// Names the unsupported features that nodes have tried to use.
+    pub(crate) fn note_on_gaps(&self) -> Option<String> {
+        let mut gaps = self.gaps.iter().map(|(what, nodes)| format!("{what} ({})", nodes.iter().join(" ")));
+        (!self.gaps.is_empty())
+            .then(|| format!("requested, but not supported in virtual time: {}", gaps.join(", ")))
+    }
 }
 
 impl Request {
@@ -97,8 +118,8 @@ impl Request {
 
 struct Traced {
     supervisor: Supervisor,
-    /// The temporary folder of each node.
-    temporary: BTreeMap<NodeId, PathBuf>,
+    /// The directory of each node.
+    folders: BTreeMap<NodeId, PathBuf>,
 }
 
 impl Traced {
@@ -106,12 +127,13 @@ impl Traced {
         Opening { settings, folder, .. }: Opening<'_>,
         map: &mut ClusterMap,
     ) -> Result<Box<dyn Place>, Error> {
-        let mut temporary = BTreeMap::new();
+        let mut folders = BTreeMap::new();
         for (node, ports) in &settings.layout.ports {
             let at = |port| SocketAddr::from((address(*node), port));
             let folder = folder.node(*node)?;
-            let path = temporary.entry(*node).or_insert(folder.join("tmp"));
-            fs::create_dir(&path).map_err(Error::file(path))?;
+            let temporary = folder.join("tmp");
+            fs::create_dir(&temporary).map_err(Error::file(&temporary))?;
+            folders.insert(*node, folder.clone());
             let endpoints = Endpoints {
                 client: at(ports.client),
                 peer: at(ports.peer),
@@ -121,15 +143,28 @@ impl Traced {
             map.nodes.insert(*node, endpoints);
         }
         map.dial = map.direct_links().collect();
-        Ok(Box::new(Traced { supervisor: Supervisor::start_with(process::Settings::on(None))?, temporary }))
+        Ok(Box::new(Traced { supervisor: Supervisor::start_with(process::Settings::on(None))?, folders }))
     }
 }
 
 impl Place for Traced {
-    fn spawn(&self, node: NodeId, mut launch: Launch) -> Result<Process, LaunchError> {
-        launch.environment.insert(0, ("TMPDIR".into(), Some(self.temporary[&node].clone().into())));
-        launch.environment.push((VIRTUAL_HOST.into(), Some(address(node).to_string().into())));
-        self.supervisor.spawn(launch)
+    fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError> {
+        let folder = &self.folders[&node];
+        let mut environment = vec![("TMPDIR".into(), Some(folder.join("tmp").into()))];
+        environment
+            .extend(launch.environment.into_iter().map(|(name, value)| (variable_on_host(name), value)));
+        // The helper stays on the harness's host, where preparing the directories takes no virtual time.
+        environment
+            .push((variable_for_program(VIRTUAL_HOST.as_ref()), Some(address(node).to_string().into())));
+
+        let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
+        self.supervisor.spawn(Launch {
+            arguments: [on_host(node, folder, &launch.program, name), launch.arguments].concat(),
+            environment,
+            program: "/proc/self/exe".into(),
+            name: Some(FILES_HELPER.into()),
+            ..launch
+        })
     }
 
     fn addresses_outlive_run(&self) -> bool {
@@ -171,15 +206,14 @@ impl Place for Traced {
     }
 
     fn obstacle(&self) -> Option<String> {
-        Request::Inspect.send::<Inspection>().ok()?.obstacle
+        let inspection = Request::Inspect.send::<Inspection>().ok()?;
+        inspection.obstacle.or(inspection.suspected_hang)
     }
 
     fn close(&mut self) -> Vec<String> {
-        let leaks =
-            Request::Inspect.send::<Inspection>().map(|inspection| inspection.leaks).unwrap_or_default();
-        leaks
-            .iter()
-            .map(|(name, times)| format!("may not repeat: {name}, {}", count(*times, "time")))
-            .collect()
+        let Ok(inspection) = Request::Inspect.send::<Inspection>() else { return Vec::new() };
+        let leak =
+            |(name, times): (&String, &u64)| format!("may not repeat: {name}, {}", count(*times, "time"));
+        inspection.leaks.iter().map(leak).chain(inspection.note_on_gaps()).collect()
     }
 }

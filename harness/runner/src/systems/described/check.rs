@@ -9,6 +9,7 @@ use super::roster::{Role, Roster};
 use super::{Described, borrowed, invariants, running, services};
 use crate::cluster::clocks::{faketime, foreign_clock};
 use crate::cluster::interface::system::refuses_bugs_and_lossy_disks;
+use crate::cluster::places::Capabilities;
 use crate::error::Error;
 use crate::paths::is_program;
 use crate::settings::plan::Plan;
@@ -29,7 +30,8 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     }
     let checked = references(system, roster).and_then(|()| programs(system, roster, plan));
     checked.map_err(|why| why.of(&system.file.name))?;
-    if plan.faults().as_slice().contains(&Kind::Clock) {
+    if plan.faults().as_slice().contains(&Kind::Clock) && !Capabilities::of(&system.overrides).has_own_clock()
+    {
         clocks(roster)?;
     }
     for role in &roster.roles {

@@ -50,7 +50,11 @@ pub(super) fn write_files(
 
 /// The steps that start the nodes of a role.
 pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stage {
-    let mut stage = Stage { nodes: role.nodes.clone(), ..Stage::default() };
+    let mut stage = Stage {
+        nodes: role.nodes.clone(),
+        serves_before_setup: role.serves_before_setup,
+        ..Stage::default()
+    };
     if let Some(prepare) = &role.spec.prepare {
         stage.prepare =
             role.nodes.iter().map(|node| (*node, on_node(prepare, role, &launchers[node]))).collect();

@@ -45,6 +45,7 @@ use crate::cluster::interface::client_entry::ClientEntry;
 use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{Probe, Protocol};
 use crate::cluster::interface::system::{Commands, System, ports_of};
+use crate::cluster::places::Capabilities;
 use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
 use crate::containers::Project;
@@ -108,7 +109,8 @@ impl Described {
         let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
         let mut faults =
             roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
-        let no_clock = check::clock_obstacle(&roster);
+        let has_own_clock = Capabilities::of(overrides).has_own_clock();
+        let no_clock = if has_own_clock { None } else { check::clock_obstacle(&roster) };
         if check::clock_is_only_by_name(&roster) {
             faults.retain(|kind| *kind != Kind::Clock);
         }

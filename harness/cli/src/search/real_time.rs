@@ -1,0 +1,92 @@
+//! Repeats the results of a search in virtual time with real processes, to show whether the tracer caused them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+
+use engine::{Finding, Kind, Outcome, Totals, Verdict};
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::flags::count;
+use frontend::signals::is_interrupted;
+use serde::Serialize;
+
+use super::process::{Ended, Launcher};
+use crate::args::{KeepArg, RunFlags};
+use crate::case::Case;
+use crate::run::Job;
+
+const MAX_RUNS: u64 = 3;
+
+/// The result of trying one finding in real time.
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Attempt {
+    runs: u64,
+    reproduced: bool,
+}
+
+/// The attempt for each finding, by its signature.
+pub(super) type Attempts = BTreeMap<String, Attempt>;
+
+impl fmt::Display for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.reproduced {
+            return f.write_str("also occurred in real time");
+        }
+        write!(f, "did not occur in {} in real time; it may depend on exact timing", count(self.runs, "run"))
+    }
+}
+
+/// Runs the smallest case of each finding in real time, until the finding occurs.
+pub(super) fn try_findings(totals: &Totals, launcher: &Launcher) -> Result<Attempts, Refusal> {
+    let board = Board::new();
+    let mut attempts = Attempts::new();
+    for (signature, group) in &totals.failures {
+        let Some(folder) = &group.smallest.folder else { continue };
+        let mut case = Case::read(folder)?;
+        if !case.flags().virtual_time {
+            continue;
+        }
+        board.phase("trying in real time");
+        case.apply(&RunFlags::default())?;
+
+        let mut attempt = Attempt { runs: 0, reproduced: false };
+        while !attempt.reproduced && attempt.runs < MAX_RUNS {
+            let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
+            let Some(outcome) = run(&case, scratch.path(), launcher)? else { break };
+            attempt.runs += 1;
+            attempt.reproduced = outcome.findings().any(|finding| finding.signature == *signature);
+        }
+        if attempt.runs > 0 {
+            attempts.insert(signature.clone(), attempt);
+        }
+    }
+    board.end();
+    Ok(attempts)
+}
+
+fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcome>>, Refusal> {
+    match launcher.run(Job::new(case.clone(), out.to_owned(), KeepArg::Never), &is_interrupted)? {
+        Ended::Outcome(outcome) => Ok(Some(outcome)),
+        _ => Ok(None),
+    }
+}
+
+/// Returns the same case in real time, if its run in virtual time had no verdict. A node may have failed because the
+/// tracer lacks a feature, but its failure counts if it also occurs without the tracer.
+pub(super) fn second_opinion(case: &Case, ended: &Ended) -> Option<Case> {
+    let Ended::Outcome(outcome) = ended else { return None };
+    if !case.flags().virtual_time || outcome.finding.as_ref()?.kind != Kind::Undecided {
+        return None;
+    }
+    let mut case = case.clone();
+    case.chosen.virtual_time = false;
+    case.generated.virtual_time = false;
+    Some(case)
+}
+
+/// True if a run has found a bug.
+pub(super) fn has_bug(ended: &Ended) -> bool {
+    let Ended::Outcome(outcome) = ended else { return false };
+    outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid)
+}

@@ -1,0 +1,108 @@
+//! The two ways to give a node a disk that can lose power: a mounted file system, and the tracer of virtual time.
+
+use std::io;
+use std::path::Path;
+
+use faulty_disk::{Counts, Disk, Guard};
+use rand::{Rng, RngExt as _};
+
+use super::damage::{Damage, choose_pattern};
+use super::traced::{DiskRequest, TracedDisk};
+
+pub(crate) enum Backing {
+    Mounted(Disk),
+    /// This disk supports no fault other than a power failure.
+    Traced(TracedDisk),
+}
+
+/// Keeps the syncs of a disk from completing until it is dropped.
+pub(super) enum HeldSyncs {
+    Mounted { _guard: Guard },
+    Traced(TracedDisk),
+}
+
+impl Drop for HeldSyncs {
+    fn drop(&mut self) {
+        if let HeldSyncs::Traced(disk) = self {
+            disk.notify(DiskRequest::HoldSyncs(false));
+        }
+    }
+}
+
+impl Backing {
+    pub(crate) fn mounted(&self) -> Option<&Disk> {
+        match self {
+            Backing::Mounted(disk) => Some(disk),
+            Backing::Traced(_) => None,
+        }
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        match self {
+            Backing::Mounted(disk) => disk.counts(),
+            Backing::Traced(disk) => {
+                let mut counts = Counts::default();
+                counts.syncs = disk.request(DiskRequest::Syncs).unwrap_or_default();
+                counts
+            }
+        }
+    }
+
+    /// Says why the disk itself has stopped working, if it has.
+    pub(super) fn failure(&self) -> Option<String> {
+        match self {
+            Backing::Mounted(disk) => disk.failure(),
+            Backing::Traced(disk) => {
+                disk.request::<u64>(DiskRequest::Syncs).err().map(|error| error.to_string())
+            }
+        }
+    }
+
+    pub(super) fn has_overflowed(&self) -> bool {
+        self.mounted().is_some_and(Disk::has_overflowed)
+    }
+
+    pub(super) fn end_startup(&self) {
+        match self {
+            Backing::Mounted(disk) => disk.end_startup(),
+            Backing::Traced(disk) => disk.notify(DiskRequest::EndStartup),
+        }
+    }
+
+    /// Makes everything durable.
+    pub(super) fn settle(&self) {
+        match self {
+            Backing::Mounted(disk) => disk.settle(),
+            Backing::Traced(disk) => disk.notify(DiskRequest::Settle),
+        }
+    }
+
+    pub(super) fn spared_startup_files(&self) -> Vec<String> {
+        match self {
+            Backing::Mounted(disk) => disk.spared_startup_files(),
+            Backing::Traced(disk) => disk.request(DiskRequest::SparedFiles).unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn hold_syncs(&self) -> HeldSyncs {
+        match self {
+            Backing::Mounted(disk) => HeldSyncs::Mounted { _guard: disk.hold_syncs() },
+            Backing::Traced(disk) => {
+                disk.notify(DiskRequest::HoldSyncs(true));
+                HeldSyncs::Traced(*disk)
+            }
+        }
+    }
+
+    /// Loses unsynced data in the power failure with this number, and saves what is left in the directory `record`.
+    pub(super) fn cut_power(&self, number: u32, rng: &mut impl Rng, record: &Path) -> io::Result<Damage> {
+        match self {
+            Backing::Mounted(disk) => {
+                Damage::record(&disk.cut_power(choose_pattern(number, rng), rng), number, record)
+            }
+            Backing::Traced(disk) => {
+                disk.request(DiskRequest::CutPower { number, seed: rng.random(), record: record.to_owned() })
+            }
+        }
+    }
+}

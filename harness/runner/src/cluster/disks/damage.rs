@@ -1,0 +1,65 @@
+//! Decides how much a power failure loses, and records the result.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::{fs, io};
+
+use faulty_disk::model::{LostData, Outcome, Pattern};
+use itertools::Itertools as _;
+use rand::Rng;
+use rand::seq::IndexedRandom as _;
+use serde::{Deserialize, Serialize};
+
+/// The first power failure of a node loses everything; later ones draw from these patterns, by their weights.
+const PATTERNS: [(Pattern, u32); 4] =
+    [(Pattern::Everything, 2), (Pattern::Nothing, 1), (Pattern::Suffixes, 3), (Pattern::Mix, 4)];
+
+/// The states after the first power failure of a node and after this many of its last ones are kept.
+const LAST_STATES_KEPT: u32 = 2;
+
+/// Returns the pattern for the power failure with this number, which counts from 1.
+pub(crate) fn choose_pattern(number: u32, rng: &mut impl Rng) -> Pattern {
+    let (sampled, _) =
+        PATTERNS.choose_weighted(rng, |(_, weight)| *weight).expect("the weights are positive");
+    if number == 1 { Pattern::Everything } else { *sampled }
+}
+
+/// A summary of what one power failure has lost.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Damage {
+    /// The files that lost bytes. The greatest loss comes first.
+    pub(super) files: Vec<String>,
+    /// Each loss in words, in the same order, followed by the lost names.
+    pub(super) losses: Vec<String>,
+    pub(super) bytes: u64,
+    pub(super) names: u64,
+}
+
+impl Damage {
+    /// Saves the files that a power failure has left, and the list of its losses, in the directory `record`.
+    pub(crate) fn record(outcome: &Outcome, number: u32, record: &Path) -> io::Result<Damage> {
+        let data =
+            outcome.lost_data.iter().sorted_by_key(|lost| std::cmp::Reverse(lost.bytes())).collect_vec();
+        let names = outcome.lost_names.iter().map(|change| format!("`{change}`"));
+        let damage = Damage {
+            files: data.iter().map(|lost| lost.path.clone()).collect(),
+            losses: data.iter().map(ToString::to_string).chain(names).collect(),
+            bytes: outcome.lost_data.iter().map(LostData::bytes).sum(),
+            names: outcome.lost_names.len() as u64,
+        };
+
+        fs::create_dir_all(record)?;
+        let mut list = String::new();
+        for loss in &damage.losses {
+            let _ = writeln!(list, "lost {loss}");
+        }
+        fs::write(record.join(format!("{number}.txt")), list)?;
+
+        let outdated = number.saturating_sub(LAST_STATES_KEPT);
+        if outdated > 1 {
+            fs::remove_dir_all(record.join(outdated.to_string()))?;
+        }
+        outcome.image.save(&record.join(number.to_string()))?;
+        Ok(damage)
+    }
+}
