@@ -163,8 +163,9 @@ fn leave_machine(
     folder: &Folder,
     create_folder: impl FnOnce(SystemTime) -> Result<Folder, Error>,
 ) -> Result<(Outcome, Folder), Error> {
-    let Inspection { started, obstacle, suspected_hang, .. } =
-        Request::Inspect.send().map_err(machine_failed)?;
+    let inspection: Inspection = Request::Inspect.send().map_err(machine_failed)?;
+    let gaps = inspection.note_on_gaps().map(|note| format!("; {note}")).unwrap_or_default();
+    let Inspection { started, obstacle, suspected_hang, .. } = inspection;
     let obstacle = obstacle.or(suspected_hang);
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
@@ -174,7 +175,8 @@ fn leave_machine(
         }
         let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
         let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
-        let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new)));
+        let explained =
+            Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new) + &gaps));
         if is_of_system { Error::OwnSystem(Box::new(explained)) } else { explained }
     };
     Ok((outcome.map_err(explain)?, lasting))

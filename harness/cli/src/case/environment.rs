@@ -144,7 +144,9 @@ mod tests {
     fn differences_name_programs_and_variables() {
         let directory = tempfile::tempdir().unwrap();
         let programs = ["server", "helper"].map(|name| directory.path().join(name));
-        programs.iter().for_each(|path| fs::write(path, "old").unwrap());
+        for path in &programs {
+            fs::write(path, "old").unwrap();
+        }
         let recorded = Environment::new(&variables(&[("OLD", "")]), &programs);
         assert!(recorded.differences_from(&recorded).is_empty());
 

@@ -33,6 +33,9 @@ impl fmt::Display for Attempt {
         if self.reproduced {
             return f.write_str("also occurred in real time");
         }
+        if self.runs == 0 {
+            return f.write_str("could not be checked in real time, because no run reached a verdict");
+        }
         write!(f, "did not occur in {} in real time; it may depend on exact timing", count(self.runs, "run"))
     }
 }
@@ -51,15 +54,20 @@ pub(super) fn try_findings(totals: &Totals, launcher: &Launcher) -> Result<Attem
         case.apply(&RunFlags::default())?;
 
         let mut attempt = Attempt { runs: 0, reproduced: false };
-        while !attempt.reproduced && attempt.runs < MAX_RUNS {
+        for _ in 0..MAX_RUNS {
             let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
             let Some(outcome) = run(&case, scratch.path(), launcher)? else { break };
+            // A run without a verdict says nothing about the finding.
+            if outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Unknown) {
+                continue;
+            }
             attempt.runs += 1;
             attempt.reproduced = outcome.findings().any(|finding| finding.signature == *signature);
+            if attempt.reproduced {
+                break;
+            }
         }
-        if attempt.runs > 0 {
-            attempts.insert(signature.clone(), attempt);
-        }
+        attempts.insert(signature.clone(), attempt);
     }
     board.end();
     Ok(attempts)

@@ -7,7 +7,8 @@
 //! A change that the mirror missed could make it invent data loss. So it compares the whole directory with the model
 //! before a power failure, and fails if they differ.
 //!
-//! Permissions are always durable, and so is a file that is moved in from outside the directory.
+//! Permissions and times are always durable, and so are the contents that a file has when it first gets a name in the
+//! directory. Extended attributes are always lost.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -18,7 +19,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use nix::libc;
 use rand::Rng;
@@ -280,12 +281,19 @@ impl Mirror {
         let crash = self.model.crash();
         let mut outcome = crash.outcome(&crash.draw(pattern, rng));
 
-        // Changes of permissions aren't followed, so the model only knows the initial ones.
+        // The model doesn't know about `chmod` and `utime`, which are always durable.
         let by_inode: BTreeMap<Inode, &RealFile> =
             self.files.values().map(|real| (real.inode, real)).collect();
         for entry in &mut outcome.image.entries {
             if let Some(real) = by_inode.get(&entry.inode) {
-                entry.mode = permissions(real.handle.metadata()?.mode());
+                let metadata = real.handle.metadata()?;
+                entry.mode = permissions(metadata.mode());
+                // A time that the kernel has set lies between the creation of the file and its last change.
+                let was_set = metadata.mtime() > metadata.ctime()
+                    || metadata.modified()? < metadata.created().unwrap_or(UNIX_EPOCH);
+                if was_set {
+                    entry.modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+                }
             }
         }
 

@@ -91,6 +91,7 @@ pub(super) const UNSUPPORTED: &[(c_long, &str)] = &[
     (libc::SYS_futex_waitv, "futex_waitv"),
     (libc::SYS_io_setup, "io_setup"),
     (libc::SYS_io_uring_setup, "io_uring_setup"),
+    (libc::SYS_openat2, "openat2"),
     (libc::SYS_pidfd_open, "pidfd_open"),
     (libc::SYS_splice, "splice"),
 ];

@@ -23,7 +23,7 @@ const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
 /// A shorter sleep is a way to spin, as in Go's monitor thread.
 const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
-/// In a cluster, such a sleep lasts at least this long. Go's monitor would otherwise cause a large share of all stops.
+/// In a cluster, such a `nanosleep` lasts at least this long. Go's monitor would otherwise cause a large share of all stops.
 const CLUSTER_NAP: Time = 2 * MILLISECOND;
 /// The unit of `times`.
 const TICK: Time = 10 * MILLISECOND;
@@ -124,16 +124,16 @@ impl Tracer {
     pub(super) fn nanosleep(&mut self, call: &Call) -> Answer {
         let [length, remainder, ..] = call.arguments();
         let length = read_time(call, length, NANOSECOND)?.ok_or(Errno::EFAULT)?;
-        self.sleep(call.thread, self.after(length), remainder)
+        self.sleep(call, self.after(length), remainder)
     }
 
     pub(super) fn clock_nanosleep(&mut self, call: &Call) -> Answer {
         let [clock, flags, time, remainder, ..] = call.arguments();
         let time = read_time(call, time, NANOSECOND)?.ok_or(Errno::EFAULT)?;
         if int(flags) & libc::TIMER_ABSTIME == 0 {
-            self.sleep(call.thread, self.after(time), remainder)
+            self.sleep(call, self.after(time), remainder)
         } else {
-            self.sleep(call.thread, time.saturating_sub(self.origin_for(call.process, int(clock))), 0)
+            self.sleep(call, time.saturating_sub(self.origin_for(call.process, int(clock))), 0)
         }
     }
 
@@ -142,9 +142,12 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Yield))
     }
 
-    fn sleep(&mut self, thread: ThreadId, deadline: Time, remainder: u64) -> Answer {
+    fn sleep(&mut self, call: &Call, deadline: Time, remainder: u64) -> Answer {
+        let thread = call.thread;
+        // glibc sleeps with `clock_nanosleep` instead.
+        let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;
         match self.time_left(deadline) {
-            ..SHORTEST_SLEEP if self.hosts.is_some() => self.scheduler.nap(thread, CLUSTER_NAP),
+            1..SHORTEST_SLEEP if may_be_go => self.scheduler.nap(thread, CLUSTER_NAP),
             length @ ..SHORTEST_SLEEP => self.scheduler.nap(thread, length),
             _ => self.scheduler.wait(thread, Some(deadline)),
         }

@@ -259,6 +259,15 @@ impl Tracer {
                 self.on_exit(reported, status);
             }
         }
+        self.await_dying()
+    }
+
+    /// Waits for the processes that die with their parent, so that no thread can see them disappear in real time.
+    pub(super) fn await_dying(&mut self) -> Result<(), Errno> {
+        while let Some(process) = self.dying.pop() {
+            self.may_be_ready = true;
+            self.await_end_of_process(process)?;
+        }
         Ok(())
     }
 

@@ -68,7 +68,7 @@ fn rules_on_arguments() -> Vec<sock_filter> {
 }
 
 /// Lets Go's scheduler check for network events without a stop, which saves a sixth of all stops in etcd. That call never
-/// waits. Other programs' polls are still traced, because they may be spinning without making any other call.
+/// waits. Polls with other arguments are still traced, because they may be spinning without making any other call.
 fn pass_polls_of_go() -> Vec<sock_filter> {
     let mut block = vec![load(ARGUMENTS + 8 * 3)];
     block.extend(rule(libc::BPF_JGT, 0, libc::SECCOMP_RET_TRACE));

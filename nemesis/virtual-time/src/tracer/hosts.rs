@@ -15,6 +15,7 @@ use rand_chacha::ChaCha8Rng;
 use super::Tracer;
 use super::call::{Answer, Call};
 use super::calls::Handler;
+use super::obstacles::Lack;
 use super::returns::Return;
 use super::sockets::Interface;
 use super::stalls::Stalls;
@@ -95,6 +96,8 @@ pub(super) struct Hosts {
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
     /// What a process on each host has [done without](super::obstacles).
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
+    /// The last thing that a process on each host lacked right before it failed.
+    pub(super) fatal_lacks: BTreeMap<Ipv4Addr, Lack>,
     /// The last time at which each host wrote to a TCP socket.
     pub(super) last_sent: BTreeMap<Ipv4Addr, Time>,
     /// The real time of the start.
@@ -114,6 +117,7 @@ impl Hosts {
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
             needless: BTreeSet::new(),
+            fatal_lacks: BTreeMap::new(),
             last_sent: BTreeMap::new(),
             started: SystemTime::now(),
         };

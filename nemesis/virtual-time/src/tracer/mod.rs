@@ -197,10 +197,7 @@ impl Tracer {
         let mut look_at_files = true;
         while self.record.end.is_none() {
             self.may_be_ready |= self.fire_timers();
-            while let Some(process) = self.dying.pop() {
-                self.await_end_of_process(process)?;
-                self.may_be_ready = true;
-            }
+            self.await_dying()?;
             if look_at_files {
                 self.look_at_files()?;
             }

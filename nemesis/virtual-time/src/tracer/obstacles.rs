@@ -3,6 +3,7 @@
 //! Many programs ask for IPv6 or `io_uring`, and do well without. So such a lack is always reported, but it only excuses
 //! a crash or a hang that follows right after it, and only if no earlier process on the same host has done without.
 
+use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
@@ -11,7 +12,6 @@ use nix::libc;
 
 use super::Tracer;
 use super::call::{Answer, Call};
-use super::family::Member;
 use crate::scheduler::{ThreadId, Time};
 
 /// A process that is still running this long after a refusal did not need what was refused.
@@ -19,6 +19,7 @@ const SURVIVAL: Time = 500_000_000;
 
 /// A host that sends nothing for this long may be hanging.
 const HANG: Time = 5_000_000_000;
+const HANG_SYMPTOM: &str = "stopped responding";
 
 /// Something that a process has not got.
 #[derive(Clone, Copy)]
@@ -54,31 +55,52 @@ impl Tracer {
     }
 
     pub(crate) fn suspected_hang(&self) -> Option<String> {
-        self.members.iter().find_map(|member| {
-            let predicate = explain("stopped responding", self.lack_before_silence(member)?);
-            Some(format!("{} {predicate}", self.name_of_host(member.id)))
-        })
-    }
-
-    /// Returns the last thing that a process lacked, if its host has sent nothing since shortly afterwards.
-    fn lack_before_silence(&self, member: &Member) -> Option<&'static str> {
         let hosts = self.hosts.as_ref()?;
-        let lack = member.lacks.iter().rfind(|lack| !hosts.needless.contains(&(member.host, lack.what)))?;
-        let last_sent = hosts.last_sent.get(&member.host).copied().unwrap_or_default();
-        (last_sent < lack.since + SURVIVAL && self.scheduler.now() > lack.since + HANG).then_some(lack.what)
+        let of_running = self.members.iter().filter_map(|member| Some((member.host, *member.lacks.last()?)));
+        let of_failed = hosts.fatal_lacks.iter().map(|(host, lack)| (*host, *lack));
+        let (host, lack) = of_running.chain(of_failed).find(|(host, lack)| self.is_hanging(*host, *lack))?;
+        Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, lack.what)))
     }
 
-    /// Decides whether a process has ended because of what it lacked.
+    /// True if a host has been silent ever since one of its processes lacked something.
+    fn is_hanging(&self, host: Ipv4Addr, lack: Lack) -> bool {
+        let Some(hosts) = &self.hosts else { return false };
+        // A worker without a port may never send anything.
+        let is_server = !hosts.network.listening(host).is_empty();
+        let last_sent = hosts.last_sent.get(&host).copied().unwrap_or_default();
+        let is_silent = last_sent < lack.since + SURVIVAL && self.scheduler.now() > lack.since + HANG;
+        is_server && is_silent && !hosts.needless.contains(&(host, lack.what))
+    }
+
+    /// Decides whether a node has ended because of what one of its processes lacked.
     pub(super) fn check_lacks(&mut self, process: ThreadId, status: ExitStatus) {
+        if !self.is_on_node(process) {
+            return;
+        }
         let was_stopped = matches!(status.signal(), Some(libc::SIGKILL | libc::SIGTERM));
         let has_failed = !status.success() && !was_stopped;
+        let now = self.scheduler.now();
         let host = self.member(process).host;
-        for Lack { what, since } in std::mem::take(&mut self.member_mut(process).lacks).into_iter().rev() {
-            if self.scheduler.now() - since >= SURVIVAL {
-                self.hosts().needless.insert((host, what));
-            } else if has_failed && !self.hosts().needless.contains(&(host, what)) {
-                self.record_obstacle(process, &explain("failed", what));
+        for lack in std::mem::take(&mut self.member_mut(process).lacks).into_iter().rev() {
+            if was_stopped && self.is_hanging(host, lack) {
+                self.record_obstacle(process, &explain(HANG_SYMPTOM, lack.what));
+            } else if now - lack.since >= SURVIVAL {
+                self.hosts().needless.insert((host, lack.what));
+            } else if has_failed && !self.hosts().needless.contains(&(host, lack.what)) {
+                self.hosts().fatal_lacks.insert(host, lack);
+                break;
             }
+        }
+
+        // A start script may ignore that one of its commands has failed, so only the node's first process counts.
+        let parent = self.member(process).parent.filter(|parent| self.is_traced(*parent));
+        let is_first = parent.is_some_and(|parent| !self.is_on_node(parent));
+        if let Some(lack) = self.hosts().fatal_lacks.get(&host).copied()
+            && has_failed
+            && is_first
+            && now - lack.since < SURVIVAL
+        {
+            self.record_obstacle(process, &explain("failed", lack.what));
         }
     }
 }

@@ -197,6 +197,13 @@ impl Tracer {
         mut wait: FileWait,
         timeout: Option<Time>,
     ) -> Answer {
+        if !self.signal_files.is_empty()
+            && matches!(wait.question, Question::Poll { .. } | Question::Select { .. })
+        {
+            for watched in &wait.files {
+                self.claim_signal_file(call.process, FileId::of(&watched.file)?);
+            }
+        }
         wait.deadline = timeout.map(|delay| self.after(delay));
         let mut events = events(&wait.files)?;
         if let Question::Socket(id) = wait.question

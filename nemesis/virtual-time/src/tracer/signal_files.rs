@@ -26,6 +26,7 @@ pub(super) struct SignalFile {
     socket: OwnedFd,
     /// The process whose signals it reports.
     process: ThreadId,
+    creator: ThreadId,
     signals: u64,
     is_readable: bool,
 }
@@ -67,7 +68,14 @@ impl Tracer {
         socket::bind(socket.as_raw_fd(), &UnixAddr::new_unnamed())?;
         socket::connect(socket.as_raw_fd(), &socket::getsockname::<UnixAddr>(socket.as_raw_fd())?)?;
         let id = FileId::of(&socket)?;
-        self.signal_files.push(SignalFile { id, socket, process: call.process, signals, is_readable: false });
+        self.signal_files.push(SignalFile {
+            id,
+            socket,
+            process: call.process,
+            creator: call.process,
+            signals,
+            is_readable: false,
+        });
         self.update_signal_files(call.process);
         Ok(())
     }
@@ -80,11 +88,13 @@ impl Tracer {
         true
     }
 
-    /// Passes the files of a process that has exited to its first child, as a daemon needs, or forgets them.
+    /// Passes the files of a process that has exited back to their creator, or else to its first child, as a daemon needs.
     pub(super) fn hand_over_signal_files(&mut self, process: ThreadId) {
         let child = self.members.iter().find(|member| member.parent == Some(process)).map(|member| member.id);
         for file in self.signal_files.iter_mut().filter(|file| file.process == process) {
-            file.process = child.unwrap_or(process);
+            let has_creator =
+                file.creator != process && self.members.iter().any(|member| member.id == file.creator);
+            file.process = if has_creator { file.creator } else { child.unwrap_or(process) };
         }
         self.signal_files.retain(|file| file.process != process);
     }

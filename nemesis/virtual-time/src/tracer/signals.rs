@@ -139,6 +139,9 @@ impl Tracer {
         let mut registers = call.registers();
         let process = self.ids.to_real(int(registers.rdi));
         registers.rdi = process.cast_unsigned().into();
+        if call.number() == libc::SYS_rt_tgsigqueueinfo {
+            registers.rsi = self.ids.to_real(int(registers.rsi)).cast_unsigned().into();
+        }
         self.follow(call, registers, Return::Signalled(process))
     }
 
@@ -222,7 +225,7 @@ impl Tracer {
                 continue;
             }
             let wait = match &thread.stopped_in {
-                None | Some((_, Wait::Yield | Wait::Sync | Wait::LastThread)) => continue,
+                None | Some((_, Wait::Yield | Wait::Sync(_) | Wait::LastThread)) => continue,
                 Some((_, wait)) => wait,
             };
             if is_interrupted(thread.id, wait) {

@@ -1,5 +1,7 @@
 //! What a stopped thread waits for, and how its call ends.
 
+use std::os::fd::OwnedFd;
+
 use nix::errno::Errno;
 
 use super::Tracer;
@@ -18,8 +20,8 @@ pub(super) enum Wait {
         remainder: u64,
     },
     Futex,
-    /// The disk, for a sync or a synchronous write.
-    Sync,
+    /// The disk, for a sync or a synchronous write. It holds the call's file, whose descriptor may be closed meanwhile.
+    Sync(Option<OwnedFd>),
     Files(FileWait),
     /// The end of a child process.
     Child,
@@ -49,7 +51,7 @@ impl Tracer {
         let is_signalled = std::mem::take(&mut self.thread(call.thread).is_signalled);
         match (wait, wakeup) {
             (Wait::Files(wait), _) => self.end_file_wait(call, wait, wakeup, is_signalled),
-            (Wait::Sync, _) => self.end_sync(call),
+            (Wait::Sync(file), _) => self.end_sync(call, file),
             (Wait::Futex, Wakeup::TimedOut) => Err(Errno::ETIMEDOUT),
             (Wait::Futex, Wakeup::Ready) if is_signalled => Err(Errno::EINTR),
             (Wait::Sleep { deadline, remainder }, Wakeup::Ready) => {

@@ -126,7 +126,7 @@ fn unsupported_call_excuses_only_a_failure_right_after_it() {
         return;
     }
     let after_io_setup = |then: &str| {
-        let script = format!("import ctypes, os, time; ctypes.CDLL(None).syscall(206, 1, 0); {then}");
+        let script = format!("import ctypes, os, socket, time; ctypes.CDLL(None).syscall(206, 1, 0); {then}");
         let folder = one_node(&format!(r#"exec python3 -c "{script}""#));
         run(&folder, "--virtual-time --system system.toml --fail-on-crash --start-timeout 10")
     };
@@ -134,11 +134,18 @@ fn unsupported_call_excuses_only_a_failure_right_after_it() {
     crash.assert_verdict("unknown");
     assert!(crash.reason().contains("n1 failed right after it requested io_setup"), "{crash}");
 
-    let hang = after_io_setup("time.sleep(1000)");
+    let hang = after_io_setup("s = socket.create_server(('', {port})); time.sleep(1000)");
     hang.assert_verdict("unknown");
     assert!(hang.reason().contains("n1 stopped responding right after it requested io_setup"), "{hang}");
 
     after_io_setup("time.sleep(2); os.abort()").assert_verdict("invalid");
+
+    // A command that fails is not the node.
+    let helper = r#"python3 -c "import ctypes; exit(ctypes.CDLL(None).syscall(206, 1, 0))""#;
+    let survivor =
+        run(&one_node(&format!("{helper}; {REDIS}")), "--virtual-time --system system.toml --time-limit 1");
+    survivor.assert_verdict("valid");
+    assert!(survivor.report["notes"].to_string().contains("io_setup (n1)"), "{survivor}");
 }
 
 #[test]

@@ -101,7 +101,7 @@ impl Inspection {
     pub(crate) fn note_on_gaps(&self) -> Option<String> {
         let mut gaps = self.gaps.iter().map(|(what, nodes)| format!("{what} ({})", nodes.iter().join(" ")));
         (!self.gaps.is_empty())
-            .then(|| format!("requested, but not supported in virtual time: {}", gaps.join(", ")))
+            .then(|| format!("requested, but not fully supported in virtual time: {}", gaps.join(", ")))
     }
 }
 

@@ -4,14 +4,15 @@
 //! tracer gives `eth0` the address of the calling host just before a call that could reveal it. The kernel then answers
 //! netlink requests and `ioctl` calls itself.
 
-use std::fs::{self, File};
-use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::{fs, io};
 
 use nix::errno::Errno;
+use nix::fcntl::{OFlag, open};
 use nix::libc;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrLike as _, SockaddrStorage};
+use nix::sys::stat::Mode;
 
 use crate::sys::configure_interface;
 use crate::tracer::Tracer;
@@ -36,7 +37,7 @@ impl Interface {
         // Sockets for IPv6 are rejected, so no interface should have such an address. The kernel may not have IPv6.
         let _ = fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
 
-        let device = File::options().read(true).write(true).open("/dev/net/tun")?.into();
+        let device = open("/dev/net/tun", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
         configure_interface(
             &device,
             libc::TUNSETIFF,

@@ -69,6 +69,9 @@ fn locate(call: &Call, argument: Argument) -> Option<PathBuf> {
 }
 
 fn locate_path(call: &Call, directory: i32, path: &Path) -> PathBuf {
+    if let Ok(relative) = path.strip_prefix("/proc/self") {
+        return Path::new(&format!("/proc/{}", call.thread)).join(relative);
+    }
     match path.strip_prefix("/") {
         Ok(relative) => Path::new(&format!("/proc/{}/root", call.thread)).join(relative),
         Err(_) if directory == libc::AT_FDCWD => Path::new(&format!("/proc/{}/cwd", call.thread)).join(path),
@@ -86,6 +89,7 @@ impl Tracer {
     }
 
     /// Notes a shared mapping through which the program can change a file.
+    #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
     pub(in crate::tracer) fn map_file(&mut self, call: &Call) -> Answer {
         let [_, _, protection, _, descriptor, _] = call.arguments();
         if int(protection) & libc::PROT_WRITE != 0
@@ -145,7 +149,12 @@ impl Tracer {
         let opened = descriptor_path(call, descriptor);
         let Some(file) = self.own_file(&opened) else { return };
         let is_new = !self.hosts().file_times.contains_key(&file.st_ino);
-        if is_new || file.st_size == 0 {
+        let flags = match call.number() {
+            libc::SYS_open => int(call.arguments()[1]),
+            libc::SYS_openat => int(call.arguments()[2]),
+            _ => libc::O_TRUNC,
+        };
+        if is_new || flags & libc::O_TRUNC != 0 {
             self.touch(call.process, &file);
         }
         // The path in the call may have been a symbolic link, so ask the kernel for the real one.

@@ -73,7 +73,7 @@ impl Tracer {
         }
         // A synchronous write waits first, and is then written and synced in one step.
         if write_flags(call, &file)? & libc::O_DSYNC != 0 {
-            return self.await_disk(call);
+            return self.await_disk(call, Some(file));
         }
         self.follow(call, call.registers(), Return::FileWrite(file))
     }
@@ -110,52 +110,48 @@ impl Tracer {
     pub(in crate::tracer) fn sync(&mut self, call: &Call) -> Answer {
         let [descriptor, _, flags, ..] = call.arguments();
         match call.number() {
-            libc::SYS_msync if int(flags) & libc::MS_SYNC == 0 => return Ok(Reply::Kernel),
-            libc::SYS_msync | libc::SYS_sync | libc::SYS_syncfs => {}
+            libc::SYS_msync if int(flags) & libc::MS_SYNC == 0 => Ok(Reply::Kernel),
+            libc::SYS_msync | libc::SYS_sync => self.await_disk(call, None),
             _ => {
-                let (_, status) = self.inspect(call, descriptor)?;
-                if !matches!(status.st_mode & libc::S_IFMT, libc::S_IFREG | libc::S_IFDIR) {
-                    return Ok(Reply::Kernel);
-                }
+                let (file, status) = self.inspect(call, descriptor)?;
+                let is_stored = matches!(status.st_mode & libc::S_IFMT, libc::S_IFREG | libc::S_IFDIR);
+                if is_stored { self.await_disk(call, Some(file)) } else { Ok(Reply::Kernel) }
             }
         }
-        self.await_disk(call)
     }
 
-    fn await_disk(&mut self, call: &Call) -> Answer {
+    fn await_disk(&mut self, call: &Call, file: Option<OwnedFd>) -> Answer {
         let length = self.hosts().cluster.sync_time.as_nanos().try_into().map_err(|_| Errno::EINVAL)?;
         self.scheduler.wait(call.thread, Some(self.after(length)));
-        Ok(Reply::Wait(Wait::Sync))
+        Ok(Reply::Wait(Wait::Sync(file)))
     }
 
     /// Completes a sync or a synchronous write whose time has passed.
-    pub(in crate::tracer) fn end_sync(&mut self, call: &Call) -> Answer {
+    pub(in crate::tracer) fn end_sync(&mut self, call: &Call, file: Option<OwnedFd>) -> Answer {
         let host = self.member(call.process).host;
         if self.hosts().disks.is_held(host) {
             self.scheduler.wait(call.thread, Some(self.after(HOLD_INTERVAL)));
-            return Ok(Reply::Wait(Wait::Sync));
+            return Ok(Reply::Wait(Wait::Sync(file)));
         }
 
         let device = self.hosts().device;
-        let first = call.arguments()[0];
-        match call.number() {
-            libc::SYS_fsync | libc::SYS_fdatasync => {
-                let (_, status) = self.inspect(call, first)?;
-                let is_data_only = call.number() == libc::SYS_fdatasync;
-                if status.st_dev == device {
-                    self.hosts().disks.record(|mirror| mirror.sync(status.st_ino, None, is_data_only));
-                }
+        let status = file.as_ref().map(fstat).transpose()?;
+        let disks = &mut self.hosts().disks;
+        match (call.number(), file.zip(status)) {
+            (_, Some((_, status))) if status.st_dev != device => {}
+            (libc::SYS_sync | libc::SYS_syncfs, _) => disks.sync_all(host),
+            (number @ (libc::SYS_fsync | libc::SYS_fdatasync), Some((_, status))) => {
+                disks.record(|mirror| mirror.sync(status.st_ino, None, number == libc::SYS_fdatasync));
             }
-            libc::SYS_msync => {
+            (_, Some((file, _))) => return self.follow(call, call.registers(), Return::FileWrite(file)),
+            (_, None) => {
                 for (file, bytes) in mapped_ranges(call, device) {
-                    self.hosts().disks.record(|mirror| mirror.sync(file, Some(bytes.clone()), true));
+                    disks.record(|mirror| {
+                        // The mapping may have become writable only through `mprotect`.
+                        mirror.on_map(file);
+                        mirror.sync(file, Some(bytes.clone()), true)
+                    });
                 }
-            }
-            libc::SYS_syncfs if self.inspect(call, first)?.1.st_dev != device => {}
-            libc::SYS_sync | libc::SYS_syncfs => self.hosts().disks.sync_all(host),
-            _ => {
-                let (file, _) = self.inspect(call, first)?;
-                return self.follow(call, call.registers(), Return::FileWrite(file));
             }
         }
         SUCCESS

@@ -92,6 +92,7 @@ def changes_update_the_time():
         updates("file", lambda: os.truncate("file", 5)),
         updates(".", Path("other").touch),
         updates("file", Path("file").read_bytes),
+        updates("other", lambda: os.open("other", CREATE)),
     ]
 
 

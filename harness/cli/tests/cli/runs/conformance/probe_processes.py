@@ -107,6 +107,19 @@ def signalfd_blocks_until_a_child_exits():
 
 
 @probe
+def inherited_signalfd_reports_the_signals_of_each_process():
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    file = call("signalfd", -1, signal_set(signal.SIGUSR1), 8)
+
+    def receive():
+        os.kill(os.getpid(), signal.SIGUSR1)
+        select.select([file], [], [])
+        return len(os.read(file, 128))
+
+    return os.waitpid(in_child(receive), 0)[1], receive()
+
+
+@probe
 def ignored_signal_can_be_awaited():
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
     in_child(lambda: None)
