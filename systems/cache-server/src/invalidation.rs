@@ -113,8 +113,10 @@ fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> 
                     batched.insert(key);
                 }
             }
-            Notice::Key(key) => write(connection, Some(&[key]), &mut out),
-            Notice::Everything => write(connection, None, &mut out),
+            Notice::Key(key) if connection.login.may_read(key) => write(connection, Some(&[key]), &mut out),
+            // The notice may date from before the client changed its user or left broadcast mode. It must not reveal
+            // the key, but the client may have cached the value.
+            Notice::Key(_) | Notice::Everything => write(connection, None, &mut out),
         }
     }
     for prefix in prefixes {

@@ -133,6 +133,21 @@ fn broadcast_tracking_covers_only_readable_keys() {
 }
 
 #[test]
+fn invalidation_never_names_an_unreadable_key() {
+    let (node, mut admin, _) = start();
+    let mut client = node.log_in("admin");
+    let transcript = [
+        ("HELLO 3", "%"),
+        ("CLIENT TRACKING ON", "+OK"),
+        ("GET bank:1", "c"),
+        ("AUTH shop shop-sesame", "+OK"),
+    ];
+    expect(&mut client, &transcript);
+    assert_eq!(admin.ask("SET bank:1 x"), "+OK");
+    assert_eq!(client.receive().line(), ">2 invalidate _");
+}
+
+#[test]
 fn invalidations_are_never_redirected_to_another_user() {
     let (node, mut admin, mut shop) = start();
     let mut target = node.log_in("admin");
