@@ -271,18 +271,14 @@ pub(crate) struct ClusterPlan {
     pub(crate) security: Security,
     /// The hash that an ACL user would have if its password were the password between nodes.
     pub(crate) peer_password: Option<acl::Password>,
-    /// True if a client's certificate is also valid at the peer port.
-    shares_ca_with_clients: bool,
 }
 
 impl ClusterPlan {
     /// Checks that clients can't bypass their permissions by connecting to the peer port.
     pub(crate) fn check_peer_port(&self) -> Result<(), BadFlags> {
-        let mut security = self.security.clone();
-        if self.shares_ca_with_clients {
-            security.peers = None;
-        }
-        security.check_peer_port(self.place.listen).map_err(|_| BadFlags::OpenPeerPort(self.place.listen))
+        self.security
+            .check_peer_port(self.place.listen)
+            .map_err(|_| BadFlags::OpenPeerPort(self.place.listen))
     }
 }
 
@@ -365,7 +361,6 @@ impl Flags {
             bugs,
             security,
             peer_password: peer_password.map(acl::Password::new),
-            shares_ca_with_clients: self.tls.verifies_clients(),
         };
         Ok(Plan { cluster: Some(cluster), ..plan })
     }

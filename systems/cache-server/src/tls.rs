@@ -141,13 +141,9 @@ impl TlsFlags {
         };
         let clients = Tls::load(for_clients)?;
         let peers = has_peer_tls.then(|| Tls::load(settings)).transpose()?;
-        let node = cluster.security(peers.as_ref(), Some(&clients), "--tls-cluster yes")?;
+        let mut node = cluster.security(peers.as_ref(), Some(&clients), "--tls-cluster yes")?;
+        node.clients = (self.tls_port != 0).then(|| clients.clone());
         Ok(Ports { clients: (self.tls_port != 0).then_some((self.tls_port, clients)), node })
-    }
-
-    /// True if clients present certificates. The same CA verifies nodes, so such a client could also pose as a node.
-    pub(crate) fn verifies_clients(&self) -> bool {
-        self.tls_port != 0 && self.tls_auth_clients != AuthClients::No
     }
 
     /// `None` without a certificate.

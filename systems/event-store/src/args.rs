@@ -10,9 +10,9 @@ use node::cluster::{Cluster, ClusterFlags};
 use node::credentials::{CredentialsError, hash_password};
 use node::local::ClusterCommand;
 use node::tls::{BadTls, Tls};
-use node::{DiskKind, Password, Security};
+use node::{DiskKind, OpenPeerPortError, Password, Security};
 
-use crate::auth::{AdminSetup, PeerPort, PeerPortError, Secret};
+use crate::auth::{AdminSetup, Secret};
 use crate::client;
 use crate::tls::{self, TlsFlags};
 
@@ -105,9 +105,9 @@ struct AuthFlags {
 }
 
 impl AuthFlags {
-    fn admin_setup(&self, peer_port: &PeerPort) -> Result<Option<AdminSetup>, BadFlags> {
+    fn admin_setup(&self, peer_port: Result<(), OpenPeerPortError>) -> Result<Option<AdminSetup>, BadFlags> {
         let Some(password) = &self.admin_password_file else { return Ok(None) };
-        peer_port.check()?;
+        peer_port?;
         let password_hash = Secret(hash_password(&password.0)?);
         Ok(Some(AdminSetup { password_hash, is_reset: self.reset_admin_password }))
     }
@@ -167,7 +167,8 @@ pub(crate) struct Plan {
     /// The TLS at the port for clients.
     pub(crate) tls: Option<Tls>,
     pub(crate) security: Security,
-    pub(crate) peer_port: PeerPort,
+    /// An error if the peer port would let clients bypass authentication.
+    pub(crate) peer_port: Result<(), OpenPeerPortError>,
     pub(crate) admin_setup: Option<AdminSetup>,
     pub(crate) data_dir: PathBuf,
     pub(crate) max_append_size: usize,
@@ -191,7 +192,7 @@ pub(crate) enum BadFlags {
     #[error("--admin-password-file: {0}")]
     AdminPassword(#[from] CredentialsError),
     #[error("--admin-password-file: {0}")]
-    PeerPort(#[from] PeerPortError),
+    PeerPort(#[from] OpenPeerPortError),
     #[error("--bug: {0}")]
     Bug(String),
 }
@@ -213,13 +214,13 @@ impl Flags {
         }
         let mut cluster = self.cluster.cluster_of_any_scheme()?;
         cluster.is_new = self.initial_cluster_state == ClusterState::New;
-        let peer_port = PeerPort::new(&security, cluster.listen, self.tls.clients_can_act_as_peers());
+        let peer_port = security.check_peer_port(cluster.listen);
         Ok(Plan {
             clients,
             client_url,
             tls,
             security,
-            admin_setup: self.auth.admin_setup(&peer_port)?,
+            admin_setup: self.auth.admin_setup(peer_port.clone())?,
             peer_port,
             data_dir: self.data_dir.clone().unwrap_or_else(folder),
             max_append_size: usize::try_from(self.max_append_size).unwrap_or(usize::MAX).min(LARGEST_APPEND),

@@ -17,11 +17,10 @@ use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
 use node::tls::{Protocols, warn_of_open_port};
-use node::{Accept, End, Handle, Hooks, Http, MetricsPage, Share};
+use node::{Accept, End, Handle, Hooks, Http, MetricsPage, OpenPeerPortError, Share};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wire::backup::backup_server::BackupServer;
-use wire::etcdserverpb::auth_server::AuthServer;
 use wire::etcdserverpb::cluster_server::ClusterServer;
 use wire::etcdserverpb::maintenance_server::MaintenanceServer;
 use wire::event_store::client::appends::streams_service_server::StreamsServiceServer;
@@ -30,13 +29,12 @@ use wire::event_store::client::groups::persistent_subscriptions_server::Persiste
 use wire::event_store::client::projections::projections_server::ProjectionsServer as SystemProjectionsServer;
 use wire::event_store::client::server_features::server_features_server::ServerFeaturesServer;
 use wire::event_store::client::streams::streams_server::StreamsServer;
-use wire::event_store::client::users::users_server::UsersServer;
 use wire::read_models::projections_server::ProjectionsServer;
 use wire::read_models::queries_server::QueriesServer;
 
 use crate::ahead::Ahead;
 use crate::args::Plan;
-use crate::auth::{Auth, LocalAccess, PeerPortError};
+use crate::auth::{Auth, LocalAccess};
 use crate::backup;
 use crate::deadlines;
 use crate::extension::Extension;
@@ -80,7 +78,7 @@ pub(crate) enum Failure {
     #[error("the client port: {0}")]
     Clients(#[from] tonic::transport::Error),
     #[error("this node cannot run while authentication is on: {0}")]
-    PeerPort(#[from] PeerPortError),
+    PeerPort(#[from] OpenPeerPortError),
 }
 
 impl Failure {
@@ -162,7 +160,7 @@ async fn load_access(handle: &Handle<Store>, access: &LocalAccess, plan: &Plan) 
     let local = access.clone();
     handle.inspect(move |store| local.update(store)).await;
     let has_auth = access.is_enabled();
-    if has_auth && let Err(why) = plan.peer_port.check() {
+    if has_auth && let Err(why) = plan.peer_port.clone() {
         handle.stop().await;
         return Err(why.into());
     }
@@ -307,8 +305,8 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(SystemProjectionsServer::new(SystemProjections))
         .add_service(ProjectionsServer::new(read_models.clone()))
         .add_service(QueriesServer::new(read_models))
-        .add_service(UsersServer::from_arc(Arc::clone(&auth)))
-        .add_service(AuthServer::from_arc(Arc::clone(&auth)))
+        .add_service(auth.users_service())
+        .add_service(auth.login_service())
         .into_axum_router()
         .route(deadlines::PATH, post(batch_append));
     let routes = with_pages(auth.add_routes(routes), extension);

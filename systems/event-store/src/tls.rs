@@ -46,13 +46,6 @@ pub(crate) struct TlsFlags {
 }
 
 impl TlsFlags {
-    /// True if clients have certificates, and the peer port would accept them.
-    pub(crate) fn clients_can_act_as_peers(&self) -> bool {
-        self.certificate_file.is_some()
-            && self.client_cert_auth
-            && self.certificate_reserved_node_common_name.is_none()
-    }
-
     /// Checks the flags, and reads the files. Returns the TLS for clients, and the security of the other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
         let mut settings = Settings::default();
@@ -74,7 +67,8 @@ impl TlsFlags {
             settings.callers = Callers::Anyone;
         }
         let (clients, peers) = (Tls::load(settings)?, Tls::load(for_peers)?);
-        let security = cluster.security(Some(&peers), Some(&clients), NEEDED)?;
+        let mut security = cluster.security(Some(&peers), Some(&clients), NEEDED)?;
+        security.clients = Some(clients.clone());
         Ok((Some(clients), security))
     }
 }

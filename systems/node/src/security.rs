@@ -19,39 +19,61 @@ pub struct Security {
     pub peers: Option<Tls>,
     /// TLS at the port for health and metrics.
     pub metrics: Option<Tls>,
+    /// TLS at the server's client port. The node only uses it to tell whether a client could act as a peer.
+    pub clients: Option<Tls>,
 }
 
 impl Default for Security {
     fn default() -> Security {
-        Security { password: Password::NONE, peers: None, metrics: None }
+        Security { password: Password::NONE, peers: None, metrics: None, clients: None }
     }
 }
 
-/// A peer port accepts calls from any host. A peer can read and write all data, so that would bypass authentication.
+/// A peer port accepts calls from hosts that aren't nodes. A peer can read and write all data, so that would bypass
+/// authentication.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error(
-    "authentication needs protected peer ports, but other hosts can reach {port} without credentials: give all nodes \
-     the same --peer-password-file, or require client certificates between peers"
-)]
-pub struct OpenPeerPortError {
-    port: String,
+#[error("authentication needs protected peer ports, but {0}")]
+pub struct OpenPeerPortError(Exposure);
+
+#[derive(Clone, Debug, thiserror::Error)]
+enum Exposure {
+    #[error(
+        "other hosts can reach the peer port {0} without credentials: give all nodes the same --peer-password-file, \
+         or require client certificates between peers"
+    )]
+    NoCredentials(SocketAddr),
+    #[error(
+        "the peer port {0} accepts the certificates of clients: give all nodes the same --peer-password-file, or \
+         accept only the common name of the nodes there"
+    )]
+    ClientCertificates(SocketAddr),
+    #[error(
+        "clients can connect to the peer port of member {0}: give all nodes the same --peer-password-file, or \
+         require certificates that only the nodes have"
+    )]
+    Member(String),
 }
 
 impl OpenPeerPortError {
     pub(crate) fn for_member(name: &str) -> OpenPeerPortError {
-        OpenPeerPortError { port: format!("the peer port of member {name}") }
+        OpenPeerPortError(Exposure::Member(name.to_owned()))
     }
 }
 
 impl Security {
-    /// Checks that a peer port at this address is on loopback, or requires a password or a client certificate.
+    /// Checks that a peer port at this address is on loopback, or requires a password or a certificate that clients
+    /// don't have.
     pub fn check_peer_port(&self, listener: SocketAddr) -> Result<(), OpenPeerPortError> {
-        let is_local = listener.ip().to_canonical().is_loopback();
-        let requires_certificate = self.peers.as_ref().is_some_and(|tls| !tls.admits_anonymous());
-        if is_local || requires_certificate || self.password.digest().is_some() {
+        if listener.ip().to_canonical().is_loopback() || self.password.digest().is_some() {
             return Ok(());
         }
-        Err(OpenPeerPortError { port: format!("the peer port {listener}") })
+        let Some(peers) = self.peers.as_ref().filter(|tls| !tls.admits_anonymous()) else {
+            return Err(OpenPeerPortError(Exposure::NoCredentials(listener)));
+        };
+        if self.clients.as_ref().is_some_and(|clients| peers.accepts_callers_of(clients)) {
+            return Err(OpenPeerPortError(Exposure::ClientCertificates(listener)));
+        }
+        Ok(())
     }
 
     /// The process's limit on descriptors, without those that the node's ports keep for handshakes.

@@ -289,7 +289,7 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
             .add_service(ElectionServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(ClusterServer::new(api.operators().clone()).max_decoding_message_size(MAX_MESSAGE))
             .add_service(MaintenanceServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(AuthServer::new(api.clone()).max_decoding_message_size(MAX_MESSAGE));
+            .add_service(AuthServer::new(api.clone()).max_decoding_message_size(auth::MAX_MESSAGE));
         let calls = Arc::clone(calls);
         let incoming = listener.into_stream().map_ok(move |socket| {
             let client = Client::new(&socket, certificates_name_users);

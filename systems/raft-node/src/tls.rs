@@ -141,6 +141,7 @@ impl TlsFlags {
 
         let mut ports = Ports { clients: clients.map(Tls::load).transpose()?, ..Ports::default() };
         ports.certificates_name_users = self.client_cert_auth == Some(true);
+        ports.node.clients.clone_from(&ports.clients);
         ports.node.peers = peers.map(Tls::load).transpose()?;
         ports.node.metrics =
             plan.metrics_listen.as_ref().and_then(|listen| ports.of_clients(listen)).cloned();

@@ -3,17 +3,22 @@
 //! The usual request costs no round trip, because it is checked against this node's own state. That state may lag, for
 //! example just after a user was created through another node. Before the gate rejects a login, it therefore catches up
 //! with a linearizable read and checks again.
+//!
+//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore checks a
+//! privileged call again at the end of its body, which is when the handler starts.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use events::access::{AccessControl, AccessError, Caller, Role};
+use futures_util::{StreamExt as _, stream};
 use node::credentials::{CredentialsError, warn_ignored_password};
 use tonic::transport::server::TcpConnectInfo;
 use tonic::{Code, Status};
@@ -34,7 +39,7 @@ struct Attempt {
 
 impl Auth {
     /// Attaches the caller to a request, or returns the response that rejects the request.
-    pub(crate) async fn admit(&self, mut request: Request) -> Result<Request, Response> {
+    pub(crate) async fn admit(self: &Arc<Self>, mut request: Request) -> Result<Request, Response> {
         let Some(rule) = rule(request.uri().path()) else {
             // The listener turns this into its usual error for an unknown method or page.
             return Err(Status::unimplemented("").into_http());
@@ -43,17 +48,36 @@ impl Auth {
         let header = headers.get(AUTHORIZATION).or_else(|| headers.get(TOKEN_HEADER)).cloned();
         let connection = request.extensions().get::<TcpConnectInfo>();
         let address = connection.and_then(TcpConnectInfo::remote_addr).map(|address| address.ip());
-        match self.identify(rule, header.as_ref(), address).await {
-            Ok(Caller::Anonymous) => Ok(request),
-            Ok(caller) => {
-                request.extensions_mut().insert(caller);
-                Ok(request)
-            }
-            Err(status) => {
-                let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
-                Err(if is_page { http_error(&status, header.is_some()) } else { status.into_http() })
-            }
+        let is_page = matches!(*request.method(), Method::GET | Method::HEAD);
+        let caller = match self.identify(rule, header.as_ref(), address).await {
+            Ok(caller) => caller,
+            Err(status) if is_page => return Err(http_error(&status, header.is_some())),
+            Err(status) => return Err(status.into_http()),
+        };
+
+        if matches!(rule, Rule::Latest(_) | Rule::Local(Role::Ops | Role::Admin)) {
+            request = request.map(|body| Arc::clone(self).with_final_check(body, rule, caller.clone()));
         }
+        if caller != Caller::Anonymous {
+            request.extensions_mut().insert(caller);
+        }
+        Ok(request)
+    }
+
+    /// Returns a body that ends with an error if the caller no longer satisfies the rule by then.
+    fn with_final_check(self: Arc<Self>, body: Body, rule: Rule, caller: Caller) -> Body {
+        let check = stream::once(async move { self.check_again(rule, &caller).await });
+        let error = check.filter_map(async |result| result.err().map(|status| Err(axum::Error::new(status))));
+        Body::from_stream(body.into_data_stream().chain(error))
+    }
+
+    async fn check_again(&self, rule: Rule, caller: &Caller) -> Result<(), Status> {
+        let result = match rule {
+            Rule::Local(role) => self.local.get().require(caller, role),
+            Rule::Latest(role) => self.latest().await?.require(caller, role),
+            Rule::Public | Rule::Login => Ok(()),
+        };
+        result.map_err(|why| Error::Access(why).into())
     }
 
     /// Applies a rule to a request that has this `authorization` header, and returns the caller.

@@ -20,16 +20,22 @@ use std::sync::atomic::AtomicBool;
 
 use events::access::{AccessControl, AccessError, Caller, Change};
 use events::{Reply, Store};
-use node::Handle;
 use node::credentials::{CredentialsError, PasswordHasher};
+use node::{Handle, OpenPeerPortError};
 use tokio::sync::watch;
 use tonic::{Code, Status};
+use wire::etcdserverpb::auth_server::AuthServer;
+use wire::event_store::client::users::users_server::UsersServer;
 
 use self::gate::FailedLogins;
 pub(crate) use self::login::{Login, Secret};
-pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus, PeerPort, PeerPortError};
+pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus};
 use crate::errors::{Error, exception};
 use crate::streams::Service;
+
+/// The size limit for a request that has a password. Hundreds of these requests may be waiting for the hasher, and a
+/// login can come from anyone. The largest valid request, a user with 32 long groups, has about 5 KiB.
+const MAX_PASSWORD_REQUEST_SIZE: usize = 16 << 10;
 
 /// The users and default ACLs that this node has applied. Clones share them.
 #[derive(Clone, Default)]
@@ -59,7 +65,8 @@ pub(crate) struct Auth {
     handle: Handle<Store>,
     streams: Service,
     local: LocalAccess,
-    peer_port: PeerPort,
+    /// The result of checking this node's own peer port.
+    peer_port: Result<(), OpenPeerPortError>,
     hasher: PasswordHasher,
     failed_logins: FailedLogins,
     /// True until `--admin-password-file` has taken effect. Meanwhile, the node must not serve anonymous clients.
@@ -77,7 +84,7 @@ impl Auth {
         handle: Handle<Store>,
         streams: Service,
         local: LocalAccess,
-        peer_port: PeerPort,
+        peer_port: Result<(), OpenPeerPortError>,
         setup: Option<AdminSetup>,
     ) -> Arc<Auth> {
         let auth = Arc::new(Auth {
@@ -93,6 +100,16 @@ impl Auth {
             tokio::spawn(Arc::clone(&auth).set_up_admin(setup));
         }
         auth
+    }
+
+    /// Returns `KurrentDB`'s `Users` service.
+    pub(crate) fn users_service(self: &Arc<Self>) -> UsersServer<Auth> {
+        UsersServer::from_arc(Arc::clone(self)).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE)
+    }
+
+    /// Returns the service through which `etcdctl` logs in.
+    pub(crate) fn login_service(self: &Arc<Self>) -> AuthServer<Auth> {
+        AuthServer::from_arc(Arc::clone(self)).max_decoding_message_size(MAX_PASSWORD_REQUEST_SIZE)
     }
 
     /// Returns the users, including every change that was acknowledged before the call.

@@ -7,7 +7,6 @@
 //! A peer can propose any log entry, including one from the server's own identity. Passwords would therefore be useless
 //! with an open peer port, so the two are never allowed together.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use std::time::Duration;
 use axum::Router;
 use events::access::{Caller, Change, StoredSettings};
 use events::{Archive, Damaged, Files, View};
-use node::{OpenPeerPortError, Security};
+use node::OpenPeerPortError;
 use replica::Reclaim;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -65,45 +64,6 @@ pub(crate) struct AdminSetup {
     pub(crate) is_reset: bool,
 }
 
-/// The reason why a client could act as a peer.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum PeerPortError {
-    #[error(transparent)]
-    Open(#[from] OpenPeerPortError),
-    #[error(
-        "the peer port {0} accepts the certificates of clients, which would let them bypass authentication; set \
-         --certificate-reserved-node-common-name or --peer-password-file on every node"
-    )]
-    SharedCertificates(SocketAddr),
-}
-
-/// Whether this node's peer port is protected from clients.
-#[derive(Clone, Debug)]
-pub(crate) struct PeerPort(Result<(), PeerPortError>);
-
-impl PeerPort {
-    /// `accepts_client_certificates` is true if clients have certificates that the peer port can't tell from a node's.
-    pub(crate) fn new(
-        security: &Security,
-        listener: SocketAddr,
-        accepts_client_certificates: bool,
-    ) -> PeerPort {
-        if let Err(open) = security.check_peer_port(listener) {
-            return PeerPort(Err(open.into()));
-        }
-        let mut without_tls = security.clone();
-        without_tls.peers = None;
-        if accepts_client_certificates && without_tls.check_peer_port(listener).is_err() {
-            return PeerPort(Err(PeerPortError::SharedCertificates(listener)));
-        }
-        PeerPort(Ok(()))
-    }
-
-    pub(crate) fn check(&self) -> Result<(), PeerPortError> {
-        self.0.clone()
-    }
-}
-
 /// A job that reads `$settings`.
 #[derive(Clone)]
 struct ReadSettings(View);
@@ -139,8 +99,7 @@ impl Auth {
     async fn prepare_to_enable(&self) -> Result<StoredSettings, Status> {
         // After the linearizable read, this node also knows the latest description of each member.
         let view = self.streams.reader.view(true).await?;
-        let checked = self.peer_port.check().and_then(|()| Ok(self.handle.check_peer_ports()?));
-        checked.map_err(|why| Status::failed_precondition(why.to_string()))?;
+        self.handle.check_peer_ports().map_err(|why| Status::failed_precondition(why.to_string()))?;
 
         let settings = self.streams.reader.shelf().read(&mut ReadSettings(view)).await?;
         if !settings.is_valid() {
@@ -183,13 +142,13 @@ impl Auth {
 
     /// Follows the switch for as long as the node may run. Returns only if authentication is on while this node's peer
     /// port is open.
-    pub(crate) async fn supervise(&self, was_enabled: bool) -> PeerPortError {
+    pub(crate) async fn supervise(&self, was_enabled: bool) -> OpenPeerPortError {
         let mut changes = self.local.0.subscribe();
         let mut was_enabled = was_enabled;
         loop {
             let is_enabled = changes.borrow_and_update().is_enabled();
-            if is_enabled && let Err(why) = self.peer_port.check() {
-                return why;
+            if is_enabled && let Err(why) = &self.peer_port {
+                return why.clone();
             }
             if is_enabled != was_enabled {
                 was_enabled = is_enabled;

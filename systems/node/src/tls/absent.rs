@@ -16,6 +16,10 @@ impl Context {
         ))
     }
 
+    pub(super) fn shares_ca_with(&self, _: &Context) -> bool {
+        match *self {}
+    }
+
     pub(super) fn accept(&self, _: Protocols) -> io::Result<Box<Session>> {
         match *self {}
     }

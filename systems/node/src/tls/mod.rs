@@ -69,6 +69,14 @@ impl Tls {
         self.0.settings.callers != Callers::Certified
     }
 
+    /// True if this port accepts certificates from a CA that the other port trusts, whatever names they have.
+    pub(crate) fn accepts_callers_of(&self, other: &Tls) -> bool {
+        let Settings { common_names, host_names, .. } = &self.0.settings;
+        let accepts_any_name = common_names.is_empty() && host_names.is_empty();
+        let has_certified_callers = other.0.settings.callers != Callers::Anyone;
+        accepts_any_name && has_certified_callers && self.context().shares_ca_with(&other.context())
+    }
+
     /// Starts TLS as the client on a connection to `host`. The first reads or writes carry out the handshake.
     ///
     /// # Errors

@@ -2,14 +2,19 @@
 //!
 //! It wraps both the gRPC library's router and the [direct path](crate::direct), and the JSON gateway calls through it. So
 //! no request reaches a service without passing it.
+//!
+//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore checks an
+//! admin's call again at the end of its body, which is when the service starts.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::FutureExt as _;
 use futures_util::future::{self, BoxFuture, Either};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
 use kv::auth::Caller;
 use tonic::Status;
 use tonic::body::Body;
@@ -64,7 +69,7 @@ where
         // Nearly all requests can be admitted without waiting for anything.
         let credentials = Credentials::from_request(&request);
         if let Credentials::Caller(caller) = &credentials
-            && !matches!(rule, Rule::Monitor | Rule::Membership)
+            && matches!(rule, Rule::Open | Rule::PerRequest | Rule::User)
             && rule.check(&self.api.auth().access(), caller).is_ok()
         {
             self.api.auth().keep_alive(caller);
@@ -88,7 +93,7 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
     ) -> Result<Response, Status> {
         let Gate { services, api } = self;
 
-        // This is the only check for a membership change, so it must see every acknowledged revocation.
+        // Only the gate checks a membership change, so it must see every acknowledged change to the users.
         if rule == Rule::Membership {
             api.catch_up().await?;
         }
@@ -96,6 +101,9 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         let caller = identify(&api, rule, credentials, address).await?;
         api.authorize(&caller, |access| rule.check(access, &caller)).await?;
 
+        if matches!(rule, Rule::Admin | Rule::Membership) {
+            request = request.map(|body| with_final_check(body, Arc::clone(&api), rule, caller.clone()));
+        }
         request.extensions_mut().insert(caller.clone());
         let Ok(response) = services.oneshot(request).await;
 
@@ -105,6 +113,20 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         }
         Ok(response)
     }
+}
+
+/// Returns a body that ends with an error if the caller no longer satisfies the rule by then.
+fn with_final_check(body: Body, api: Arc<Api>, rule: Rule, caller: Caller) -> Body {
+    let check = stream::once(async move {
+        if rule == Rule::Membership {
+            api.catch_up().await?;
+        }
+        rule.check(&api.auth().access(), &caller).map_err(auth_error)
+    });
+    let error = check.filter_map(|result| future::ready(result.err().map(Err)));
+    // The gRPC library stops reading at the trailers, so they would let a client skip the check.
+    let data = body.into_data_stream().map_ok(Frame::data);
+    Body::new(StreamBody::new(data.chain(error)))
 }
 
 async fn identify(

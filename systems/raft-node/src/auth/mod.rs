@@ -19,3 +19,7 @@ pub(crate) use credentials::{Client, ViaGateway, caller, new_token};
 pub(crate) use flags::{AuthFlags, AuthSettings};
 pub(crate) use gate::WithGate;
 pub(crate) use upkeep::spawn_tasks;
+
+/// The size limit for a request to the `Auth` service. Anyone can send hundreds of logins that wait for the hasher. The
+/// largest valid request, a permission with two long keys, has less than 3 KiB.
+pub(crate) const MAX_MESSAGE: usize = 16 << 10;

@@ -1,5 +1,7 @@
 //! The `Users` service, and the subcommands that use it.
 
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use wire::etcdserverpb::auth_client::AuthClient;
 use wire::etcdserverpb::cluster_client::ClusterClient;
 use wire::etcdserverpb::{AuthenticateRequest, MemberListRequest};
@@ -99,6 +101,52 @@ async fn etcd_clients_log_in_with_a_token() {
     assert_eq!(list_members().await, Code::Ok);
     server.user("admin").manage_user("Disable", "app").await.unwrap();
     assert_eq!(list_members().await, Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn oversized_password_does_not_wait_for_the_hasher() {
+    let server = Running::start_with_admin(&[]).await;
+    let oversized = "x".repeat(1 << 20);
+    let login = AuthenticateRequest { name: "admin".to_owned(), password: oversized.clone() };
+    let logged_in = server.anonymous().call("/etcdserverpb.Auth/Authenticate", login).await;
+    assert_eq!(code(logged_in), Code::OutOfRange);
+    let admin = server.user("admin");
+    assert_eq!(code(change_password(&admin, "admin", &oversized, "second").await), Code::OutOfRange);
+
+    // The largest valid user still fits.
+    let name = "x".repeat(128);
+    let largest = define_user(&name, &"x".repeat(72), &[name.as_str(); 32]);
+    admin.call(&format!("{USERS}/Create"), largest).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn call_that_is_completed_after_a_revocation_is_denied() {
+    let server = Running::start_with_admin(&[]).await;
+    let admin = server.user("admin");
+    admin.create_user("former", &[]).await.unwrap();
+    let former = server.user("former");
+    let set_groups = async |groups: &[&str]| {
+        admin.call(&format!("{USERS}/Update"), define_user("former", "", groups)).await.unwrap();
+    };
+
+    // The first method has a linearizable check, and the second has a local one. Their requests are empty.
+    for path in ["/events.backup.v1.Backup/State", "/events.v1.Projections/List"] {
+        set_groups(&["$admins"]).await;
+        let (requests, unsent) = mpsc::channel(1);
+        let held_call = former.open(path, ReceiverStream::new(unsent));
+        let revoke = async {
+            // These calls use the same connection, so the held call passes the gate before they return.
+            for _ in 0..2 {
+                former.exchange(path, vec![Vec::new()]).await.unwrap();
+            }
+            set_groups(&[]).await;
+            // If the call was denied at the gate after all, it has already ended.
+            let _ = requests.send(Vec::new()).await;
+            drop(requests);
+        };
+        let (result, ()) = tokio::join!(held_call, revoke);
+        assert_eq!(code(result), Code::PermissionDenied, "{path}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -37,6 +37,7 @@ pub(super) struct Context {
     server: Option<ServerConfig>,
     /// `None` without an authority.
     client: Option<ClientConfig>,
+    authorities: Arc<RootCertStore>,
 }
 
 impl Context {
@@ -68,7 +69,11 @@ impl Context {
                 .with_protocol_versions(&versions)
                 .map_err(no_version)?
                 .dangerous()
-                .with_custom_certificate_verifier(server_verifier(contents, authorities, &provider)?);
+                .with_custom_certificate_verifier(server_verifier(
+                    contents,
+                    Arc::clone(&authorities),
+                    &provider,
+                )?);
             let mut config = match as_caller {
                 Some(own) => builder.with_client_cert_resolver(own),
                 None => builder.with_no_client_auth(),
@@ -76,7 +81,15 @@ impl Context {
             config.resumption = Resumption::disabled();
             client = Some(config);
         }
-        Ok(Context { server, client })
+        Ok(Context { server, client, authorities })
+    }
+
+    /// True if both contexts trust the same CA. This compares keys, because a renewed CA has a different certificate.
+    pub(super) fn shares_ca_with(&self, other: &Context) -> bool {
+        self.authorities.roots.iter().any(|own| {
+            let key = &own.subject_public_key_info;
+            other.authorities.roots.iter().any(|root| root.subject_public_key_info == *key)
+        })
     }
 
     /// The server's side of a new connection.

@@ -103,9 +103,18 @@ impl Client {
         method: &str,
         message: impl Message + 'static,
     ) -> Result<Streaming<R>, Status> {
+        self.open(method, futures_util::stream::iter([message])).await
+    }
+
+    /// Starts a call whose messages come from a stream, and returns the responses.
+    pub(super) async fn open<Q: Message + 'static, R: Message + Default + 'static>(
+        &self,
+        method: &str,
+        messages: impl futures_util::Stream<Item = Q> + Send + 'static,
+    ) -> Result<Streaming<R>, Status> {
         let path =
             if method.starts_with('/') { method.to_owned() } else { format!("/etcdserverpb.{method}") };
-        let mut request = Request::new(futures_util::stream::iter([message]));
+        let mut request = Request::new(messages);
         for (name, value) in &self.headers {
             request.metadata_mut().insert(*name, value.parse().unwrap());
         }

@@ -168,3 +168,39 @@ async fn server_expires_leases_and_raises_alarms_but_a_denied_write_does_not() {
     assert!(outcome(app.call("KV/Put", large("app/a")).await).ends_with("database space exceeded"));
     assert_eq!(alarms().await, 1);
 }
+
+#[tokio::test]
+async fn admin_call_that_is_completed_after_a_revocation_is_denied() {
+    let (_cluster, root, app) = start_with_users().await;
+    // The first method has a local check, and the second has a linearizable one.
+    for method in ["Maintenance/Snapshot", "Cluster/MemberRemove"] {
+        let grant = authpb::AuthUserGrantRoleRequest { user: "app".to_owned(), role: "root".to_owned() };
+        root.call("Auth/UserGrantRole", grant).await.unwrap();
+        let (release, released) = tokio::sync::oneshot::channel();
+        let held_call =
+            app.open::<(), ()>(method, futures_util::stream::once(async { released.await.unwrap() }));
+        let revoke = async {
+            // These calls use the same connection, so the held call passes the gate before they return.
+            for _ in 0..2 {
+                app.call("Auth/UserList", ()).await.unwrap();
+            }
+            let revoke =
+                authpb::AuthUserRevokeRoleRequest { name: "app".to_owned(), role: "root".to_owned() };
+            root.call("Auth/UserRevokeRole", revoke).await.unwrap();
+            // If the call was denied at the gate after all, it has already ended.
+            let _ = release.send(());
+        };
+        let (result, ()) = tokio::join!(held_call, revoke);
+        assert_eq!(outcome(result), DENIED, "{method}");
+    }
+}
+
+#[tokio::test]
+async fn oversized_login_does_not_wait_for_the_hasher() {
+    let (_cluster, root, app) = start_with_users().await;
+    let error = outcome(app.log_in("app", &"x".repeat(1 << 20)).await);
+    assert!(error.starts_with("grpc: received message larger than max"), "{error}");
+
+    // The largest valid permission still fits.
+    root.grant("app", Type::Read, &"a".repeat(1024), &"b".repeat(1024)).await.unwrap();
+}
