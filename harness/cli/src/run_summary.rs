@@ -83,6 +83,7 @@ struct UntestedFault {
 #[serde(default)]
 struct VirtualTime {
     repeated: Option<bool>,
+    is_recorded_run: Option<bool>,
     difference: Option<String>,
     replay: String,
     notes: Vec<String>,
@@ -235,7 +236,9 @@ impl Problem {
 
 impl VirtualTime {
     fn explain(&self, summary: &mut TerminalSummary) {
-        if self.repeated == Some(true) {
+        if self.is_recorded_run == Some(true) {
+            summary.field("virtual time", "this run is identical to the recorded run");
+        } else if self.repeated == Some(true) {
             summary.field("virtual time", "a second run repeated it exactly");
         }
         if let Some(difference) = &self.difference {

@@ -34,6 +34,10 @@ fn invalid_line_is_reported_with_its_position_and_is_not_quoted() {
         ("user a #sesame", "rule 1: a password hash must have"),
         ("user a on # sesame", "rule 2: a password hash must have"),
         ("user a on > sesame", "rule 2: the password is empty"),
+        (
+            "user a #e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+            "rule 1: the password is empty",
+        ),
         ("user a <sesame", "rule 1: the user does not have the password"),
         ("user a on (+get ~sesame", "rule 2: the closing parenthesis is missing"),
         ("user a (+get >sesame)", "rule 2: unknown rule"),

@@ -106,6 +106,10 @@ impl User {
         match rule.split_at_checked(1) {
             Some((">", "")) => return Err(RuleError::EmptyPassword),
             Some((">", plaintext)) => self.add_password(Password::new(plaintext)),
+            // A script that hashes a missing password file produces this hash.
+            Some(("#", digits)) if Password::from_hex(digits)? == Password::new("") => {
+                return Err(RuleError::EmptyPassword);
+            }
             Some(("#", digits)) => self.add_password(Password::from_hex(digits)?),
             Some(("<", plaintext)) => self.remove_password(Password::new(plaintext))?,
             Some(("!", digits)) => self.remove_password(Password::from_hex(digits)?)?,

@@ -25,7 +25,9 @@ pub(super) enum ClientError {
     Io(io::Error),
     #[error("the node did not respond in time")]
     Timeout,
-    #[error("the login failed: this node has a different password for this user, or none")]
+    #[error(
+        "the login failed: the user is unknown or disabled, or this node has a different password or none"
+    )]
     WrongPassword,
     #[error(
         "this node requires a password: pass it with --password-file or --requirepass, and the user with --user"

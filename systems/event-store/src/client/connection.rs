@@ -47,7 +47,7 @@ pub(crate) struct Node {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:2113", value_parser = UrlParser)]
     url: NodeList,
 
-    /// User to log in as [default: the user in the connection string, if any]
+    /// User to log in as; a login in the connection string overrides the variable, but not the flag
     #[arg(long, value_name = "NAME", env = USER_VARIABLE, requires = "password_file")]
     user: Option<String>,
 
@@ -70,8 +70,13 @@ impl Node {
         self.certificates.tls().or(self.url.tls.as_ref())
     }
 
-    /// The credentials of the flags, or else those of the connection string.
+    /// The credentials of the flags, or else those of the connection string, or else those of the environment.
     pub(super) fn login(&self) -> Option<Login> {
+        // Otherwise an admin who tries an application's connection string would see the admin's own permissions.
+        let is_from_environment = std::env::var(USER_VARIABLE).ok() == self.user;
+        if is_from_environment && self.url.login.is_some() {
+            return self.url.login.clone();
+        }
         match (&self.user, &self.password_file) {
             (Some(user), Some(password)) => Some(Login { user: user.clone(), password: password.clone() }),
             _ => self.url.login.clone(),
