@@ -175,8 +175,8 @@ fn leave_machine(
         }
         let [old, new] = [folder, &lasting].map(|folder| folder.path().display().to_string());
         let is_of_system = obstacle.is_some() || !matches!(error, Error::Plan(_));
-        let explained =
-            Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new) + &gaps));
+        let gaps = if is_of_system { &*gaps } else { "" };
+        let explained = Error::Plan(obstacle.unwrap_or_else(|| error.to_string().replace(&old, &new) + gaps));
         if is_of_system { Error::OwnSystem(Box::new(explained)) } else { explained }
     };
     Ok((outcome.map_err(explain)?, lasting))
