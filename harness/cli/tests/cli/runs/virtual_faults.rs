@@ -62,7 +62,7 @@ fn lines_of(script: &str, schedule: &str, prefix: &str) -> Vec<String> {
     let folder =
         one_node(&format!("python3 -u script.py {{data}} & {REDIS} --logfile /dev/null --save \"\""));
     let system = fs::read_to_string(folder.path().join("system.toml")).unwrap();
-    fs::write(folder.path().join("system.toml"), system + "\nfaults = ['clock', 'pause']").unwrap();
+    fs::write(folder.path().join("system.toml"), system + "\nfaults = ['clock', 'pause', 'power']").unwrap();
     fs::write(folder.path().join("script.py"), script).unwrap();
     fs::write(folder.path().join("schedule.toml"), schedule).unwrap();
     let flags =
