@@ -35,7 +35,7 @@ pub(crate) struct Environment {
     programs: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Returns the variables for a run, given those of this process and the environment that its case has recorded.
+/// Returns the variables for a run, based on the current variables and on the environment that its case recorded.
 pub(crate) fn variables_for_run(mut variables: Variables, recorded: Option<&Environment>) -> Variables {
     variables.retain(|name, _| !is_listed(REMOVED, &name.to_string_lossy()));
     if let Some(recorded) = recorded {

@@ -101,7 +101,7 @@ impl Default for Acl {
 }
 
 impl Acl {
-    /// Reads the ACL file if there is one. Otherwise, the users are those of the `user` directives.
+    /// Reads the ACL file if there is one. Otherwise, the users come from the `user` directives.
     pub(crate) fn new(directives: Users, options: Options) -> Result<Acl, LoadError> {
         let defined = match &options.file {
             Some(path) => file::read(path)?,

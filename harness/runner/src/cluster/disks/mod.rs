@@ -1,7 +1,7 @@
 //! Faults of disks.
 //!
 //! Any program can get them through a [file system of the harness](mounted) in place of its data folder. Our own servers
-//! also [carry out some themselves](cooperative), which works on machines without FUSE. In virtual time,
+//! also [inject some themselves](cooperative), which works on machines without FUSE. In virtual time,
 //! [the tracer](traced) provides power failures instead.
 
 mod backing;

@@ -166,7 +166,7 @@ fn requests(path: &str) -> Vec<Vec<u8>> {
     vec![request]
 }
 
-/// What access control did with a call.
+/// The result of checking a call against its access rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
     /// The call reached its method, which may have failed for other reasons.
