@@ -20,8 +20,8 @@
 //! `tracer` traces the threads, and `tracer::calls` lists the system calls. All `unsafe` code is in `sys`.
 //!
 //! Only x86-64 is supported. Threads only switch at system calls, so races in the code that runs between system
-//! calls are never explored. The `rdrand` instruction and the contents of files, including `/proc`, aren't
-//! virtualized. File timestamps are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the system calls
+//! calls are never explored. The contents of files aren't virtualized. File timestamps, the statistics in `/proc` and
+//! the CPU's features are only virtualized in a [`Cluster`]. [`Process::leaks`] counts the system calls
 //! that are known to leak real time or real randomness into the program.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "there is no tracer"))]

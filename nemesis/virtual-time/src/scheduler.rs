@@ -84,12 +84,19 @@ struct Thread {
     next_nap: Time,
     /// Whether a signal has stopped its process.
     is_suspended: bool,
+    is_in_futex_queue: bool,
 }
 
 pub(crate) struct Scheduler {
     now: Time,
     random: ChaCha8Rng,
     threads: Vec<Thread>,
+    /// The position of the thread whose turn it is, which most lookups ask for.
+    current: usize,
+    /// The sorted positions of the threads that can run. With this index and the next, a turn scans no idle threads.
+    runnable: Vec<usize>,
+    /// The sorted deadlines of the waiting threads, each with the thread's position.
+    deadlines: Vec<(Time, usize)>,
     /// The threads that wait on a futex, the longest waiting first.
     futex_queue: Vec<(Futex, ThreadId)>,
     calls_left: u32,
@@ -106,6 +113,9 @@ impl Scheduler {
             now,
             random,
             threads: Vec::new(),
+            current: 0,
+            runnable: Vec::new(),
+            deadlines: Vec::new(),
             futex_queue: Vec::new(),
             calls_left: 0,
             loaded_until: 0,
@@ -128,7 +138,10 @@ impl Scheduler {
 
     /// Keeps a thread from running, or lets it run again. Its wait can end meanwhile.
     pub(crate) fn suspend(&mut self, id: ThreadId, is_suspended: bool) {
-        self.thread(id).is_suspended = is_suspended;
+        let position = self.position(id);
+        self.unindex(position);
+        self.threads[position].is_suspended = is_suspended;
+        self.index(position);
     }
 
     pub(crate) fn now(&self) -> Time {
@@ -142,40 +155,52 @@ impl Scheduler {
 
     pub(crate) fn add(&mut self, id: ThreadId) {
         let state = State::Runnable(Wakeup::Ready);
-        self.threads.push(Thread { id, state, weight: 0, next_nap: SHORTEST_NAP, is_suspended: false });
+        self.threads.push(Thread {
+            id,
+            state,
+            weight: 0,
+            next_nap: SHORTEST_NAP,
+            is_suspended: false,
+            is_in_futex_queue: false,
+        });
+        self.index(self.threads.len() - 1);
     }
 
     pub(crate) fn remove(&mut self, id: ThreadId) {
         self.threads.retain(|thread| thread.id != id);
         self.futex_queue.retain(|(_, waiter)| *waiter != id);
+        // The later threads have moved.
+        self.runnable.clear();
+        self.deadlines.clear();
+        for position in 0..self.threads.len() {
+            self.index(position);
+        }
     }
 
     /// Begins the turn of a random thread among those that can run.
     pub(crate) fn next_turn(&mut self) -> Option<(ThreadId, Wakeup)> {
-        for thread in &mut self.threads {
-            if matches!(thread.state, State::Waiting { deadline: Some(deadline) } if deadline <= self.now) {
-                thread.state = State::Runnable(Wakeup::TimedOut);
-                self.futex_queue.retain(|(_, waiter)| *waiter != thread.id);
-            }
+        while let Some(&(deadline, position)) = self.deadlines.first()
+            && deadline <= self.now
+        {
+            self.end_wait(position, Wakeup::TimedOut);
         }
-        let count = self.runnable().count();
-        if count == 0 {
+        if self.runnable.is_empty() {
             return None;
         }
-        let choice = self.random.random_range(0..count);
-        let (id, wakeup) = self.runnable().nth(choice)?;
-        self.thread(id).state = State::Runnable(Wakeup::Ready);
+        self.current = self.runnable[self.random.random_range(0..self.runnable.len())];
         self.calls_left = self.random.random_range(TURN_LENGTH);
-        Some((id, wakeup))
+        let thread = &mut self.threads[self.current];
+        match std::mem::replace(&mut thread.state, State::Runnable(Wakeup::Ready)) {
+            State::Runnable(wakeup) => Some((thread.id, wakeup)),
+            State::Waiting { .. } => unreachable!("the index has only runnable threads"),
+        }
     }
 
     /// The earliest time at which a thread can run without being woken.
     pub(crate) fn next_wakeup(&self) -> Option<Time> {
-        let wakeup = |thread: &Thread| match thread.state {
-            State::Runnable(_) => Some(self.now),
-            State::Waiting { deadline } => deadline,
-        };
-        self.threads.iter().filter(|thread| !thread.is_suspended).filter_map(wakeup).min()
+        let first = self.deadlines.iter().find(|(_, position)| !self.threads[*position].is_suspended);
+        let deadline = first.map(|(deadline, _)| *deadline);
+        if self.runnable.is_empty() { deadline } else { Some(deadline.unwrap_or(Time::MAX).min(self.now)) }
     }
 
     /// Charges the running thread for a call.
@@ -227,37 +252,35 @@ impl Scheduler {
     pub(crate) fn nap(&mut self, id: ThreadId, at_least: Time) {
         let now = self.now;
         let thread = self.thread(id);
-        thread.state = State::Waiting { deadline: Some(now + thread.next_nap.max(at_least)) };
+        let deadline = now + thread.next_nap.max(at_least);
         thread.next_nap = LONGEST_NAP.min(2 * thread.next_nap);
         thread.weight = thread.weight.min(SPIN_WEIGHT - NAP_WEIGHT);
+        self.set_state(self.position(id), State::Waiting { deadline: Some(deadline) });
     }
 
     /// Lets a thread wait until it is woken, or until shortly after the deadline.
     pub(crate) fn wait(&mut self, id: ThreadId, deadline: Option<Time>) {
         let deadline = deadline.map(|time| time.saturating_add(self.random.random_range(TIMER_SLACK)));
         self.got_input(id);
-        self.thread(id).state = State::Waiting { deadline };
+        self.set_state(self.position(id), State::Waiting { deadline });
     }
 
     /// Replaces the deadline of a thread, unless its wait has already ended.
     pub(crate) fn move_deadline(&mut self, id: ThreadId, new_deadline: Time) {
-        if let State::Waiting { deadline } = &mut self.thread(id).state {
-            *deadline = Some(new_deadline);
+        if let State::Waiting { .. } = self.thread(id).state {
+            self.set_state(self.position(id), State::Waiting { deadline: Some(new_deadline) });
         }
     }
 
     pub(crate) fn wait_on_futex(&mut self, id: ThreadId, futex: Futex, deadline: Option<Time>) {
         self.wait(id, deadline);
         self.futex_queue.push((futex, id));
+        self.thread(id).is_in_futex_queue = true;
     }
 
     /// Ends the wait of a thread. Nothing happens if it does not wait.
     pub(crate) fn wake(&mut self, id: ThreadId) {
-        self.futex_queue.retain(|(_, waiter)| *waiter != id);
-        let thread = self.thread(id);
-        if matches!(thread.state, State::Waiting { .. }) {
-            thread.state = State::Runnable(Wakeup::Ready);
-        }
+        self.end_wait(self.position(id), Wakeup::Ready);
     }
 
     /// Wakes up to `limit` threads that wait on a futex, and returns their number.
@@ -270,15 +293,62 @@ impl Scheduler {
         woken.len()
     }
 
-    fn runnable(&self) -> impl Iterator<Item = (ThreadId, Wakeup)> {
-        self.threads.iter().filter_map(|thread| match thread.state {
-            State::Runnable(wakeup) if !thread.is_suspended => Some((thread.id, wakeup)),
-            _ => None,
-        })
+    /// Returns the position of a thread in the order of creation.
+    pub(crate) fn position(&self, id: ThreadId) -> usize {
+        match self.threads.get(self.current) {
+            Some(current) if current.id == id => self.current,
+            _ => self.threads.iter().position(|thread| thread.id == id).expect("the thread was added"),
+        }
     }
 
     fn thread(&mut self, id: ThreadId) -> &mut Thread {
-        self.threads.iter_mut().find(|thread| thread.id == id).expect("the thread was added")
+        let position = self.position(id);
+        &mut self.threads[position]
+    }
+
+    fn end_wait(&mut self, position: usize, wakeup: Wakeup) {
+        let thread = &mut self.threads[position];
+        if std::mem::take(&mut thread.is_in_futex_queue) {
+            self.futex_queue.retain(|(_, waiter)| *waiter != thread.id);
+        }
+        if let State::Waiting { .. } = thread.state {
+            self.set_state(position, State::Runnable(wakeup));
+        }
+    }
+
+    fn set_state(&mut self, position: usize, state: State) {
+        self.unindex(position);
+        self.threads[position].state = state;
+        self.index(position);
+    }
+
+    fn index(&mut self, position: usize) {
+        let Thread { state, is_suspended, .. } = self.threads[position];
+        match state {
+            State::Runnable(_) if !is_suspended => insert_sorted(&mut self.runnable, position),
+            State::Waiting { deadline: Some(time) } => insert_sorted(&mut self.deadlines, (time, position)),
+            _ => {}
+        }
+    }
+
+    fn unindex(&mut self, position: usize) {
+        match self.threads[position].state {
+            State::Runnable(_) => remove_sorted(&mut self.runnable, &position),
+            State::Waiting { deadline: Some(time) } => remove_sorted(&mut self.deadlines, &(time, position)),
+            State::Waiting { deadline: None } => {}
+        }
+    }
+}
+
+fn insert_sorted<T: Ord>(items: &mut Vec<T>, item: T) {
+    if let Err(position) = items.binary_search(&item) {
+        items.insert(position, item);
+    }
+}
+
+fn remove_sorted<T: Ord>(items: &mut Vec<T>, item: &T) {
+    if let Ok(position) = items.binary_search(item) {
+        items.remove(position);
     }
 }
 

@@ -127,6 +127,8 @@ pub(super) fn fingerprint(program: &Path) -> Value {
 /// Reads the file in pieces, because a program can be larger than all other memory of the run.
 fn size_and_checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut checksum = crc32c::Crc32cWriter::new(io::sink());
-    let bytes = io::copy(&mut File::open(path)?, &mut checksum)?;
+    // In virtual time, the tracer stops this thread at every read.
+    let mut file = io::BufReader::with_capacity(1 << 18, File::open(path)?);
+    let bytes = io::copy(&mut file, &mut checksum)?;
     Ok((bytes, checksum.crc32c()))
 }

@@ -15,7 +15,9 @@ use crate::scheduler::Time;
 /// When so many bytes are on their way, the sender's socket fills up.
 const WINDOW: usize = 1 << 20;
 /// The most bytes that are taken from a socket at once. It holds no more.
-const MAX_SEGMENT: usize = 1 << 18;
+pub(super) const MAX_SEGMENT: usize = 1 << 18;
+/// Writes within this time arrive together. The receiving socket holds only a few hundred segments.
+const COALESCING_TIME: Time = 20_000;
 
 pub(super) enum Segment {
     Open,
@@ -41,6 +43,8 @@ pub(super) struct End {
     /// What is on its way from this end, with the time of arrival.
     pub(super) sent: VecDeque<(Time, Segment)>,
     pub(super) queued: usize,
+    /// The time of the first write in the latest segment.
+    segment_began: Time,
     /// Whether it is connected, and its program may still write.
     is_sending: bool,
     /// Whether the other end has got its last segment.
@@ -58,18 +62,32 @@ impl End {
             socket: None,
             sent,
             queued: 0,
+            segment_began: 0,
             is_sending: false,
             is_done: false,
             is_watched: false,
         }
     }
 
-    pub(super) fn push(&mut self, due: Time, segment: Segment) {
+    pub(super) fn push(&mut self, now: Time, due: Time, segment: Segment) {
         if let Segment::Bytes(bytes) = &segment {
             self.queued += bytes.len();
+            if now < self.segment_began + COALESCING_TIME
+                && let Some((arrival, Segment::Bytes(earlier))) = self.sent.back_mut()
+                && earlier.len() + bytes.len() <= MAX_SEGMENT
+            {
+                earlier.extend(bytes);
+                *arrival = due.max(*arrival);
+                return;
+            }
         }
         let due = self.sent.back().map_or(due, |(earlier, _)| due.max(*earlier));
         self.sent.push_back((due, segment));
+        self.segment_began = now;
+    }
+
+    pub(super) fn next_arrival(&self) -> Option<Time> {
+        self.sent.front().map(|(due, _)| *due)
     }
 
     pub(super) fn takes_more(&self) -> bool {
@@ -89,7 +107,7 @@ impl Network {
         &mut self.connections.get_mut(&number).expect("the connection is open").ends[side]
     }
 
-    /// Sends the bytes of a blocking write, however many they are. None if the socket cannot send, and false if it must
+    /// Sends the bytes of a write without passing them through the socket. None if the socket cannot send, and false if it must
     /// wait until its queue is shorter.
     pub(crate) fn send_whole(
         &mut self,
@@ -141,11 +159,10 @@ impl Network {
     pub(super) fn take_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
         let id = self.end(number, side).socket;
         let closes_with_reset = id.is_some_and(|id| self.sockets[&id].closes_with_reset());
-        let mut buffer = std::mem::take(&mut self.buffer);
-        buffer.resize(MAX_SEGMENT, 0);
-        let end = self.end(number, side);
+        let buffer = &mut self.buffer;
+        let end = &mut self.connections.get_mut(&number).expect("the connection is open").ends[side];
         let stream = end.stream.as_ref().expect("only an open end is watched");
-        let segment = match socket::recv(stream.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+        let segment = match socket::recv(stream.as_raw_fd(), buffer, MsgFlags::empty()) {
             Ok(0) if closes_with_reset && end.is_abandoned() => Segment::Reset,
             Ok(0) => Segment::Finish,
             Ok(length) => Segment::Bytes(buffer[..length].to_vec()),
@@ -154,7 +171,6 @@ impl Network {
             Err(error) => return Err(error),
         };
         end.is_sending = matches!(segment, Segment::Bytes(_));
-        self.buffer = buffer;
         self.send(number, side, segment, now);
         self.update_watch(number, side)
     }
@@ -169,6 +185,12 @@ impl Network {
         if let Some((_, stopped)) = resetting.and_then(|link| self.cuts.get_mut(link)) {
             stopped.refused += 1;
             self.reset(number);
+            return Ok(());
+        }
+
+        // Most calls come while everything is still on its way.
+        if client.next_arrival().into_iter().chain(server.next_arrival()).min().is_some_and(|due| due > now) {
+            self.busy.insert(number);
             return Ok(());
         }
 

@@ -1,7 +1,7 @@
 //! The TCP connections between the hosts of a [`Cluster`](crate::Cluster).
 //!
 //! Real TCP has timers of its own, and cuts a stream in other places each time. So a program gets a Unix socket for each
-//! TCP socket, with the network at the other end. The kernel still does the program's `read`, `write` and `epoll`. The
+//! TCP socket, with the network at the other end. The kernel still does the program's `read` and `epoll`. The
 //! network only decides when bytes pass from one socket to the next, and remembers the addresses.
 //!
 //! ```text
@@ -27,7 +27,7 @@ use nix::sys::socket::{self, AddressFamily, Backlog, MsgFlags, SockFlag, SockTyp
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use self::connection::{Connection, End, Segment};
+use self::connection::{Connection, End, MAX_SEGMENT, Segment};
 use crate::scheduler::Time;
 
 /// What a link takes without any delay of its own.
@@ -123,6 +123,7 @@ pub struct Network {
     own_listener: UnixListener,
     /// Has the ends from which bytes may be taken.
     readable: Epoll,
+    events: Vec<EpollEvent>,
     buffer: Vec<u8>,
 }
 
@@ -169,7 +170,8 @@ impl Network {
             may_have_more: false,
             own_listener: listener.into(),
             readable: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?,
-            buffer: Vec::new(),
+            events: vec![EpollEvent::empty(); 256],
+            buffer: vec![0; MAX_SEGMENT],
         })
     }
 
@@ -363,16 +365,15 @@ impl Network {
     pub(crate) fn next_arrival(&self, now: Time) -> Option<Time> {
         let ends =
             self.busy.iter().filter_map(|number| self.connections.get(number)).flat_map(|one| &one.ends);
-        ends.filter_map(|end| Some(end.sent.front()?.0)).filter(|due| *due > now).min()
+        ends.filter_map(End::next_arrival).filter(|due| *due > now).min()
     }
 
     /// Takes what programs have written, and delivers what has arrived.
     pub(crate) fn exchange(&mut self, now: Time) -> Result<(), Errno> {
-        let mut events = [EpollEvent::empty(); 256];
         let mut keys = Vec::new();
         if !self.connections.is_empty() {
-            let count = self.readable.wait(&mut events, EpollTimeout::ZERO)?;
-            keys.extend(events[..count].iter().map(EpollEvent::data));
+            let count = self.readable.wait(&mut self.events, EpollTimeout::ZERO)?;
+            keys.extend(self.events[..count].iter().map(EpollEvent::data));
         }
         // Delivering can reopen a full window, and the end of a stream only shows after its last bytes.
         self.may_have_more = !keys.is_empty() || !self.busy.is_empty();
@@ -404,7 +405,7 @@ impl Network {
         let is_between_nodes =
             ends[0].host != ends[1].host && ends.iter().all(|end| Some(&end.host) != self.hosts.last());
         let due = now + self.random.random_range(LATENCY) + if is_between_nodes { self.delay } else { 0 };
-        ends[side].push(due, segment);
+        ends[side].push(now, due, segment);
         self.busy.insert(number);
     }
 

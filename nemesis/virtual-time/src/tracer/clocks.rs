@@ -23,7 +23,11 @@ const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
 /// A shorter sleep is a way to spin, as in Go's monitor thread.
 const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
-/// In a cluster, such a `nanosleep` lasts at least this long. Go's monitor would otherwise cause a large share of all stops.
+/// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets the longer
+/// one, because it would otherwise cause a large share of all stops.
+const GO_MONITOR_MIN_SLEEP: Time = 20 * MICROSECOND;
+const GO_MONITOR_MAX_SLEEP: Time = 10 * MILLISECOND;
+/// In a cluster, any other short `nanosleep` lasts at least this long.
 const CLUSTER_NAP: Time = 2 * MILLISECOND;
 /// The unit of `times`.
 const TICK: Time = 10 * MILLISECOND;
@@ -147,6 +151,7 @@ impl Tracer {
         // glibc sleeps with `clock_nanosleep` instead.
         let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;
         match self.time_left(deadline) {
+            GO_MONITOR_MIN_SLEEP if may_be_go => self.scheduler.nap(thread, GO_MONITOR_MAX_SLEEP),
             1..SHORTEST_SLEEP if may_be_go => self.scheduler.nap(thread, CLUSTER_NAP),
             length @ ..SHORTEST_SLEEP => self.scheduler.nap(thread, length),
             _ => self.scheduler.wait(thread, Some(deadline)),

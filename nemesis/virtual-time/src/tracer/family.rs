@@ -52,6 +52,8 @@ pub(super) struct Thread {
     pub(super) followed: Option<(Call, Return)>,
     /// How many of its calls have cost it no time.
     pub(super) free_calls: u32,
+    /// True from `exec` until [`Tracer::trap_cpuid`].
+    pub(super) needs_cpuid_trap: bool,
     /// The address of the futex on which other threads wait for its end.
     join_address: u64,
 }
@@ -62,7 +64,9 @@ impl Tracer {
     }
 
     pub(super) fn thread(&mut self, id: ThreadId) -> &mut Thread {
-        self.threads.iter_mut().find(|thread| thread.id == id).expect("the thread is traced")
+        let thread = &mut self.threads[self.scheduler.position(id)];
+        assert_eq!(thread.id, id, "the scheduler has the same threads");
+        thread
     }
 
     pub(super) fn member(&self, id: ThreadId) -> &Member {
@@ -93,6 +97,7 @@ impl Tracer {
             is_exiting: false,
             followed: None,
             free_calls: 0,
+            needs_cpuid_trap: false,
             join_address,
         };
         self.threads.push(thread);

@@ -22,6 +22,8 @@ use crate::sys;
 const RANDOM_DEVICES: [libc::dev_t; 2] = [makedev(1, 8), makedev(1, 9)];
 /// The largest pipe that Linux grants by default.
 const LARGE_PIPE: i32 = 1 << 20;
+/// Each buffer costs the tracer two system calls, so the kernel handles a longer list faster.
+const MAX_SHORT_BUFFERS: u64 = 4;
 
 /// What identifies an open file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -163,24 +165,51 @@ impl Tracer {
     }
 }
 
-/// What a call such as `write` or `sendmsg` wants to write.
-pub(super) fn bytes_of_write(call: &Call) -> Result<Vec<u8>, Errno> {
+/// Returns the address and length of each buffer of a call such as `write` or `sendmsg`.
+fn buffers_of_write(call: &Call) -> Result<Vec<[u64; 2]>, Errno> {
     let [_, address, count, ..] = call.arguments();
     let list = |[address, count]: [u64; 2]| {
         let piece = |index| call.read_words(address + index * size_of::<libc::iovec>() as u64);
         (0..count.min(libc::UIO_MAXIOV as u64)).map(piece).collect::<Result<Vec<_>, _>>()
     };
-    let pieces = match call.number() {
+    Ok(match call.number() {
         libc::SYS_writev => list([address, count])?,
         libc::SYS_sendmsg => {
             list(call.read_words(address + std::mem::offset_of!(libc::msghdr, msg_iov) as u64)?)?
         }
         _ => vec![[address, count]],
-    };
+    })
+}
 
+/// Returns the bytes that a call wants to write.
+pub(super) fn bytes_of_write(call: &Call) -> Result<Vec<u8>, Errno> {
+    read_buffers(call, &buffers_of_write(call)?)
+}
+
+/// Returns the bytes of a write that has no special flags, if a writable socket would certainly take them all.
+pub(super) fn bytes_of_short_write(call: &Call) -> Option<Vec<u8>> {
+    let [_, _, count, flags, ..] = call.arguments();
+    let is_plain = match call.number() {
+        libc::SYS_write => true,
+        libc::SYS_writev => count <= MAX_SHORT_BUFFERS,
+        libc::SYS_sendto => int(flags) & !(libc::MSG_NOSIGNAL | libc::MSG_DONTWAIT) == 0,
+        _ => false,
+    };
+    if !is_plain {
+        return None;
+    }
+    let buffers = buffers_of_write(call).ok()?;
+    let length = buffers.iter().try_fold(0_u64, |sum, [_, length]| sum.checked_add(*length))?;
+    if size(length) > libc::PIPE_BUF {
+        return None;
+    }
+    read_buffers(call, &buffers).ok()
+}
+
+fn read_buffers(call: &Call, buffers: &[[u64; 2]]) -> Result<Vec<u8>, Errno> {
     // A blocking write is never partial, and programs rely on that. Only an absurd one is cut.
     let mut bytes = Vec::new();
-    for [address, length] in pieces {
+    for &[address, length] in buffers {
         let start = bytes.len();
         bytes.resize(start.saturating_add(size(length)).min(64 * MAX_OUTPUT), 0);
         call.read(address, &mut bytes[start..])?;

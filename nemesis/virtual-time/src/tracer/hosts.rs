@@ -94,6 +94,7 @@ pub(super) struct Hosts {
     /// The device of the cluster's own files, and the modification time of each by its inode.
     pub(super) device: libc::dev_t,
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
+    pub(super) proc_device: libc::dev_t,
     /// What a process on each host has [done without](super::obstacles).
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
     /// The last thing that a process on each host lacked right before it failed.
@@ -116,6 +117,7 @@ impl Hosts {
             random: BTreeMap::new(),
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
+            proc_device: stat("/proc")?.st_dev,
             needless: BTreeSet::new(),
             fatal_lacks: BTreeMap::new(),
             last_sent: BTreeMap::new(),

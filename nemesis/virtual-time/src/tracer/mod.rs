@@ -10,6 +10,7 @@
 mod call;
 mod calls;
 mod clocks;
+mod cpuid;
 mod family;
 mod files;
 mod filter;
@@ -24,6 +25,7 @@ mod returns;
 mod signal_files;
 mod signals;
 mod sockets;
+mod spins;
 mod stalls;
 mod start;
 mod storage;
@@ -108,6 +110,7 @@ pub(crate) struct Tracer {
     random: ChaCha8Rng,
     ids: Ids,
     members: Vec<Member>,
+    /// In the same order as in the scheduler.
     threads: Vec<Thread>,
     /// New threads whose first stop was reported before their creation.
     early_threads: Vec<ThreadId>,
@@ -266,6 +269,7 @@ impl Tracer {
                 (libc::PTRACE_EVENT_EXEC, _) => return self.on_exec(id),
                 (_, END_OF_CALL) => self.on_return(id)?,
                 (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
+                (_, libc::SIGSEGV) if self.emulate_cpuid(id)? => true,
                 (_, libc::SIGSTOP) => return self.on_interruption(id),
                 // A stopped process would wait for a real signal to continue.
                 (_, libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => true,
@@ -292,6 +296,12 @@ impl Tracer {
         let _watch = self.watchdog.watch(process, id);
         let stops_at_return = self.thread(id).followed.is_some();
         sys::resume(id, signal, stops_at_return)?;
+        self.await_stop(id)
+    }
+
+    /// Returns the wait status of the running thread when it stops. None if it has ended.
+    fn await_stop(&mut self, id: ThreadId) -> Result<Option<i32>, Errno> {
+        let process = self.thread(id).process;
         loop {
             let (reported, status) = sys::wait(self.group)?;
             if libc::WIFSTOPPED(status) {
@@ -316,9 +326,13 @@ impl Tracer {
     fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
         self.record.calls += 1;
         let call = Call::of(self.thread(id).process, id)?;
+        if std::mem::take(&mut self.thread(id).needs_cpuid_trap) {
+            let reply = self.trap_cpuid(&call);
+            return self.carry_out(call, reply);
+        }
         self.is_clock_stale |= !vdso::REVEALS_NO_TIME.contains(&call.number());
-        if let Some((_, handler)) = ID_CALLS.iter().find(|(number, _)| *number == call.number())
-            && self.thread(id).free_calls < FREE_ID_QUERIES
+        if self.thread(id).free_calls < FREE_ID_QUERIES
+            && let Some((_, handler)) = ID_CALLS.iter().find(|(number, _)| *number == call.number())
         {
             self.thread(id).free_calls += 1;
             let reply = handler(self, &call);
@@ -368,6 +382,8 @@ impl Tracer {
             self.record.end = Some(end);
             let process = self.thread(id).process;
             self.record_obstacle(process, &end.to_string());
+        } else if call < 0 && self.hosts.is_some() {
+            self.park_spinning_thread(id)?;
         }
         Ok(())
     }

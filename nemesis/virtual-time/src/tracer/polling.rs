@@ -38,6 +38,14 @@ impl Watched {
     pub(super) fn new(file: OwnedFd, events: PollFlags) -> Watched {
         Watched { file, events, ignored: PollFlags::empty() }
     }
+
+    fn entry(&self) -> libc::pollfd {
+        libc::pollfd { fd: self.file.as_raw_fd(), events: self.events.bits(), revents: 0 }
+    }
+
+    fn reported(&self, entry: libc::pollfd) -> PollFlags {
+        PollFlags::from_bits_retain(entry.revents).difference(self.ignored)
+    }
 }
 
 /// The kind of call, with what is needed to write its result.
@@ -73,26 +81,23 @@ impl FileWait {
     }
 }
 
-/// The events of each file.
-fn events<'a>(files: impl IntoIterator<Item = &'a Watched>) -> Result<Vec<PollFlags>, Errno> {
-    let entry = |watched: &&Watched| libc::pollfd {
-        fd: watched.file.as_raw_fd(),
-        events: watched.events.bits(),
-        revents: 0,
-    };
-    let files: Vec<&Watched> = files.into_iter().collect();
-    let mut entries: Vec<libc::pollfd> = files.iter().map(entry).collect();
+/// Returns the current events of each file.
+fn events(files: &[Watched]) -> Result<Vec<PollFlags>, Errno> {
+    let mut entries: Vec<_> = files.iter().map(Watched::entry).collect();
+    poll(&mut entries)?;
+    Ok(files.iter().zip(&entries).map(|(watched, entry)| watched.reported(*entry)).collect())
+}
+
+fn poll(entries: &mut [libc::pollfd]) -> Result<(), Errno> {
     while !entries.is_empty() {
         // A pipe reports its end only after every copy of its other end has been closed.
         forks::wait_for_exec();
-        match sys::poll_now(&mut entries) {
-            Ok(()) => break,
+        match sys::poll_now(entries) {
             Err(Errno::EINTR) => {}
-            Err(error) => return Err(error),
+            result => return result,
         }
     }
-    let reported = entries.iter().map(|entry| PollFlags::from_bits_retain(entry.revents));
-    Ok(reported.zip(files).map(|(events, watched)| events.difference(watched.ignored)).collect())
+    Ok(())
 }
 
 /// The mask of signals that a call sets for the time of its wait.
@@ -235,15 +240,18 @@ impl Tracer {
 
     /// Wakes the threads whose files are ready.
     pub(super) fn wake_for_files(&mut self) -> Result<(), Errno> {
-        let mut watched: Vec<(ThreadId, &Watched)> = Vec::new();
+        let mut waiters: Vec<(ThreadId, &Watched)> = Vec::with_capacity(self.threads.len());
+        let mut entries = Vec::with_capacity(self.threads.len());
         for thread in &self.threads {
-            if let Some((_, Wait::Files(wait))) = &thread.stopped_in {
-                watched.extend(wait.files.iter().map(|file| (thread.id, file)));
+            let Some((_, Wait::Files(wait))) = &thread.stopped_in else { continue };
+            for watched in &wait.files {
+                waiters.push((thread.id, watched));
+                entries.push(watched.entry());
             }
         }
-        let events = events(watched.iter().map(|(_, file)| *file))?;
-        for ((thread, _), events) in watched.iter().zip(events) {
-            if !events.is_empty() {
+        poll(&mut entries)?;
+        for ((thread, watched), entry) in waiters.iter().zip(&entries) {
+            if entry.revents != 0 && !watched.reported(*entry).is_empty() {
                 self.scheduler.wake(*thread);
             }
         }

@@ -48,6 +48,8 @@ pub(super) enum Return {
     Write(OwnedFd, OFlag),
     /// It has tried to get a lock without waiting, and is made again if that has failed.
     Lock,
+    /// It was the tracer's own call, and the program's call is still to be made.
+    Injected,
 }
 
 impl Tracer {
@@ -76,6 +78,10 @@ impl Tracer {
                 registers.rax = orig_rax;
                 self.scheduler.nap(id, LOCK_INTERVAL);
                 goes_on = false;
+            }
+            Return::Injected => {
+                registers.rip -= INSTRUCTION;
+                registers.rax = orig_rax;
             }
             _ if result < 0 => {}
             Return::Id => registers.rax = self.with_virtual_id(&call, found.rax)?,

@@ -128,6 +128,7 @@ impl Tracer {
     pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
         let stopped = Call::of(process, process)?;
         if self.hosts.is_some() {
+            self.thread(process).needs_cpuid_trap = true;
             self.record.programs.extend(fs::read_link(format!("/proc/{process}/exe")));
         }
 

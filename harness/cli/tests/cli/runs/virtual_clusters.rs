@@ -84,6 +84,23 @@ fn sockets_files_and_signals_behave_as_on_a_real_machine() {
 }
 
 #[test]
+fn statistics_busy_loops_and_rdrand_repeat() {
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let statistics = "cat /proc/stat /proc/meminfo /proc/self/stat /proc/self/statm";
+    let program = "./hidden_inputs $(grep -ow -m 1 cpuid_fault /proc/cpuinfo)";
+    let folder = one_node(&format!("{statistics} && {program} && {REDIS}"));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/runs/hidden_inputs.c");
+    let mut compiler = Command::new("cc");
+    compiler.args([source, "-mrdrnd", "-pthread", "-o", "hidden_inputs"]).current_dir(&folder);
+    assert!(compiler.status().unwrap().success());
+
+    let (_, printed) = trial(&folder);
+    assert!(printed.contains("a second run repeated it exactly"), "{printed}");
+}
+
+#[test]
 fn trial_says_where_a_second_run_differs() {
     if is_skipped() || !is_installed("redis-server") {
         return;

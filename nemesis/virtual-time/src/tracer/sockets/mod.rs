@@ -17,7 +17,7 @@ use nix::sys::stat::fstat;
 pub(super) use self::interfaces::{INTERFACE_REQUESTS, Interface};
 use super::Tracer;
 use super::call::{Answer, Call, Reply, SUCCESS, int, size};
-use super::files::bytes_of_write;
+use super::files::{bytes_of_short_write, bytes_of_write};
 use super::polling::{FileWait, Question, Watched};
 use super::returns::Return;
 use super::signals::has_signal;
@@ -274,6 +274,13 @@ impl Tracer {
             let host = self.member(call.process).host;
             let now = self.scheduler.now();
             self.hosts().last_sent.insert(host, now);
+            // Bypass the socket if possible. Unlike TCP, a Unix socket reports a new `EPOLLOUT` event whenever its bytes
+            // are taken, so each write would wake the program's event loop for nothing.
+            if let Some(bytes) = bytes_of_short_write(call)
+                && self.hosts().network.send_whole(id, &bytes, now)? == Some(true)
+            {
+                return Ok(Reply::Value(bytes.len() as u64));
+            }
         }
         // TCP ignores the address of a receiver, but a Unix socket would reject it.
         let mut registers = call.registers();

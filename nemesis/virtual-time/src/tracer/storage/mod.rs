@@ -2,6 +2,7 @@
 
 mod changes;
 mod locks;
+mod statistics;
 mod syncs;
 mod times;
 
@@ -26,6 +27,9 @@ impl Tracer {
             libc::SYS_newfstatat | libc::SYS_statx => second,
             libc::SYS_read => {
                 let (file, status) = self.inspect(call, first).ok()?;
+                if status.st_dev == self.hosts().proc_device && self.is_on_node(call.process) {
+                    return Some(statistics::read(call, &file));
+                }
                 self.inspected = Some((file, status));
                 let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;
                 return is_foreign.then_some(Ok(Reply::Kernel));

@@ -142,3 +142,23 @@ def interfaces_include_the_own_address():
     addresses = [socket.inet_ntoa(entries[start + 20 : start + 24]) for start in range(0, len(entries), 40)]
     udp.connect((HOST, 9))
     return HOST in addresses, udp.getsockname()[0] == HOST, "lo" in dict(socket.if_nameindex()).values()
+
+
+@probe
+def short_write_causes_no_edge_event():
+    client, server = connected()
+    poller = select.epoll()
+    poller.register(client, select.EPOLLOUT | select.EPOLLET)
+    at_first = len(poller.poll(0))
+    client.send(b"a")
+    return at_first, server.recv(1), len(poller.poll(0))
+
+
+@probe
+def short_and_long_writes_keep_their_order():
+    client, server = connected()
+    client.setblocking(False)
+    pieces = [b"a", b"b" * 5000, b"c"]
+    sent = [client.send(piece) for piece in pieces]
+    client.shutdown(socket.SHUT_WR)
+    return sent, attempt(client.send, b"d"), server.makefile("rb").read() == b"".join(pieces)

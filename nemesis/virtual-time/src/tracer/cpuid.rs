@@ -1,0 +1,77 @@
+//! Hides the CPU's sources of randomness from the programs of a cluster.
+//!
+//! The `rdrand` and `rdseed` instructions can't be intercepted, but programs ask `cpuid` whether they exist, and fall back
+//! to a system call if they don't. For example, C++'s `std::random_device` does that, and MongoDB uses it to shuffle its
+//! startup code. So the tracer makes `cpuid` trap, and removes these features from its result.
+//!
+//! Not every CPU can trap `cpuid`. On the others, programs see the real features.
+
+use std::arch::x86_64::{__cpuid_count, CpuidResult};
+
+use nix::errno::Errno;
+use nix::libc::{self, user_regs_struct};
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+
+use super::Tracer;
+use super::call::{Answer, Call, int};
+use super::returns::Return;
+use crate::scheduler::ThreadId;
+
+const CPUID: [u8; 2] = [0x0f, 0xa2];
+/// See `arch_prctl(2)`.
+const ARCH_SET_CPUID: u64 = 0x1012;
+
+const RDRAND: u32 = 1 << 30;
+const RDSEED: u32 = 1 << 18;
+/// A hardware transaction aborts at any interrupt.
+const TRANSACTIONS: u32 = 1 << 11;
+/// These two reveal which core the cluster runs on.
+const RDPID: u32 = 1 << 22;
+const APIC_ID: u32 = 0xff << 24;
+
+impl Tracer {
+    /// Turns on the trap before a program's first traced call. Only the program itself can do that, and `exec` undoes it.
+    pub(super) fn trap_cpuid(&mut self, call: &Call) -> Answer {
+        let orig_rax = libc::SYS_arch_prctl.cast_unsigned();
+        let registers = user_regs_struct { orig_rax, rdi: ARCH_SET_CPUID, rsi: 0, ..call.registers() };
+        self.follow(call, registers, Return::Injected)
+    }
+
+    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is `cpuid`. This takes
+    /// no virtual time, because the number of queries depends on the CPU.
+    pub(super) fn emulate_cpuid(&mut self, thread: ThreadId) -> Result<bool, Errno> {
+        let stopped = Call::of(self.thread(thread).process, thread)?;
+        let mut registers = stopped.registers();
+        let mut code = [0; CPUID.len()];
+        if stopped.read(registers.rip, &mut code).is_err() || code != CPUID {
+            return Ok(false);
+        }
+        let result = masked_cpuid(int(registers.rax).cast_unsigned(), int(registers.rcx).cast_unsigned());
+        registers.rax = result.eax.into();
+        registers.rbx = result.ebx.into();
+        registers.rcx = result.ecx.into();
+        registers.rdx = result.edx.into();
+        registers.rip += CPUID.len() as u64;
+        ptrace::setregs(Pid::from_raw(thread), registers)?;
+        Ok(true)
+    }
+}
+
+fn masked_cpuid(leaf: u32, subleaf: u32) -> CpuidResult {
+    let mut result = __cpuid_count(leaf, subleaf);
+    match (leaf, subleaf) {
+        (1, _) => {
+            result.ebx &= !APIC_ID;
+            result.ecx &= !RDRAND;
+        }
+        (7, 0) => {
+            result.ebx &= !(RDSEED | TRANSACTIONS);
+            result.ecx &= !RDPID;
+        }
+        // The topology leaves contain the ID of the core too.
+        (0xb | 0x1f, _) => result.edx = 0,
+        _ => {}
+    }
+    result
+}

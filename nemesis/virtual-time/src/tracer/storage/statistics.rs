@@ -1,0 +1,151 @@
+//! Gives nodes fixed values for the statistics in `/proc`.
+//!
+//! Many servers sample their memory use or the machine's load, and then log it or send it to clients. One different digit
+//! can change the size of an allocation or a message, and with it the rest of the run. So when a node reads such a file,
+//! the tracer reads it instead, and replaces the counters. The file keeps the running kernel's format.
+
+use std::fs;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+
+use nix::errno::Errno;
+use nix::unistd::{Whence, lseek};
+
+use crate::tracer::call::{Answer, Call, Reply, size};
+
+/// Every process appears to use 16 MiB. Zero would be simpler, but programs divide by it.
+const RESIDENT_PAGES: &str = "4096";
+const RESIDENT_KB: &str = "16384";
+
+/// Rewrites the contents of a file.
+type Rewrite = fn(&str) -> String;
+
+/// Answers a `read` of a file in `/proc`.
+pub(super) fn read(call: &Call, file: &OwnedFd) -> Answer {
+    let Some(contents) = fixed_contents(file) else { return Ok(Reply::Kernel) };
+    let [_, buffer, capacity, ..] = call.arguments();
+
+    // The copy of the descriptor shares its position with the program's own.
+    let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
+    let rest = contents.as_bytes().get(size(position.cast_unsigned())..).unwrap_or_default();
+    let bytes = &rest[..rest.len().min(size(capacity))];
+    call.write(buffer, bytes)?;
+    let length = bytes.len() as u64;
+    lseek(file, position + length.cast_signed(), Whence::SeekSet).map_err(|_| Errno::EINVAL)?;
+    Ok(Reply::Value(length))
+}
+
+fn fixed_contents(file: &OwnedFd) -> Option<String> {
+    let link = format!("/proc/self/fd/{}", file.as_raw_fd());
+    let path = fs::read_link(&link).ok()?;
+    let rewrite = rewrite_for(path.to_str()?.strip_prefix("/proc/")?)?;
+    Some(rewrite(&fs::read_to_string(link).ok()?))
+}
+
+fn rewrite_for(path: &str) -> Option<Rewrite> {
+    let is_of_process = path.starts_with(|first: char| first.is_ascii_digit());
+    let name = path.rsplit('/').next()?;
+    Some(match (is_of_process, name) {
+        (false, "meminfo") => free_memory,
+        (false, "stat" | "vmstat" | "loadavg") | (true, "io" | "schedstat" | "sockstat") => zero_counters,
+        (false, _) if path.starts_with("pressure/") => zero_counters,
+        (false, "diskstats") => |_| String::new(),
+        (false, "file-nr") => |text| replace_fields(text, "\t", |field| (field <= 2).then_some("0")),
+        (true, "stat") => process_stat,
+        (true, "statm") => |text| {
+            replace_fields(text, " ", |field| match field {
+                2 => Some(RESIDENT_PAGES),
+                3 => Some("0"),
+                _ => None,
+            })
+        },
+        (true, "status") => process_status,
+        _ => return None,
+    })
+}
+
+/// Replaces every number by 0, unless it is part of a name such as `cpu1`.
+fn zero_counters(text: &str) -> String {
+    const SEPARATORS: [char; 4] = [' ', '\n', '=', '/'];
+    let mut zeroed = String::new();
+    for piece in text.split_inclusive(SEPARATORS) {
+        let word = piece.trim_end_matches(SEPARATORS);
+        let is_number = word.parse::<f64>().is_ok();
+        zeroed += if is_number { "0" } else { word };
+        zeroed += &piece[word.len()..];
+    }
+    zeroed
+}
+
+/// Describes a machine whose memory is all free, as `sysinfo` does.
+fn free_memory(text: &str) -> String {
+    let total = text.split_whitespace().nth(1).unwrap_or("0");
+    replace_values(text, |key| match key {
+        "MemFree" | "MemAvailable" => Some(total),
+        "MemTotal" | "CommitLimit" | "VmallocTotal" | "Hugepagesize" => None,
+        _ => Some("0"),
+    })
+}
+
+fn process_status(text: &str) -> String {
+    replace_values(text, |key| match key {
+        "VmRSS" | "VmHWM" | "RssAnon" => Some(RESIDENT_KB),
+        "RssFile" | "RssShmem" | "VmPTE" | "VmSwap" => Some("0"),
+        "Cpus_allowed" => Some("f"),
+        "Cpus_allowed_list" => Some("0-3"),
+        _ => key.ends_with("ctxt_switches").then_some("0"),
+    })
+}
+
+/// The field numbers are from `proc_pid_stat(5)`.
+fn process_stat(text: &str) -> String {
+    // The second field is the program's name, which may contain anything.
+    let Some((start, from_third)) = text.rsplit_once(") ") else { return text.to_owned() };
+    let fields = replace_fields(from_third, " ", |field| match field + 2 {
+        // Page faults, CPU time, the start time, the core, and I/O delays.
+        10..=17 | 22 | 39 | 42 => Some("0"),
+        24 => Some(RESIDENT_PAGES),
+        _ => None,
+    });
+    format!("{start}) {fields}")
+}
+
+/// Replaces fields of a single line by their number, which starts at 1.
+fn replace_fields(line: &str, separator: &str, replacement: fn(usize) -> Option<&'static str>) -> String {
+    let fields = line.split(separator).zip(1..).map(|(field, number)| replacement(number).unwrap_or(field));
+    fields.collect::<Vec<_>>().join(separator)
+}
+
+/// Replaces values in lines such as `MemFree: 100 kB` by their key.
+fn replace_values<'a>(text: &str, replacement: impl Fn(&str) -> Option<&'a str>) -> String {
+    let replace = |line: &str| {
+        let (key, rest) = line.split_once(':')?;
+        let separator = rest.chars().next()?;
+        let unit = if rest.ends_with(" kB") { " kB" } else { "" };
+        Some(format!("{key}:{separator}{}{unit}\n", replacement(key)?))
+    };
+    text.lines().map(|line| replace(line).unwrap_or_else(|| format!("{line}\n"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_are_fixed_and_the_rest_is_kept() {
+        for (path, real, fixed) in [
+            ("stat", "cpu1 17 4\nctxt 99\n", "cpu1 0 0\nctxt 0\n"),
+            ("pressure/io", "some avg10=1.25 total=7\n", "some avg10=0 total=0\n"),
+            ("sys/fs/file-nr", "96\t0\t5000\n", "0\t0\t5000\n"),
+            (
+                "meminfo",
+                "MemTotal:  900 kB\nMemFree:    30 kB\nCached:   5 kB\n",
+                "MemTotal:  900 kB\nMemFree: 900 kB\nCached: 0 kB\n",
+            ),
+            ("7/task/8/stat", "8 (a) b) t 1 2 3 4 5 6 77 88 99", "8 (a) b) t 1 2 3 4 5 6 0 0 0"),
+            ("7/status", "Pid:\t7\nVmRSS:\t  12 kB\n", "Pid:\t7\nVmRSS:\t16384 kB\n"),
+        ] {
+            assert_eq!(rewrite_for(path).unwrap()(real), fixed);
+        }
+        assert!(rewrite_for("7/cmdline").is_none());
+    }
+}
