@@ -1,15 +1,17 @@
-//! When the fault `chase` strikes next.
+//! Decides which node the `chase` fault cuts off next, and when.
 //!
 //! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or one follower
 //! has an entry and the other does not. These moments last milliseconds, so a fault by the clock rarely hits one, and
 //! never three in a row. A chase counts changes of role, and then a few deliveries, instead.
 //!
 //! Some bugs also need the wrong node to win: an earlier leader with uncommitted entries, or a follower that is behind.
-//! So a strike can favor the target of the previous one, by making it the only node that can reach a majority.
+//! So a strike can favor the target of the previous one, by making it the only node that can reach a majority. A
+//! [comeback] plans several strikes to that end.
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
+use super::comeback;
 use crate::SECOND;
 
 /// How long a chase waits for the first change of role. Some programs take seconds to miss their leader.
@@ -17,12 +19,16 @@ const ELECTION_TIMEOUT: u64 = 4 * SECOND;
 /// With fewer nodes, any two connected followers are a majority, so a cut can't favor one of them.
 const MIN_NODES_TO_STEER: usize = 4;
 
-/// What a strike does.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The links that a strike cuts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cut {
     Leader,
     /// The leader can still send. It keeps its followers, and fills their logs without committing.
     OneWay,
+    /// The leader keeps one follower, which acknowledges entries that can't be committed.
+    Minority {
+        follower: usize,
+    },
     /// A follower falls behind, and asks for votes that it must not get.
     Follower,
     /// The leader is cut off, and the followers can only reach the `favorite`.
@@ -31,21 +37,42 @@ pub(super) enum Cut {
     },
 }
 
+/// The event that ends a strike.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Ending {
+    /// A fraction of the interval has passed.
+    Soon,
+    /// A leader has had time to commit.
+    Settled,
+    /// Nodes have changed their roles this many times, and this many messages were delivered after that.
+    Messages { changes: u32, deliveries: u32 },
+    /// A new write has been acknowledged. The followers may not know yet that it is committed.
+    FirstWrite,
+}
+
+/// One partition of a chase.
+#[derive(Clone, Copy)]
+pub(super) struct Strike {
+    pub(super) cut: Cut,
+    /// The node that is cut off.
+    pub(super) target: usize,
+    /// True if the leader's clients all write concurrently, so that its log runs far ahead of the others.
+    pub(super) has_burst: bool,
+    pub(super) ending: Ending,
+    /// The earlier leader that a [comeback] will favor next.
+    pub(super) returning: Option<usize>,
+}
+
+/// A chase in progress.
 pub(super) struct Chase {
     /// The position of its fault in the script.
     pub(super) position: usize,
     pub(super) interval: u64,
-    /// When it strikes at the latest.
+    pub(super) strike: Strike,
+    /// The latest time of the next strike.
     pub(super) due: u64,
-    pub(super) cut: Cut,
-    /// The node that it cuts off.
-    pub(super) target: usize,
-    /// Whether the clients of the leader all write at once, so that its log runs far ahead of another one.
-    pub(super) has_burst: bool,
-    /// The changes of role that it still waits for.
-    changes: u32,
-    /// The deliveries that it waits for after them. None if only time counts.
-    deliveries: Option<u32>,
+    /// The number of history lines when the strike began.
+    first_line: u64,
 }
 
 /// The state of the cluster when a chase strikes.
@@ -53,68 +80,122 @@ pub(super) struct Chase {
 pub(super) struct Cluster {
     pub(super) size: usize,
     pub(super) leader: usize,
+    /// The number of history lines so far.
+    pub(super) lines: u64,
+    /// True if the workload has `write` operations.
+    pub(super) has_writes: bool,
 }
 
-impl Chase {
-    /// The next strike of a chase. `previous` is the one that has just ended.
-    pub(super) fn draw(
-        position: usize,
-        interval: u64,
-        previous: Option<&Chase>,
-        now: u64,
-        Cluster { size, leader }: Cluster,
-        rng: &mut ChaCha8Rng,
-    ) -> Chase {
-        // Only a leader that has had time to settle has followers to fill. It is then cut off wholly, or they would stay.
-        let is_settled = previous.is_none_or(|previous| previous.deliveries.is_none());
+impl Cluster {
+    pub(super) fn any_follower(self, rng: &mut ChaCha8Rng) -> usize {
+        (self.leader + rng.random_range(1..self.size.max(2))) % self.size
+    }
+}
+
+impl Cut {
+    /// Cuts off the leader, and favors a node if that is possible.
+    pub(super) fn favoring(favorite: usize, cluster: Cluster) -> Cut {
+        let can_steer = cluster.size >= MIN_NODES_TO_STEER && favorite != cluster.leader;
+        if can_steer { Cut::Steered { favorite } } else { Cut::Leader }
+    }
+}
+
+impl Ending {
+    pub(super) fn during_election(rng: &mut ChaCha8Rng) -> Ending {
+        Ending::Messages { changes: rng.random_range(1..=7), deliveries: rng.random_range(1..=4) }
+    }
+}
+
+impl Strike {
+    fn sample(previous: Option<&Strike>, cluster: Cluster, rng: &mut ChaCha8Rng) -> Strike {
+        if let Some(previous @ Strike { returning: Some(favorite), .. }) = previous {
+            return comeback::resume(previous, *favorite, cluster, rng);
+        }
+        // Only a leader that has had time to settle has followers to fill.
+        let is_settled = previous.is_none_or(|previous| previous.ending == Ending::Settled);
+        if is_settled && cluster.has_writes && rng.random() {
+            return comeback::begin(cluster, rng);
+        }
+
         let cut = match rng.random_range(0..8) {
+            // The followers would stay with a leader that can still send.
             _ if previous.is_some_and(|previous| previous.cut == Cut::OneWay) => Cut::Leader,
             0..4 if is_settled => Cut::OneWay,
             7 => Cut::Follower,
             _ => Cut::Leader,
         };
         let has_burst = cut == Cut::OneWay || rng.random();
-        let due = now + ELECTION_TIMEOUT;
-        let mut chase =
-            Chase { position, interval, due, cut, target: leader, has_burst, changes: 0, deliveries: None };
-
-        if cut == Cut::OneWay {
-            chase.due = now + rng.random_range(interval / 8..=interval / 2).max(1);
+        let ending = if cut == Cut::OneWay {
+            Ending::Soon
         } else if cut == Cut::Follower || rng.random_ratio(1, 3) {
             // Some leaders must get time to commit, or there would be nothing to lose.
-            chase.due = now + rng.random_range(interval / 2..=2 * interval).max(1);
+            Ending::Settled
         } else {
-            chase.changes = rng.random_range(1..=7);
-            chase.deliveries = Some(rng.random_range(1..=4));
-        }
+            Ending::during_election(rng)
+        };
 
-        if cut == Cut::Follower {
-            chase.target = (leader + rng.random_range(1..size.max(2))) % size;
-        } else if let Some(previous) = previous.filter(|previous| previous.target != leader)
-            && cut == Cut::Leader
-            && size >= MIN_NODES_TO_STEER
-            && rng.random()
-        {
-            chase.cut = Cut::Steered { favorite: previous.target };
+        let mut strike = Strike { cut, target: cluster.leader, has_burst, ending, returning: None };
+        match (cut, previous) {
+            (Cut::Follower, _) => strike.target = cluster.any_follower(rng),
+            (Cut::Leader, Some(previous)) if rng.random() => {
+                strike.cut = Cut::favoring(previous.target, cluster)
+            }
+            _ => {}
         }
-        chase
+        strike
+    }
+}
+
+impl Chase {
+    /// Samples the next strike of a chase. `previous` is the strike that has just ended.
+    pub(super) fn next(
+        position: usize,
+        interval: u64,
+        previous: Option<&Chase>,
+        now: u64,
+        cluster: Cluster,
+        rng: &mut ChaCha8Rng,
+    ) -> Chase {
+        let strike = Strike::sample(previous.map(|chase| &chase.strike), cluster, rng);
+        let duration = match strike.ending {
+            Ending::Soon => rng.random_range(interval / 8..=interval / 2),
+            Ending::Settled => rng.random_range(interval / 2..=2 * interval),
+            Ending::Messages { .. } | Ending::FirstWrite => ELECTION_TIMEOUT,
+        };
+        Chase { position, interval, strike, due: now + duration.max(1), first_line: cluster.lines }
     }
 
     pub(super) fn on_change_of_role(&mut self, now: u64) {
-        if self.changes > 0 {
-            self.changes -= 1;
+        if let Ending::Messages { changes: changes @ 1.., .. } = &mut self.strike.ending {
+            *changes -= 1;
             // There may be no further change.
             self.due = now + self.interval;
         }
     }
 
     pub(super) fn on_delivery(&mut self, now: u64) {
-        let Some(deliveries) = self.deliveries.as_mut().filter(|_| self.changes == 0) else { return };
+        let Ending::Messages { changes: 0, deliveries } = &mut self.strike.ending else { return };
         *deliveries = deliveries.saturating_sub(1);
         if *deliveries == 0 {
-            // A replay injects a fault before all else that happens at its time, so it must not share this moment.
-            self.due = self.due.min(now + 1);
+            self.end_strike(now);
         }
+    }
+
+    /// True if a write that this node acknowledges would end the strike.
+    pub(super) fn awaits_write_at(&self, node: usize) -> bool {
+        self.strike.ending == Ending::FirstWrite && node != self.strike.target
+    }
+
+    /// Handles the acknowledgement of the write that was invoked in this line of the history.
+    pub(super) fn on_write(&mut self, now: u64, node: usize, invocation: u64) {
+        if self.awaits_write_at(node) && invocation >= self.first_line {
+            self.end_strike(now);
+        }
+    }
+
+    fn end_strike(&mut self, now: u64) {
+        // A replay injects a fault before all else that happens at its time, so it must not share this moment.
+        self.due = self.due.min(now + 1);
     }
 }
 
@@ -124,26 +205,53 @@ mod tests {
 
     use super::*;
 
-    /// Counts the steered strikes of a long chase, in which a different node leads after each strike.
-    fn steered_strikes(size: usize) -> usize {
+    /// Returns a long chase, in which the next node takes over whenever the leader is cut off.
+    fn chase(size: usize) -> Vec<Chase> {
         let rng = &mut ChaCha8Rng::seed_from_u64(1);
-        let mut previous = Chase::draw(0, SECOND, None, 0, Cluster { size, leader: 0 }, rng);
-        let mut count = 0;
-        for leader in (0..size).cycle().skip(1).take(100) {
-            let chase = Chase::draw(0, SECOND, Some(&previous), 0, Cluster { size, leader }, rng);
-            if let Cut::Steered { favorite } = chase.cut {
-                assert_eq!((favorite, chase.target), (previous.target, leader));
-                assert_ne!(favorite, leader);
-                count += 1;
+        let mut cluster = Cluster { size, leader: 0, lines: 10, has_writes: true };
+        let mut chase = Vec::new();
+        for _ in 0..300 {
+            let next = Chase::next(0, SECOND, chase.last(), 0, cluster, rng);
+            if !matches!(next.strike.cut, Cut::Follower | Cut::OneWay) {
+                cluster.leader = (cluster.leader + 1) % size;
             }
-            previous = chase;
+            chase.push(next);
         }
-        count
+        chase
     }
 
     #[test]
-    fn strike_favors_the_previous_target_if_there_are_enough_nodes() {
-        assert!(steered_strikes(5) > 20);
-        assert_eq!(steered_strikes(3), 0);
+    fn steering_and_minorities_need_enough_nodes() {
+        let needs_more =
+            |chase: &Chase| matches!(chase.strike.cut, Cut::Steered { .. } | Cut::Minority { .. });
+        assert!(chase(5).iter().any(needs_more));
+        assert!(!chase(3).iter().any(needs_more));
+    }
+
+    #[test]
+    fn deposed_leader_is_favored_even_after_it_has_caught_up() {
+        let mut caught_up = 0;
+        for window in chase(5).windows(3) {
+            let [deposing, second, third] = [0, 1, 2].map(|index| window[index].strike);
+            let Cut::Minority { follower } = deposing.cut else { continue };
+            assert_ne!(follower, deposing.target);
+            assert_ne!(second.target, deposing.target);
+            let favoring = if second.cut == Cut::Follower { third } else { second };
+            assert_eq!(favoring.cut, Cut::Steered { favorite: deposing.target });
+            caught_up += usize::from(second.cut == Cut::Follower);
+        }
+        assert!(caught_up > 5);
+    }
+
+    #[test]
+    fn only_a_new_write_at_another_node_ends_a_strike() {
+        let mut chase = chase(3).into_iter().find(|chase| chase.strike.ending == Ending::FirstWrite).unwrap();
+        let old_leader = chase.strike.target;
+        let successor = (old_leader + 1) % 3;
+        chase.on_write(5, successor, 9);
+        chase.on_write(5, old_leader, 10);
+        assert_eq!(chase.due, ELECTION_TIMEOUT);
+        chase.on_write(5, successor, 10);
+        assert_eq!(chase.due, 6);
     }
 }

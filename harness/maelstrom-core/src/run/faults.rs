@@ -6,13 +6,14 @@ use history::{Line, NemesisOp, NodeId};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
-use super::chase::{Chase, Cluster, Cut};
+use super::chase::{Chase, Cluster, Cut, Strike};
 use super::{Phase, Run, Stop};
 use crate::MILLISECOND;
 use crate::place::Notice;
 use crate::random::Stream;
 use crate::script::{Fault, PlannedFault, Script};
 use crate::settings::Settings;
+use crate::workloads::Workload;
 
 /// The changes that are still to come.
 pub(super) struct Faults<'a> {
@@ -54,6 +55,16 @@ impl<'a> Faults<'a> {
     pub(super) fn on_delivery(&mut self, now: u64) {
         for (chase, _) in &mut self.chases {
             chase.on_delivery(now);
+        }
+    }
+
+    pub(super) fn awaits_write_at(&self, node: usize) -> bool {
+        self.chases.iter().any(|(chase, _)| chase.awaits_write_at(node))
+    }
+
+    pub(super) fn on_write(&mut self, now: u64, node: usize, invocation: u64) {
+        for (chase, _) in &mut self.chases {
+            chase.on_write(now, node, invocation);
         }
     }
 }
@@ -102,7 +113,7 @@ impl Run<'_> {
         let mut planned = self.faults.planned[position].clone();
         match planned.fault {
             Fault::Chase { interval } => return self.strike(position, interval, planned.from),
-            Fault::Isolate => planned.fault = self.isolation(self.router.busiest()),
+            Fault::Isolate => planned.fault = self.isolation(&[self.router.busiest()]),
             _ => {}
         }
         self.begin(position, planned);
@@ -110,29 +121,33 @@ impl Run<'_> {
 
     /// Cuts off a node, mostly the one that the others follow, and lets the previous target of this chase return.
     fn strike(&mut self, position: usize, interval: u64, from: u64) {
-        // A node that is cut off keeps sending, but leads no other.
+        // A node that is cut off from the majority keeps sending, but no longer leads.
         let settings = self.settings;
         let nodes = &settings.nodes;
         let is_heard = |node: &usize| {
             let is_cut = |other| self.router.faults.values().any(|fault| fault.cuts(nodes[*node], other));
-            nodes.iter().any(|other| *other != nodes[*node] && !is_cut(*other))
+            let reached = nodes.iter().filter(|other| !is_cut(**other));
+            reached.count() > nodes.len() / 2
         };
         let leader = self.activity.leader((0..nodes.len()).filter(is_heard)).unwrap_or_default();
         let previous =
             self.faults.chases.iter().map(|(chase, _)| chase).find(|chase| chase.position == position);
-        let cluster = Cluster { size: nodes.len(), leader };
-        let chase = Chase::draw(position, interval, previous, self.now, cluster, &mut self.faults.rng);
+        let has_writes = settings.workload == Workload::LinKv;
+        let cluster = Cluster { size: nodes.len(), leader, lines: self.lines, has_writes };
+        let chase = Chase::next(position, interval, previous, self.now, cluster, &mut self.faults.rng);
         if self.router.faults.contains_key(&position) {
             self.heal(position);
         }
 
-        let fault = match chase.cut {
-            Cut::Leader | Cut::Follower => self.isolation(chase.target),
+        let Strike { cut, target, has_burst, .. } = chase.strike;
+        let fault = match cut {
+            Cut::Leader | Cut::Follower => self.isolation(&[target]),
+            Cut::Minority { follower } => self.isolation(&[leader, follower]),
             Cut::OneWay => self.deafness(leader),
             Cut::Steered { favorite } => steering(nodes, nodes[leader], nodes[favorite]),
         };
-        if chase.has_burst {
-            self.begin_burst(leader);
+        if has_burst {
+            self.begin_burst(leader, usize::MAX);
         }
         self.faults.chases.push((chase, self.played.faults.len()));
         self.begin(position, PlannedFault::new(from, self.faults.planned[position].until, fault));
@@ -144,10 +159,11 @@ impl Run<'_> {
         Fault::Cut { links: others.map(|other| (*other, deaf)).collect() }
     }
 
-    fn isolation(&self, node: usize) -> Fault {
-        let mut others = self.settings.nodes.clone();
-        let isolated = others.remove(node);
-        Fault::Partition { blocks: vec![vec![isolated], others] }
+    fn isolation(&self, positions: &[usize]) -> Fault {
+        let nodes = &self.settings.nodes;
+        let is_isolated = |node: &NodeId| positions.iter().any(|position| nodes[*position] == *node);
+        let (isolated, others) = nodes.iter().copied().partition(is_isolated);
+        Fault::Partition { blocks: vec![isolated, others] }
     }
 
     fn begin(&mut self, position: usize, planned: PlannedFault) {

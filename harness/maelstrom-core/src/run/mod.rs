@@ -9,6 +9,7 @@
 //! [`Run`] are in `nodes`, `network`, `ops` and `faults`.
 
 mod chase;
+mod comeback;
 mod faults;
 mod network;
 mod nodes;

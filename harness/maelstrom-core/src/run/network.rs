@@ -79,6 +79,10 @@ impl Run<'_> {
         if changes_role {
             self.router.release(self.now, sender, kind);
             self.faults.on_change_of_role(self.now);
+            // If the sender has just been elected, this write is part of the first entries that it commits.
+            if self.faults.awaits_write_at(sender) {
+                self.begin_burst(sender, 1);
+            }
         }
         changes_role
     }

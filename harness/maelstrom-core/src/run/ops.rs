@@ -90,16 +90,17 @@ impl Run<'_> {
         (0..self.clients.len()).filter(|client| self.clients[*client].open.is_none())
     }
 
-    /// Lets the idle writers of a node write at once, unless a flag has fixed the rate.
-    pub(super) fn begin_burst(&mut self, node: usize) {
+    /// Lets up to `limit` idle writers of a node write immediately, unless a flag has fixed the rate.
+    pub(super) fn begin_burst(&mut self, node: usize, limit: usize) {
         let Settings { workload, reads_back, ref choices, .. } = *self.settings;
         if workload != Workload::LinKv || !reads_back || !choices.contains(&Choice::Rate) {
             return;
         }
         let is_writer = |client: &usize| *client >= self.nodes.len() && client % self.nodes.len() == node;
-        let writers = self.idle_clients().filter(is_writer).collect();
+        let mut writers: Vec<usize> = self.idle_clients().filter(is_writer).take(limit).collect();
         if let Source::Drawn(drawn) = &mut self.source {
-            drawn.burst = writers;
+            writers.retain(|writer| !drawn.burst.contains(writer));
+            drawn.burst.extend(writers);
         }
     }
 
@@ -239,6 +240,9 @@ impl Run<'_> {
             if let Some(kind) = progress::kind_of(&op.asked) {
                 self.recovery.on_served(index, kind);
             }
+        }
+        if matches!(outcome, Outcome::Ok(_)) && op.asked.f == "write" {
+            self.faults.on_write(self.now, self.clients[client].connection.node, index);
         }
         let is_unknown = matches!(outcome, Outcome::Info(_));
         self.record(client, &op, outcome.into());
