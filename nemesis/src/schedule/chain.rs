@@ -6,6 +6,8 @@
 //! Each chain samples its own habits, such as how often it interrupts a recovery. If all chains had the average habits,
 //! they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the durations to the system.
 
+mod comebacks;
+
 use std::time::Duration;
 
 use rand::seq::IndexedRandom as _;
@@ -16,7 +18,6 @@ use super::any::{AnySchedule, AnyStep};
 use super::chain_style::ChainStyle;
 use super::cue::{HealCue, Reaction, StartCue, Trigger};
 use super::moment::Moment;
-use super::steering::Favorite;
 use super::turn::AnyAim;
 use super::{End, Start};
 use crate::aim::random::magnitude;
@@ -107,15 +108,16 @@ impl Faults {
             step.start_cue = Some(start);
             previous = Some(step);
         }
-        if let Some(limit) = failover
-            && self.style.steers_elections
-            && self.kinds.as_slice().contains(&Kind::Partition)
-        {
-            steer_elections(&mut steps, limit, rng);
+        let can_steer = self.style.steers_elections && self.kinds.as_slice().contains(&Kind::Partition);
+        if can_steer && let Some(limit) = failover {
+            comebacks::steer_elections(&mut steps, limit, rng);
         }
         if let Some((index, duration)) = long_step.zip(self.style.long_fault) {
             steps[index].end = lasting_for(duration);
             steps[index].heal_cue = None;
+        }
+        if can_steer && let Some(limit) = failover {
+            steps = comebacks::isolate_frozen_leaders(steps, limit, rng);
         }
         steps.into()
     }
@@ -123,56 +125,6 @@ impl Faults {
 
 fn can_last_long(step: &AnyStep) -> bool {
     matches!(step.aim.kind(), Some(Kind::Partition | Kind::Kill | Kind::Pause))
-}
-
-/// Replaces some steps by partitions that favor the node which the previous step took away. When several of them follow
-/// each other, two leaders take turns, and each is cut off soon after its election.
-fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
-    for index in 1..steps.len() {
-        let (earlier, rest) = steps.split_at_mut(index);
-        let Some(previous) = earlier.last_mut().filter(|step| takes_one_node_away(step)) else { continue };
-        let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
-            || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
-        if !is_repeated_kind || !rng.random_ratio(3, 4) {
-            continue;
-        }
-
-        // The node must not catch up in between. Traffic that was held back would reach it at the heal.
-        if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
-            previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
-        }
-        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new ones.
-        if let Some(cue) = &mut previous.heal_cue
-            && rng.random_ratio(2, 3)
-        {
-            cue.linger = Span::millis(magnitude(1, 30, rng));
-        }
-
-        // A correct system often denies the favorite its votes, so don't wait for the whole timeout.
-        let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Cut };
-        let reaction = pick(rng, &[Reaction::LeaderChanged, Reaction::Failover]);
-        rest[0] = AnyStep {
-            start_cue: Some(StartCue { trigger: Trigger::PreviousHealed, delay: Span::millis(0) }),
-            heal_cue: Some(HealCue { reaction, linger: Span::millis(magnitude(1, 300, rng)) }),
-            favorite: Some(pick(
-                rng,
-                &[Favorite::Previous, Favorite::Previous, Favorite::Previous, Favorite::One],
-            )),
-            ..AnyStep::once(Start::After(0), lasting_for(failover_wait / 2), aim)
-        };
-    }
-}
-
-fn takes_one_node_away(step: &AnyStep) -> bool {
-    let is_in_default_role = step.scope.is_none();
-    is_in_default_role
-        && match step.aim.built_in() {
-            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
-            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
-                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
-            }
-            _ => false,
-        }
 }
 
 impl Habits {

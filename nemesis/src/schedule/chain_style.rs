@@ -23,7 +23,8 @@ pub struct ChainStyle {
     pub recovery: Option<Duration>,
     /// If set, the first partition, kill or pause hits the leader and lasts this long.
     pub long_fault: Option<Duration>,
-    /// True if some partitions favor one node in the next election. See [`Favorite`](crate::Favorite).
+    /// True if some partitions [favor](crate::Favorite) one node in the next election, or keep a paused leader isolated
+    /// after it resumes.
     pub steers_elections: bool,
 }
 

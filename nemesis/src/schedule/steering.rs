@@ -7,7 +7,7 @@
 //! still reach all of them, so no other node can collect a majority. A correct system may still deny it the votes.
 //!
 //! This takes at least four nodes. With three, any two connected nodes are a majority, so the partition only isolates
-//! the leader.
+//! the leader. The two followers then compete, and their logs usually decide the election.
 
 use itertools::iproduct;
 use rand::Rng;

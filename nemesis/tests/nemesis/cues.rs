@@ -220,3 +220,36 @@ fn chain_steers_only_on_request_and_with_a_visible_leader() {
     assert!(steered(steering, wait) > 50);
     assert_eq!([steered(steering, None), steered(ChainStyle::default(), wait)], [0, 0]);
 }
+
+#[test]
+fn paused_leader_resumes_before_its_isolation_ends() {
+    let mut steering = ChainStyle::default();
+    steering.steers_elections = true;
+    let roles = Roles::single(cluster(5));
+    let mut isolated_returns = 0;
+    for mut chain in chains(&[Kind::Pause, Kind::Partition], steering, 2, Some(Duration::from_secs(4))) {
+        if chain.steps.len() == 2 || chain.steps[0].aim.kind() != Some(Kind::Pause) {
+            continue;
+        }
+        chain.steps.truncate(2);
+
+        // n2 takes over 300 ms after the first fault.
+        let mut nemesis = Nemesis::playing(chain, roles.clone(), 1, Time::seconds(99));
+        let mut turns: Vec<(u64, String)> = Vec::new();
+        for millis in 0..8_000 {
+            let has_failed_over = turns.first().is_some_and(|(began, _)| millis > began + 300);
+            let leader = Some(NodeId(1 + u16::from(has_failed_over)));
+            let seen = Seen { leader, leader_changes: has_failed_over.into(), ..Seen::default() };
+            nemesis.observe_writes(millis);
+            match nemesis.next_turn(Time(millis * 1_000_000), &seen, &mut |_| true) {
+                Turn::Inject(fault) => turns.push((millis, fault.to_string())),
+                Turn::Heal(fault) => turns.push((millis, format!("heal {}", fault.name()))),
+                _ => {}
+            }
+        }
+        let order: Vec<&str> = turns.iter().map(|(_, turn)| turn.as_str()).collect();
+        assert_eq!(order, ["pause n1", "partition n1 | n2 n3 n4 n5 (hold)", "heal pause", "heal partition"]);
+        isolated_returns += 1;
+    }
+    assert!(isolated_returns > 3);
+}

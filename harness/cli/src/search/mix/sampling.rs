@@ -31,6 +31,8 @@ const MAX_KINDS: usize = 4;
 const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
 /// The kinds of fault that `--long-fault` applies to.
 const LONG_FAULTS: [Kind; 3] = [Kind::Partition, Kind::Kill, Kind::Pause];
+/// The faults that depose a leader without erasing its memory. A run with both always steers its elections.
+const DEPOSING_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Pause];
 
 impl Mix {
     /// Returns the case of the run with this seed.
@@ -95,6 +97,13 @@ impl Mix {
     }
 
     fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&String> {
+        // Many bugs need an old leader to return with stale state, which most other faults would erase.
+        let deposes = |entry: &&String| DEPOSING_FAULTS.iter().any(|kind| kind.name() == *entry);
+        let deposing = self.faults.iter().filter(deposes).collect_vec();
+        if deposing.len() == DEPOSING_FAULTS.len() && self.expects_failover() && rng.random_ratio(1, 5) {
+            return deposing;
+        }
+
         // Faults that change the leader find the most.
         let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
             Ok(Kind::Partition | Kind::Kill) => 6.0,
@@ -157,13 +166,9 @@ impl Mix {
         if flags.chain.is_none() {
             return;
         }
-        let has_partitions = flags.common.nemesis().split(',').any(|name| name == Kind::Partition.name());
-        if has_partitions && self.expects_failover() && rng.random_ratio(1, 3) {
-            // With three nodes, a partition can't favor one of the two followers.
-            if self.plan.nodes == 3 && self.may_vary_nodes() {
-                flags.common.node_counts = vec![NodeCount { role: None, count: 5 }];
-            }
-            flags.steer_elections = self.plan.nodes > 3 || !flags.common.node_counts.is_empty();
+        let has = |kind: Kind| flags.common.nemesis().split(',').any(|name| name == kind.name());
+        if has(Kind::Partition) && self.expects_failover() {
+            flags.steer_elections = DEPOSING_FAULTS.into_iter().all(has) || rng.random_ratio(1, 2);
         }
 
         if let Some(pace) = self.pace {
@@ -301,13 +306,14 @@ mod tests {
     }
 
     #[test]
-    fn elections_are_steered_only_with_enough_nodes() {
+    fn elections_are_steered_only_with_partitions() {
         let steered =
             |flags| cases(flags).into_iter().filter(|case| case.generated.steer_elections).collect_vec();
         let with_partitions = steered("--nemesis partition");
         assert!(with_partitions.len() > 10);
-        assert!(with_partitions.iter().all(|case| resolve(case).unwrap().0.nodes == 5));
-        assert_eq!([steered("--nemesis partition --nodes 3").len(), steered("--nemesis kill").len()], [0, 0]);
+        let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().0.nodes).collect();
+        assert_eq!(sizes, [3, 5].into());
+        assert_eq!(steered("--nemesis kill,pause").len(), 0);
     }
 
     #[test]

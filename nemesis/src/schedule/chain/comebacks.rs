@@ -1,0 +1,116 @@
+//! Patterns that bring a deposed leader back before it has caught up.
+//!
+//! After an ordinary heal, the new leader corrects the old leader within milliseconds, so its stale state does no harm.
+//! These patterns prevent that. Either the new leader is cut off at the moment of the heal, so that the old leader may win
+//! the next election, or the old leader returns to a network in which only clients can reach it.
+
+use std::time::Duration;
+
+use rand::{Rng, RngExt as _};
+
+use super::{lasting_for, pick};
+use crate::aim::random::magnitude;
+use crate::aim::shape::Shape;
+use crate::aim::{Aim, Who};
+use crate::fault::kind::Kind;
+use crate::fault::{Harm, Pace, Sever};
+use crate::schedule::Start;
+use crate::schedule::any::AnyStep;
+use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
+use crate::schedule::steering::Favorite;
+use crate::span::Span;
+
+/// The longest time that a frozen leader stays isolated after it resumes, in milliseconds.
+const MAX_ISOLATION: u64 = 600;
+
+/// Replaces some steps by partitions that favor the node which the previous step took away. When several of them follow
+/// each other, two leaders take turns, and each is cut off soon after its election.
+pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
+    for index in 1..steps.len() {
+        let (earlier, rest) = steps.split_at_mut(index);
+        let Some(previous) = earlier.last_mut().filter(|step| takes_one_node_away(step)) else { continue };
+        let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
+            || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
+        // Clients can't write during a long series of elections, and then the leaders' logs hardly differ.
+        let percent = if previous.favorite.is_some() { 35 } else { 75 };
+        if !is_repeated_kind || !rng.random_ratio(percent, 100) {
+            continue;
+        }
+
+        // The node must not catch up in between. Traffic that was held back would reach it at the heal.
+        if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
+            previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
+        }
+        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new ones.
+        if let Some(cue) = &mut previous.heal_cue
+            && rng.random_ratio(2, 3)
+        {
+            cue.reaction = pick(rng, &[Reaction::LeaderChanged, cue.reaction]);
+            cue.linger = Span::millis(magnitude(1, 30, rng));
+        }
+
+        // A correct system often denies the favorite its votes, so don't wait for the whole timeout.
+        let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Cut };
+        let reaction = pick(rng, &[Reaction::LeaderChanged, Reaction::Failover]);
+        rest[0] = AnyStep {
+            start_cue: Some(StartCue { trigger: Trigger::PreviousHealed, delay: Span::millis(0) }),
+            heal_cue: Some(HealCue { reaction, linger: Span::millis(magnitude(1, 300, rng)) }),
+            favorite: Some(pick(
+                rng,
+                &[Favorite::Previous, Favorite::Previous, Favorite::Previous, Favorite::One],
+            )),
+            ..AnyStep::once(Start::After(0), lasting_for(failover_wait / 2), aim)
+        };
+    }
+}
+
+fn takes_one_node_away(step: &AnyStep) -> bool {
+    let is_in_default_role = step.scope.is_none();
+    is_in_default_role
+        && match step.aim.built_in() {
+            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
+            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
+                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
+            }
+            _ => false,
+        }
+}
+
+/// Adds a partition to most steps that freeze the leader, and keeps it in place after the leader resumes. The leader then
+/// handles the messages that arrived just after it froze, and its clients' requests, without learning of its successor.
+pub(super) fn isolate_frozen_leaders(
+    steps: Vec<AnyStep>,
+    failover_wait: Duration,
+    rng: &mut impl Rng,
+) -> Vec<AnyStep> {
+    let mut extended = Vec::new();
+    for mut step in steps {
+        if !freezes_leader(&step) || step.heal_cue.is_none() || !rng.random_ratio(2, 3) {
+            extended.push(step);
+            continue;
+        }
+
+        // The successor needs time for a few writes, or the old leader's state would still be current.
+        let frozen = magnitude(100, 500, rng);
+        let isolated = frozen + magnitude(MAX_ISOLATION / 3, MAX_ISOLATION, rng);
+        let after_failover =
+            |millis| Some(HealCue { reaction: Reaction::Failover, linger: Span::millis(millis) });
+        step.heal_cue = after_failover(frozen);
+        extended.push(step);
+
+        let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold };
+        let delay = Span::millis(magnitude(10, 40, rng));
+        let end = lasting_for(failover_wait.saturating_add(Duration::from_millis(MAX_ISOLATION)));
+        extended.push(AnyStep {
+            start_cue: Some(StartCue { trigger: Trigger::PreviousBegan, delay }),
+            heal_cue: after_failover(isolated),
+            ..AnyStep::once(Start::After(0), end, aim)
+        });
+    }
+    extended
+}
+
+fn freezes_leader(step: &AnyStep) -> bool {
+    let Some(Aim::Harm { who: Who::Leader, harm }) = step.aim.built_in() else { return false };
+    step.scope.is_none() && matches!(harm, Harm::Pause | Harm::SlowDisk(Pace::Stuck))
+}
