@@ -19,6 +19,7 @@ use super::obstacles::Lack;
 use super::returns::Return;
 use super::sockets::Interface;
 use super::stalls::Stalls;
+use super::storage::Statistics;
 use super::wall_clocks::WallClock;
 use crate::cluster::{Cluster, FILES, HOST_VARIABLE};
 use crate::disks::Disks;
@@ -95,6 +96,7 @@ pub(super) struct Hosts {
     pub(super) device: libc::dev_t,
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
     pub(super) proc_device: libc::dev_t,
+    pub(super) statistics: Statistics,
     /// What a process on each host has [done without](super::obstacles).
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
     /// The last thing that a process on each host lacked right before it failed.
@@ -118,6 +120,7 @@ impl Hosts {
             device: stat(FILES)?.st_dev,
             file_times: BTreeMap::new(),
             proc_device: stat("/proc")?.st_dev,
+            statistics: Statistics::default(),
             needless: BTreeSet::new(),
             fatal_lacks: BTreeMap::new(),
             last_sent: BTreeMap::new(),

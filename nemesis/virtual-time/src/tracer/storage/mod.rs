@@ -12,6 +12,7 @@ use nix::libc;
 
 pub(super) use self::changes::changes_files;
 pub(super) use self::locks::LOCK_COMMANDS;
+pub(super) use self::statistics::Statistics;
 use super::Tracer;
 use super::call::{Answer, Call, Reply};
 use crate::cluster::FILES;
@@ -28,7 +29,7 @@ impl Tracer {
             libc::SYS_read => {
                 let (file, status) = self.inspect(call, first).ok()?;
                 if status.st_dev == self.hosts().proc_device && self.is_on_node(call.process) {
-                    return Some(statistics::read(call, &file));
+                    return Some(self.hosts().statistics.read(call, &file, status.st_ino));
                 }
                 self.inspected = Some((file, status));
                 let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;

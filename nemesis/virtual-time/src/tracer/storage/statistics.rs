@@ -8,6 +8,7 @@ use std::fs;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
+use nix::libc::ino_t;
 use nix::unistd::{Whence, lseek};
 
 use crate::tracer::call::{Answer, Call, Reply, size};
@@ -19,19 +20,28 @@ const RESIDENT_KB: &str = "16384";
 /// Rewrites the contents of a file.
 type Rewrite = fn(&str) -> String;
 
-/// Answers a `read` of a file in `/proc`.
-pub(super) fn read(call: &Call, file: &OwnedFd) -> Answer {
-    let Some(contents) = fixed_contents(file) else { return Ok(Reply::Kernel) };
-    let [_, buffer, capacity, ..] = call.arguments();
+/// The inode and the rewritten contents of the latest file. Programs read a long file in many small pieces.
+#[derive(Default)]
+pub(in crate::tracer) struct Statistics(Option<(ino_t, String)>);
 
-    // The copy of the descriptor shares its position with the program's own.
-    let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
-    let rest = contents.as_bytes().get(size(position.cast_unsigned())..).unwrap_or_default();
-    let bytes = &rest[..rest.len().min(size(capacity))];
-    call.write(buffer, bytes)?;
-    let length = bytes.len() as u64;
-    lseek(file, position + length.cast_signed(), Whence::SeekSet).map_err(|_| Errno::EINVAL)?;
-    Ok(Reply::Value(length))
+impl Statistics {
+    /// Answers a `read` of a file in `/proc`.
+    pub(super) fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t) -> Answer {
+        // The copy of the descriptor shares its position with the program's own.
+        let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
+        if position == 0 || self.0.as_ref().is_none_or(|(latest, _)| *latest != inode) {
+            self.0 = fixed_contents(file).map(|contents| (inode, contents));
+        }
+        let Some((_, contents)) = &self.0 else { return Ok(Reply::Kernel) };
+
+        let [_, buffer, capacity, ..] = call.arguments();
+        let rest = contents.as_bytes().get(size(position.cast_unsigned())..).unwrap_or_default();
+        let bytes = &rest[..rest.len().min(size(capacity))];
+        call.write(buffer, bytes)?;
+        let length = bytes.len() as u64;
+        lseek(file, position + length.cast_signed(), Whence::SeekSet).map_err(|_| Errno::EINVAL)?;
+        Ok(Reply::Value(length))
+    }
 }
 
 fn fixed_contents(file: &OwnedFd) -> Option<String> {
@@ -59,6 +69,7 @@ fn rewrite_for(path: &str) -> Option<Rewrite> {
             })
         },
         (true, "status") => process_status,
+        (true, "smaps" | "smaps_rollup") => mappings,
         _ => return None,
     })
 }
@@ -94,6 +105,13 @@ fn process_status(text: &str) -> String {
         "Cpus_allowed_list" => Some("0-3"),
         _ => key.ends_with("ctxt_switches").then_some("0"),
     })
+}
+
+/// Keeps the address and size of each mapping, but not which of its pages are resident.
+fn mappings(text: &str) -> String {
+    const COUNTERS: [&str; 9] =
+        ["Rss", "Pss", "Shared", "Private", "Referenced", "Anon", "File", "Lazy", "Swap"];
+    replace_values(text, |key| COUNTERS.iter().any(|prefix| key.starts_with(prefix)).then_some("0"))
 }
 
 /// The field numbers are from `proc_pid_stat(5)`.
@@ -142,6 +160,11 @@ mod tests {
                 "MemTotal:  900 kB\nMemFree: 900 kB\nCached: 0 kB\n",
             ),
             ("7/task/8/stat", "8 (a) b) t 1 2 3 4 5 6 77 88 99", "8 (a) b) t 1 2 3 4 5 6 0 0 0"),
+            (
+                "7/smaps",
+                "a-b r--p 0 fe:00 9\nSize: 8 kB\nRss: 4 kB\n",
+                "a-b r--p 0 fe:00 9\nSize: 8 kB\nRss: 0 kB\n",
+            ),
             ("7/status", "Pid:\t7\nVmRSS:\t  12 kB\n", "Pid:\t7\nVmRSS:\t16384 kB\n"),
         ] {
             assert_eq!(rewrite_for(path).unwrap()(real), fixed);
