@@ -30,7 +30,7 @@ const GO_MONITOR_MAX_SLEEP: Time = 10 * MILLISECOND;
 /// In a cluster, any other short `nanosleep` lasts at least this long.
 const CLUSTER_NAP: Time = 2 * MILLISECOND;
 /// The unit of `times`.
-const TICK: Time = 10 * MILLISECOND;
+pub(super) const TICK: Time = 10 * MILLISECOND;
 
 const RDTSC: [u8; 2] = [0x0f, 0x31];
 const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];

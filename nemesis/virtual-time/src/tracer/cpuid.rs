@@ -21,6 +21,7 @@ use crate::scheduler::ThreadId;
 const CPUID: [u8; 2] = [0x0f, 0xa2];
 /// See `arch_prctl(2)`.
 const ARCH_SET_CPUID: u64 = 0x1012;
+const FREE_QUERIES: u64 = 5_000;
 
 const RDRAND: u32 = 1 << 30;
 const RDSEED: u32 = 1 << 18;
@@ -38,14 +39,19 @@ impl Tracer {
         self.follow(call, registers, Return::Injected)
     }
 
-    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is `cpuid`. This takes
-    /// no virtual time, because the number of queries depends on the CPU.
+    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is `cpuid`.
     pub(super) fn emulate_cpuid(&mut self, thread: ThreadId) -> Result<bool, Errno> {
         let stopped = Call::of(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();
         let mut code = [0; CPUID.len()];
         if stopped.read(registers.rip, &mut code).is_err() || code != CPUID {
             return Ok(false);
+        }
+        // The number of queries depends on the CPU, so they only take time if the thread spins on them.
+        let queries = &mut self.thread(thread).cpuid_queries;
+        *queries += 1;
+        if *queries > FREE_QUERIES {
+            self.charge(&stopped);
         }
         let result = masked_cpuid(int(registers.rax).cast_unsigned(), int(registers.rcx).cast_unsigned());
         registers.rax = result.eax.into();

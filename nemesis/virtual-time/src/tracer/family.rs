@@ -54,6 +54,7 @@ pub(super) struct Thread {
     pub(super) free_calls: u32,
     /// True from `exec` until [`Tracer::trap_cpuid`].
     pub(super) needs_cpuid_trap: bool,
+    pub(super) cpuid_queries: u64,
     /// The address of the futex on which other threads wait for its end.
     join_address: u64,
 }
@@ -98,6 +99,7 @@ impl Tracer {
             followed: None,
             free_calls: 0,
             needs_cpuid_trap: false,
+            cpuid_queries: 0,
             join_address,
         };
         self.threads.push(thread);

@@ -75,7 +75,7 @@ impl Tracer {
                 if lseek(&file, 0, Whence::SeekCur).is_ok_and(|position| position < status.st_size) {
                     self.scheduler.got_input(call.thread);
                 }
-                return Ok(Reply::Kernel);
+                return self.read_statistics(call, &file, &status).unwrap_or(Ok(Reply::Kernel));
             }
             libc::S_IFCHR if RANDOM_DEVICES.contains(&status.st_rdev) => {
                 if call.number() == libc::SYS_read {

@@ -269,7 +269,7 @@ impl Tracer {
                 (libc::PTRACE_EVENT_EXEC, _) => return self.on_exec(id),
                 (_, END_OF_CALL) => self.on_return(id)?,
                 (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
-                (_, libc::SIGSEGV) if self.emulate_cpuid(id)? => true,
+                (_, libc::SIGSEGV) if self.emulate_cpuid(id)? => !self.scheduler.preempts(id),
                 (_, libc::SIGSTOP) => return self.on_interruption(id),
                 // A stopped process would wait for a real signal to continue.
                 (_, libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => true,

@@ -48,7 +48,7 @@ pub(super) enum Return {
     Write(OwnedFd, OFlag),
     /// It has tried to get a lock without waiting, and is made again if that has failed.
     Lock,
-    /// It was the tracer's own call, and the program's call is still to be made.
+    /// The tracer has inserted this call, so the program's own call comes next.
     Injected,
 }
 

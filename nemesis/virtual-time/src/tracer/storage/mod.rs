@@ -28,8 +28,8 @@ impl Tracer {
             libc::SYS_newfstatat | libc::SYS_statx => second,
             libc::SYS_read => {
                 let (file, status) = self.inspect(call, first).ok()?;
-                if status.st_dev == self.hosts().proc_device && self.is_on_node(call.process) {
-                    return Some(self.hosts().statistics.read(call, &file, status.st_ino));
+                if let Some(answer) = self.read_statistics(call, &file, &status) {
+                    return Some(answer);
                 }
                 self.inspected = Some((file, status));
                 let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;

@@ -8,10 +8,14 @@ use std::fs;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
-use nix::libc::ino_t;
+use nix::libc::{self, ino_t};
+use nix::sys::stat::FileStat;
 use nix::unistd::{Whence, lseek};
 
+use crate::scheduler::Time;
+use crate::tracer::Tracer;
 use crate::tracer::call::{Answer, Call, Reply, size};
+use crate::tracer::clocks::{SECOND, TICK, origin};
 
 /// Every process appears to use 16 MiB. Zero would be simpler, but programs divide by it.
 const RESIDENT_PAGES: &str = "4096";
@@ -24,13 +28,29 @@ type Rewrite = fn(&str) -> String;
 #[derive(Default)]
 pub(in crate::tracer) struct Statistics(Option<(ino_t, String)>);
 
+impl Tracer {
+    /// Handles a node's `read` of a file in `/proc`. Returns `None` for any other call.
+    pub(in crate::tracer) fn read_statistics(
+        &mut self,
+        call: &Call,
+        file: &OwnedFd,
+        status: &FileStat,
+    ) -> Option<Answer> {
+        let is_in_proc = status.st_dev == self.hosts.as_ref()?.proc_device;
+        if !is_in_proc || call.number() != libc::SYS_read || !self.is_on_node(call.process) {
+            return None;
+        }
+        let now = self.scheduler.now();
+        Some(self.hosts().statistics.read(call, file, status.st_ino, now))
+    }
+}
+
 impl Statistics {
-    /// Answers a `read` of a file in `/proc`.
-    pub(super) fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t) -> Answer {
+    fn read(&mut self, call: &Call, file: &OwnedFd, inode: ino_t, now: Time) -> Answer {
         // The copy of the descriptor shares its position with the program's own.
         let Ok(position) = lseek(file, 0, Whence::SeekCur) else { return Ok(Reply::Kernel) };
         if position == 0 || self.0.as_ref().is_none_or(|(latest, _)| *latest != inode) {
-            self.0 = fixed_contents(file).map(|contents| (inode, contents));
+            self.0 = fixed_contents(file, now).map(|contents| (inode, contents));
         }
         let Some((_, contents)) = &self.0 else { return Ok(Reply::Kernel) };
 
@@ -44,9 +64,12 @@ impl Statistics {
     }
 }
 
-fn fixed_contents(file: &OwnedFd) -> Option<String> {
+fn fixed_contents(file: &OwnedFd, now: Time) -> Option<String> {
     let link = format!("/proc/self/fd/{}", file.as_raw_fd());
     let path = fs::read_link(&link).ok()?;
+    if path == *"/proc/stat" {
+        return Some(idle_cores(&fs::read_to_string(link).ok()?, now));
+    }
     let rewrite = rewrite_for(path.to_str()?.strip_prefix("/proc/")?)?;
     Some(rewrite(&fs::read_to_string(link).ok()?))
 }
@@ -56,7 +79,7 @@ fn rewrite_for(path: &str) -> Option<Rewrite> {
     let name = path.rsplit('/').next()?;
     Some(match (is_of_process, name) {
         (false, "meminfo") => free_memory,
-        (false, "stat" | "vmstat" | "loadavg") | (true, "io" | "schedstat" | "sockstat") => zero_counters,
+        (false, "vmstat" | "loadavg") | (true, "io" | "schedstat" | "sockstat") => zero_counters,
         (false, _) if path.starts_with("pressure/") => zero_counters,
         (false, "diskstats") => |_| String::new(),
         (false, "file-nr") => |text| replace_fields(text, "\t", |field| (field <= 2).then_some("0")),
@@ -74,7 +97,7 @@ fn rewrite_for(path: &str) -> Option<Rewrite> {
     })
 }
 
-/// Replaces every number by 0, unless it is part of a name such as `cpu1`.
+/// Replaces every number by 0, unless it is part of a name such as `avg10`.
 fn zero_counters(text: &str) -> String {
     const SEPARATORS: [char; 4] = [' ', '\n', '=', '/'];
     let mut zeroed = String::new();
@@ -85,6 +108,20 @@ fn zero_counters(text: &str) -> String {
         zeroed += &piece[word.len()..];
     }
     zeroed
+}
+
+/// Lets the idle time in `/proc/stat` follow the clock, because programs divide by the ticks between two samples.
+fn idle_cores(text: &str, now: Time) -> String {
+    let idle = (origin(libc::CLOCK_MONOTONIC) + now) / TICK;
+    let booted = (origin(libc::CLOCK_REALTIME) - origin(libc::CLOCK_MONOTONIC)) / SECOND;
+    let cores = text.matches("\ncpu").count() as u64;
+    let rewrite = |line: &str| match line.split(' ').next() {
+        Some("cpu") => format!("cpu  0 0 0 {} 0 0 0 0 0 0\n", cores * idle),
+        Some(core) if core.starts_with("cpu") => format!("{core} 0 0 0 {idle} 0 0 0 0 0 0\n"),
+        Some("btime") => format!("btime {booted}\n"),
+        _ => zero_counters(line),
+    };
+    text.split_inclusive('\n').map(rewrite).collect()
 }
 
 /// Describes a machine whose memory is all free, as `sysinfo` does.
@@ -149,9 +186,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn idle_time_follows_the_clock() {
+        let fixed = "cpu  0 0 0 10000200 0 0 0 0 0 0\ncpu0 0 0 0 10000200 0 0 0 0 0 0\nctxt 0\n";
+        assert_eq!(idle_cores("cpu  7 1\ncpu0 7 1\nctxt 9\n", 2 * SECOND), fixed);
+    }
+
+    #[test]
     fn counters_are_fixed_and_the_rest_is_kept() {
         for (path, real, fixed) in [
-            ("stat", "cpu1 17 4\nctxt 99\n", "cpu1 0 0\nctxt 0\n"),
+            ("vmstat", "pgalloc_dma32 17\n", "pgalloc_dma32 0\n"),
             ("pressure/io", "some avg10=1.25 total=7\n", "some avg10=0 total=0\n"),
             ("sys/fs/file-nr", "96\t0\t5000\n", "0\t0\t5000\n"),
             (
