@@ -108,7 +108,7 @@ impl Faults {
             step.start_cue = Some(start);
             previous = Some(step);
         }
-        let can_steer = self.style.steers_elections && self.kinds.as_slice().contains(&Kind::Partition);
+        let can_steer = self.style.steers_elections && self.may_isolate_leader(roles);
         if can_steer && let Some(limit) = failover {
             comebacks::steer_elections(&mut steps, limit, rng);
         }

@@ -253,3 +253,16 @@ fn paused_leader_resumes_before_its_isolation_ends() {
     }
     assert!(isolated_returns > 3);
 }
+
+#[test]
+fn steering_respects_the_target_of_partitions() {
+    let mut steering = ChainStyle::default();
+    steering.steers_elections = true;
+    let isolates_leader = |list: &str| {
+        let faults = Faults::parse(list, &roles(), &Kind::ALL).unwrap().with_style(steering);
+        let chains = (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), Some(Duration::from_secs(4))));
+        chains.flat_map(|chain| chain.steps).any(|step| step.aim.to_string().contains("isolate-leader"))
+    };
+    assert!(isolates_leader("pause,partition"));
+    assert!(!isolates_leader("pause,partition:n1->n2"));
+}

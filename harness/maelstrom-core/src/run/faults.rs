@@ -129,7 +129,8 @@ impl Run<'_> {
             let reached = nodes.iter().filter(|other| !is_cut(**other));
             reached.count() > nodes.len() / 2
         };
-        let leader = self.activity.leader((0..nodes.len()).filter(is_heard)).unwrap_or_default();
+        let leader = self.activity.leader((0..nodes.len()).filter(is_heard));
+        let leader = leader.or_else(|| self.activity.leader(0..nodes.len())).unwrap_or_default();
         let previous =
             self.faults.chases.iter().map(|(chase, _)| chase).find(|chase| chase.position == position);
         let has_writes = settings.workload == Workload::LinKv;

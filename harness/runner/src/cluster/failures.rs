@@ -78,6 +78,14 @@ impl Cluster {
         all
     }
 
+    /// Returns the nodes of the default role that have crashed and are still down, if the others are not a majority.
+    pub(crate) fn crashed_quorum(&mut self) -> Option<Vec<NodeId>> {
+        let mut crashed = self.ended();
+        let nodes = self.layout.roles.default_role().nodes();
+        crashed.retain(|(node, status)| nodes.contains(node) && !self.may_end(*node, *status));
+        (2 * crashed.len() >= nodes.len()).then(|| crashed.into_iter().map(|(node, _)| node).collect())
+    }
+
     /// Records that the node's process has exited, unless a fault explains that. Call it before the node restarts.
     pub(super) fn note_exit(&mut self, node: NodeId, status: ExitStatus) {
         if !self.may_end(node, status) {

@@ -28,13 +28,6 @@ const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
 /// The number of op timeouts that a working system needs at most for its clients to reconnect and to try every op.
 const TIMEOUTS_TO_RECONNECT: u32 = 15;
 
-/// Returns the nodes of the default role that have crashed and are still down, if the others are not a majority.
-fn crashed_majority(cluster: &mut Cluster) -> Option<Vec<NodeId>> {
-    let nodes = cluster.layout.roles.default_role().nodes().clone();
-    let down = nodes.iter().copied().filter(|node| cluster.has_ended(*node).unwrap_or(false)).collect_vec();
-    (2 * down.len() >= nodes.len() && !cluster.exit_failures().is_empty()).then_some(down)
-}
-
 impl Run {
     /// Waits until the nodes of the healed cluster are ready, and records the beginning and the result.
     pub(super) async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
@@ -46,7 +39,8 @@ impl Run {
         let missing = loop {
             // The crashes have decided the verdict, and the other nodes would wait for a quorum in vain.
             if self.ends_at_crash()
-                && let Some(crashed) = crashed_majority(cluster)
+                && self.system.protocol().elects_leaders()
+                && let Some(crashed) = cluster.crashed_quorum()
             {
                 break crashed;
             }
