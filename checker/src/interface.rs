@@ -20,6 +20,8 @@ pub type RetOf<M> = <<M as Model>::Op as Operation>::Ret;
 /// A concurrent history is linearizable if it can be explained by running its ops one after the other, each
 /// at some moment between its invocation and its end. The model defines the "one after the other"; the search
 /// finds the moments.
+///
+/// In a test, [`testkit::Model`](crate::testkit::Model) is simpler: it needs only an initial state and a step function.
 pub trait Model: Sized + Send + Sync {
     /// An op, and with it the type of its answer.
     type Op: Operation<Ret: Eq + Hash + Sync> + Eq + Hash + Sync;
@@ -178,6 +180,9 @@ pub trait Checker<Op, Ret>: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// Checks a complete history.
+    ///
+    /// An empty history, or one with only timeouts, contradicts nothing and is *valid*. In a test, use
+    /// [`assert_linearizable`](crate::testkit::assert_linearizable), which rejects such histories.
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict;
 
     /// The same, with remarks for people.

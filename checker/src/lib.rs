@@ -1,5 +1,7 @@
 //! Checks whether a recorded history is linearizable with respect to a data type.
 //!
+//! **To check your own code from a test, start with [`testkit`].**
+//!
 //! A checker sees only the clients' requests and responses. It knows nothing about the system's code or internal
 //! state. Every verdict comes with evidence. [`Verdict::Valid`] gives a sequential order of the ops in which every
 //! response is correct, [`Verdict::Invalid`] lists the ops that contradict each other, and [`Verdict::Unknown`] says
@@ -31,6 +33,7 @@ mod models;
 mod released;
 mod span;
 mod testing;
+pub mod testkit;
 mod verdict;
 
 pub use assessment::{Assessment, Fates, Property};

@@ -1,8 +1,9 @@
 //! The result of a check: valid with a proof, invalid with evidence, or unknown with a reason.
 
 use std::borrow::Cow;
+use std::fmt;
 
-use history::{Key, NodeId, Process};
+use history::{Key, NodeId, Process, printable};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -10,6 +11,8 @@ use serde_json::Value;
 ///
 /// Of several verdicts the worst counts ([`Verdict::and`]): *invalid*, then *unknown*, then *valid*.
 /// *Invalid* is the worst, since no further knowledge can make a violation undone.
+///
+/// To fail a test with the evidence, use [`assert_linearizable`](crate::testkit::assert_linearizable).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", rename_all = "lowercase")]
 pub enum Verdict {
@@ -64,6 +67,17 @@ impl Verdict {
             Verdict::Valid { .. } => 0,
             Verdict::Unknown { .. } => 1,
             Verdict::Invalid { .. } => 2,
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Valid { .. } => f.write_str("valid"),
+            Verdict::Unknown { why: Why::OutOfTime } => f.write_str("unknown: the check ran out of time"),
+            Verdict::Unknown { why: Why::OutOfMemory } => f.write_str("unknown: the check ran out of memory"),
+            Verdict::Invalid { witness } => write!(f, "invalid: {}", printable(&witness.sentence)),
         }
     }
 }

@@ -174,7 +174,7 @@ impl<M: Model> States for Reached<'_, '_, M> {
 }
 
 /// An interning table, which assigns consecutive IDs to items.
-struct Numbers<'m, T> {
+pub(crate) struct Numbers<'m, T> {
     /// The items and their hashes, indexed by ID.
     all: Vec<(u64, T)>,
     table: HashTable<u32>,
@@ -186,16 +186,24 @@ impl<'m, T> Numbers<'m, T> {
     /// the vector and for the item's slot in the hash table.
     const BYTES: usize = 2 * size_of::<(u64, T)>() + 8;
 
-    fn new(meter: &'m Meter) -> Numbers<'m, T> {
+    pub(crate) fn new(meter: &'m Meter) -> Numbers<'m, T> {
         Numbers { all: Vec::new(), table: HashTable::new(), reserved: Reserved::none(meter) }
     }
 
-    fn find(&self, hash: u64, same: impl Fn(&T) -> bool) -> Option<u32> {
+    pub(crate) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(crate) fn get(&self, id: u32) -> &T {
+        &self.all[id as usize].1
+    }
+
+    pub(crate) fn find(&self, hash: u64, same: impl Fn(&T) -> bool) -> Option<u32> {
         self.table.find(hash, |&known| same(&self.all[known as usize].1)).copied()
     }
 
     /// Adds a new item that owns `heap` bytes of heap memory, and returns its ID.
-    fn add(&mut self, hash: u64, item: T, heap: usize) -> Result<u32, Stop> {
+    pub(crate) fn add(&mut self, hash: u64, item: T, heap: usize) -> Result<u32, Stop> {
         self.reserved.charge(Self::BYTES + heap)?;
         let number = u32::try_from(self.all.len()).ok().filter(|&number| number < ID_LIMIT);
         let number = number.ok_or_else(Stop::out_of_memory)?;
@@ -204,7 +212,7 @@ impl<'m, T> Numbers<'m, T> {
         Ok(number)
     }
 
-    fn retain(&mut self, kept: &[u32], heap: impl Fn(&T) -> usize) {
+    pub(crate) fn retain(&mut self, kept: &[u32], heap: impl Fn(&T) -> usize) {
         let mut number = 0;
         self.all.retain(|_| {
             number += 1;

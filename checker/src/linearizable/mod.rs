@@ -25,6 +25,8 @@ use crate::span::{by_key, spans};
 use crate::verdict::Verdict;
 
 /// Checks whether histories are linearizable.
+///
+/// In a test, pass it to [`Model::from_checker`](crate::testkit::Model::from_checker), so that an empty history fails.
 #[derive(Debug)]
 pub struct Linearizable<M: Model + 'static> {
     name: &'static str,

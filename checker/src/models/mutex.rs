@@ -2,7 +2,7 @@
 //!
 //! It does not matter which process releases it. For the format of the ops, see [`MutexOp`].
 
-use history::{MutexDone, MutexOp};
+pub use history::{MutexDone, MutexOp};
 
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;

@@ -1,9 +1,5 @@
-//! Verdicts about histories whose truth is known.
+//! Tests with long histories, which need an optimized build. The other integration tests are in `library-tests`.
 
-mod certificates;
-mod corpus;
 mod generated;
-mod known_verdicts;
-mod kv;
 mod limits;
 mod long_histories;

@@ -48,6 +48,9 @@ pub trait Operation: Sized + Clone {
     }
 
     /// The fields of an `ok` line with this answer.
+    ///
+    /// If the op has an argument, repeat it in `value` and put the response in `result`. Diagrams then show both, as in
+    /// `withdraw 2 → 4`.
     fn answer(&self, ret: &Self::Ret) -> Answered;
 
     /// The answer to this op, from the fields of its `ok` line.

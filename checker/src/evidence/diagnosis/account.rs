@@ -12,7 +12,7 @@ use super::misses::{Fate, Miss};
 use crate::evidence::draw::impact::{
     Change, Holds, Loss, changes, contents_read, key_of, places_read, succeeded,
 };
-use crate::evidence::draw::text::{shortened, small_timeline};
+use crate::evidence::draw::text::{op_name, shortened, small_timeline};
 use crate::evidence::isolation::{DependencyKind, IsolationAnomaly};
 use crate::evidence::names::Names;
 use crate::evidence::synopsis::Synopsis;
@@ -49,7 +49,9 @@ impl Witness {
             _ if self.by.engine == By::MESSAGES => "a delivery guarantee was violated".to_owned(),
             _ if self.by.engine == By::INVARIANT => "an invariant was violated".to_owned(),
             _ if self.by.engine == By::TRANSACTIONS => "the isolation level was violated".to_owned(),
-            Some(culprit) => format!("impossible result of {}{on_key}", shortened(&culprit.f, MAX_VALUE)),
+            Some(culprit) => {
+                format!("impossible result of {}{on_key}", shortened(op_name(culprit), MAX_VALUE))
+            }
             None => format!("contradictory results{on_key}"),
         }
     }

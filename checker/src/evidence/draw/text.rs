@@ -238,8 +238,21 @@ fn in_bar(op: &WitnessOp) -> String {
     label(op, if op.f == "txn" { OF_TRANSACTION } else { IN_BAR })
 }
 
-/// Such as "write 7", "cas [1,2] = false", "read nothing", "r x [… 5], append y 6".
+/// The name of an op that is only known by a description. Its value and its result are strings that are shown without
+/// quotes. Anomalies are recognized by the names of ops, so none is ever claimed for such an op.
+pub(crate) const UNNAMED: &str = "";
+
+/// Returns the name of an op, or its description if it is [`UNNAMED`].
+pub(crate) fn op_name(op: &WitnessOp) -> &str {
+    if op.f == UNNAMED { op.value.as_str().unwrap_or_default() } else { &op.f }
+}
+
+/// Such as "write 7", "cas [1,2] → false", "read nothing", "r x [… 5], append y 6".
 pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
+    if let (UNNAMED, Some(description)) = (&*op.f, op.value.as_str()) {
+        let parts = [Some(description), op.result.as_ref().and_then(Value::as_str)].into_iter().flatten();
+        return parts.map(|part| shortened(part, most.max(RESULT))).collect::<Vec<_>>().join(" → ");
+    }
     if let ("txn", Some(steps)) = (&*op.f, op.value.as_array()) {
         return shortened(&steps.iter().map(step).collect::<Vec<String>>().join(", "), most);
     }
@@ -251,7 +264,7 @@ pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
         value => format!(" {}", shortened(&value.to_string(), most)),
     };
     let result = op.result.as_ref().map_or_else(String::new, |result| {
-        format!(" = {}", shortened(&result.to_string(), most.max(RESULT)))
+        format!(" → {}", shortened(&result.to_string(), most.max(RESULT)))
     });
     format!("{}{value}{result}", shortened(&op.f, NAME))
 }

@@ -102,7 +102,7 @@ impl Known {
 
 /// The folder and its index.
 fn known() -> (PathBuf, Vec<Known>) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
     let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
     (folder, index.lines().skip(1).filter_map(Known::of_line).collect())
 }

@@ -1,0 +1,6 @@
+//! The verdicts and explanations of the built-in checkers on known histories.
+
+mod certificates;
+mod corpus;
+mod known_verdicts;
+mod kv;

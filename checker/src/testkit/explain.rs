@@ -1,0 +1,112 @@
+//! Describes a contradiction in the user's own operations, without guessing what they mean.
+
+use std::fmt::Debug;
+
+use history::{Answered, Asked, Attempt, History, Moment, Plain};
+use serde_json::Value;
+
+use super::Violation;
+use super::reduce::{Blame, Contradiction};
+use crate::assessment::Assessment;
+use crate::evidence::draw::text::{UNNAMED, label, shortened};
+use crate::evidence::explain::witness_op;
+use crate::evidence::shrink::MOST_NEEDED;
+use crate::span::span_at;
+use crate::verdict::{By, Verdict, Witness, WitnessOp};
+
+/// The number of characters that a sentence shows of an operation or a result.
+const MAX_LABEL: usize = 120;
+/// The number of operations to show if the contradiction couldn't be reduced.
+const UNREDUCED_OPS: usize = 12;
+
+/// Replaces each operation and result with its `Debug` string.
+pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> History<Plain, Answered> {
+    // With times, the report would chart reads and writes, which we can't tell apart.
+    let untimed = |moment: Moment| Moment { time: 0, ..moment };
+    let attempts = history.attempts.iter().map(|attempt| {
+        let value = Value::from(format!("{:?}", attempt.op));
+        let answered =
+            |result: &Ret| Answered { value: value.clone(), result: Some(format!("{result:?}").into()) };
+        Attempt {
+            process: attempt.process,
+            node: attempt.node,
+            key: attempt.key.clone(),
+            invoked: untimed(attempt.invoked),
+            completed: attempt.completed.map(untimed),
+            outcome: attempt.outcome.map(answered),
+            op: Plain(Asked { f: UNNAMED.to_owned(), value }),
+        }
+    });
+    History { attempts: attempts.collect(), lines: history.lines, ..History::default() }
+}
+
+pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Contradiction) -> Violation {
+    let end = contradiction.end;
+    let last = history.attempts.iter().find(|op| op.completed.is_some_and(|moment| moment.index == end));
+    let last = last.expect("the prefix ends with a result");
+    let prefix = history.attempts.iter().filter(|op| op.key == last.key && op.invoked.index < end);
+    let mut ops: Vec<WitnessOp> = prefix.map(|op| witness_op(&span_at(op, end), false, false)).collect();
+
+    let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MOST_NEEDED);
+    let sentences = if let Some(blame) = reduced {
+        for op in &mut ops {
+            op.needed = op.completed == Some(end) || blame.conflicting.contains(&op.invoked);
+            op.named = op.needed || blame.related.contains(&op.invoked);
+        }
+        ops.retain(|op| op.named);
+        sentences(&ops, end, blame)
+    } else {
+        let first_shown = ops[ops.len().saturating_sub(UNREDUCED_OPS)].invoked;
+        ops.retain(|op| op.invoked >= first_shown || op.completed == Some(end));
+        vec![
+            format!("No order explains the results up to index {end}."),
+            "The checker couldn't reduce them to a few operations, so it shows the last ones.".to_owned(),
+        ]
+    };
+    let witness = Witness {
+        sentence: sentences.join(" "),
+        key: last.key.clone(),
+        by: By { engine: "a search".into(), since: "the model is a step function".into() },
+        prefix_ends: end,
+        shortest: contradiction.blame.is_some(),
+        ops,
+        minimal: reduced.is_some_and(|blame| blame.is_minimal),
+        since: None,
+        // This counts operations that make no difference at all. Here, only their results don't.
+        others: 0,
+        states: Vec::new(),
+    };
+    let assessment = Assessment::new(Verdict::Invalid { witness: Box::new(witness) }, Vec::new());
+    Violation::new(history, &assessment, &sentences)
+}
+
+fn sentences(ops: &[WitnessOp], end: u64, blame: &Blame) -> Vec<String> {
+    let list = |is_listed: &dyn Fn(&WitnessOp) -> bool, separator| {
+        let describe =
+            |op| format!("{} (index {})", label(op, MAX_LABEL), op.completed.unwrap_or(op.invoked));
+        ops.iter().filter(|op| is_listed(op)).map(describe).collect::<Vec<_>>().join(separator)
+    };
+    let culprit = list(&|op| op.completed == Some(end), "");
+    let together = match blame.conflicting.len() {
+        0 => String::new(),
+        1..=3 => format!(" together with {}", list(&|op| blame.conflicting.contains(&op.invoked), " and ")),
+        count => format!(" together with {count} earlier results"),
+    };
+    let mut sentences =
+        vec![format!("No order explains {culprit}{together}, whatever the other operations returned.")];
+    if let Some(result) = &blame.correct_result {
+        sentences.push(format!(
+            "A correct result at index {end} would have been {}.",
+            shortened(result, MAX_LABEL)
+        ));
+    }
+    if !blame.related.is_empty() {
+        let related = list(&|op| !op.needed, " or ");
+        sentences.push(format!("The history would be valid up to index {end} if {related} had timed out."));
+    }
+    if !blame.is_minimal {
+        sentences
+            .push("The checker reached a limit while reducing, so fewer results may be enough.".to_owned());
+    }
+    sentences
+}

@@ -1,0 +1,110 @@
+//! Decides whether a history passes, with either a step function or a built-in checker.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::mem::discriminant;
+
+use history::{Attempt, History, Operation};
+use rustc_hash::FxHashSet;
+
+use super::problem::Call;
+use super::search::{self, Search};
+use super::steps::{KeyOps, Step};
+use super::{CheckError, Violation, explain, reduce};
+use crate::evidence::draw::text::caption;
+use crate::evidence::proof::unproven;
+use crate::interface::{Budget, Caveat, Checker};
+use crate::verdict::Verdict;
+
+/// A function that explains the violation, if there is one. Explaining can cost more than the verdict did.
+pub(super) type Checked<'a> = Result<Option<Box<dyn FnOnce() -> Violation + 'a>>, CheckError>;
+
+/// A way to check histories. It hides the type of the model's state.
+pub(super) trait Method<Op, Ret>: Send + Sync {
+    fn find_violation<'a>(&'a self, history: &'a History<Op, Ret>, budget: Budget) -> Checked<'a>;
+}
+
+pub(super) struct BySteps<State, F> {
+    pub initial: State,
+    pub step: F,
+}
+
+impl<State, Op, Ret, F> Method<Op, Ret> for BySteps<State, F>
+where
+    State: Clone + Eq + Hash + Send + Sync,
+    Op: Eq + Hash + Debug,
+    Ret: Eq + Hash + Debug,
+    F: Step<State, Op, Ret> + Send + Sync,
+{
+    fn find_violation<'a>(&'a self, history: &'a History<Op, Ret>, budget: Budget) -> Checked<'a> {
+        reject_mixed_keys(history.attempts.iter())?;
+        let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
+            keys.entry(&attempt.key).or_default().push(attempt);
+        }
+        let keys: Vec<_> =
+            keys.into_values().map(|ops| KeyOps::new(&self.initial, &self.step, ops)).collect();
+        let calls = |ops: &[&Attempt<Op, Ret>]| ops.iter().copied().map(Call::from_attempt).collect();
+        let searches = keys.iter().map(|key| Search::new(key, calls(&key.attempts))).collect();
+
+        let Some(refuted) = search::refute_any(searches, budget).map_err(CheckError::gave_up)? else {
+            return require_success_of_each_kind(history).map(|()| None);
+        };
+        Ok(Some(Box::new(move || {
+            let key = &keys[refuted.key];
+            let contradiction = reduce::reduce(key, &calls(&key.attempts), &refuted, budget);
+            explain::violation(&explain::labeled(history), &contradiction)
+        })))
+    }
+}
+
+pub(super) struct ByChecker<C>(pub C);
+
+impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C> {
+    fn find_violation<'a>(&'a self, history: &'a History<Op, Op::Ret>, budget: Budget) -> Checked<'a> {
+        reject_mixed_keys(history.attempts.iter().filter(|attempt| !attempt.op.is_about_all_keys()))?;
+        let unchecked = |caveat| match caveat {
+            Some(Caveat::Unfit(reason)) => Err(CheckError::Unsupported(reason)),
+            Some(Caveat::Unchecked(reason)) => Ok(Some(reason)),
+            None => Ok(None),
+        };
+        let doubt = unchecked(self.0.audit().and_then(|audit| audit(history)))?;
+        let assessment = self.0.assess(history, &budget);
+        let doubt = unchecked(assessment.caveat.clone())?.or(doubt);
+
+        match &assessment.verdict {
+            Verdict::Invalid { witness } => {
+                let sentences = [witness.sentence.clone(), caption(witness)];
+                Ok(Some(Box::new(move || Violation::new(history, &assessment, &sentences))))
+            }
+            Verdict::Unknown { why } => Err(CheckError::gave_up(*why)),
+            Verdict::Valid { .. } => match doubt.or_else(|| unproven(history)) {
+                Some(reason) => Err(CheckError::Inconclusive(reason)),
+                None => Ok(None),
+            },
+        }
+    }
+}
+
+/// An operation without a key, such as `clear`, may affect all keys. Checking it separately would give wrong verdicts.
+fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
+    attempts: impl Iterator<Item = &'a Attempt<Op, Ret>>,
+) -> Result<(), CheckError> {
+    let mut has_key = attempts.map(|attempt| attempt.key.is_some());
+    let first = has_key.next();
+    if has_key.all(|other| Some(other) == first) { Ok(()) } else { Err(CheckError::MixedKeys) }
+}
+
+/// A queue whose `pop` always times out contradicts nothing. We can't tell which operations observe the state, so every
+/// variant of `Op` that was invoked must have succeeded once.
+fn require_success_of_each_kind<Op: Debug, Ret>(history: &History<Op, Ret>) -> Result<(), CheckError> {
+    let successes = history.attempts.iter().filter(|attempt| attempt.ret().is_some());
+    let kinds: FxHashSet<_> = successes.map(|attempt| discriminant(&attempt.op)).collect();
+    match history.attempts.iter().find(|attempt| !kinds.contains(&discriminant(&attempt.op))) {
+        Some(Attempt { op, .. }) => {
+            Err(CheckError::Inconclusive(format!("no operation like {op:?} succeeded")))
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,162 @@
+//! Runs one engine on the operations of one key, and verifies the order that it finds.
+
+use history::Attempt;
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::engine::events::events;
+use crate::engine::meter::{Meter, Stop};
+use crate::engine::numbering::{DataType, Op, StateId, States};
+use crate::engine::setup::Setup;
+use crate::engine::{Problem, Solution};
+use crate::evidence::certificate::small;
+
+/// The constraint on an operation's behavior.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Expect {
+    RecordedResult,
+    AnyResult,
+    /// The operation may return anything, or do nothing at all.
+    MaybeNoEffect,
+}
+
+/// The constraints on one operation. A list of calls has the same positions as the operations of its [`Partition`].
+#[derive(Clone, Copy)]
+pub(super) struct Call {
+    pub invoked: u64,
+    /// The index by which the operation must have taken effect. Without it, the operation may never take effect.
+    pub deadline: Option<u64>,
+    /// The index at which the client stopped waiting.
+    pub completed: Option<u64>,
+    pub expect: Expect,
+}
+
+impl Call {
+    pub(super) fn from_attempt<Op, Ret>(attempt: &Attempt<Op, Ret>) -> Call {
+        let completed = attempt.completed.map(|moment| moment.index);
+        let invoked = attempt.invoked.index;
+        let call = Call { invoked, deadline: completed, completed, expect: Expect::RecordedResult };
+        if attempt.is_open() { call.with_unknown_outcome() } else { call }
+    }
+
+    pub(super) fn with_unknown_outcome(self) -> Call {
+        Call { deadline: None, expect: Expect::AnyResult, ..self }
+    }
+}
+
+/// A group of interchangeable operations, represented by the position of the first.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Class {
+    pub position: usize,
+    pub expect: Expect,
+}
+
+/// The operations of one key and their model, without the user's types.
+pub(super) trait Partition {
+    fn class(&self, position: usize, expect: Expect) -> Class;
+
+    /// Creates a table that contains only the initial state, with the ID 0.
+    fn begin<'m>(&'m self, classes: &[Class], meter: &'m Meter) -> Result<Box<dyn StateTable + 'm>, Stop>;
+}
+
+pub(super) trait StateTable: States {
+    /// Formats a result with which the operation at `position` leads from one state to the other.
+    fn result(&mut self, from: StateId, position: usize, to: StateId) -> Option<String>;
+}
+
+pub(super) enum Decision {
+    /// There is an order. In that order, the last operation to succeed returns `last_result`.
+    Order { last_result: Option<String> },
+    /// There is no order, but every prefix that ends before the index `stuck` has one.
+    NoOrder { stuck: u64 },
+}
+
+type Engine = fn(&Problem<'_>) -> Result<Solution, Stop>;
+
+struct Classified<'a> {
+    partition: &'a dyn Partition,
+    classes: Vec<Class>,
+}
+
+impl DataType for Classified<'_> {
+    fn begin<'m>(&'m self, meter: &'m Meter) -> Result<Box<dyn States + 'm>, Stop> {
+        Ok(self.partition.begin(&self.classes, meter)?)
+    }
+}
+
+pub(super) fn solve(
+    partition: &dyn Partition,
+    calls: &[Call],
+    engine: Engine,
+    meter: &Meter,
+) -> Result<Decision, Stop> {
+    let mut data_type = Classified { partition, classes: Vec::new() };
+    let mut ids = FxHashMap::default();
+    let mut ops = Vec::with_capacity(calls.len());
+    for (position, call) in calls.iter().enumerate() {
+        let class = *ids.entry(partition.class(position, call.expect)).or_insert_with_key(|&class| {
+            data_type.classes.push(class);
+            small(data_type.classes.len() - 1)
+        });
+        ops.push(Op { class, is_open: call.deadline.is_none(), only_looks: false });
+    }
+    let setup = Setup::default();
+    let events = events(&mut calls.iter().map(|call| (call.invoked, call.deadline)), setup.mutant);
+
+    let order = match engine(&Problem {
+        ops: &ops,
+        events: &events,
+        data_type: &data_type,
+        setup,
+        meter,
+        turn: 0,
+    })? {
+        Solution::Order(order) => order.into_iter().map(|position| position as usize).collect::<Vec<_>>(),
+        Solution::NoOrder { stuck, .. } => {
+            let stuck = stuck.and_then(|position| calls[position as usize].deadline);
+            return Ok(Decision::NoOrder { stuck: stuck.unwrap_or(0) });
+        }
+    };
+
+    // A bug in an engine must not let a test pass.
+    assert!(respects_real_time(calls, &order), "the order found by the checker contradicts the history");
+    let mut table = partition.begin(&data_type.classes, meter)?;
+    let states = replay(&mut *table, &ops, &order)?;
+    let steps = (0..order.len()).filter(|&step| calls[order[step]].expect != Expect::MaybeNoEffect);
+    let last = steps.max_by_key(|&step| calls[order[step]].deadline);
+    let last_result = last.and_then(|step| table.result(states[step], order[step], states[step + 1]));
+    Ok(Decision::Order { last_result })
+}
+
+/// True if the order has every required operation, repeats none, and puts each before its deadline.
+fn respects_real_time(calls: &[Call], order: &[usize]) -> bool {
+    let mut is_placed = vec![false; calls.len()];
+    let mut now = 0;
+    for &position in order {
+        now = calls[position].invoked.max(now);
+        if is_placed[position] || calls[position].deadline.is_some_and(|deadline| deadline < now) {
+            return false;
+        }
+        is_placed[position] = true;
+    }
+    calls.iter().zip(is_placed).all(|(call, is_placed)| is_placed || call.deadline.is_none())
+}
+
+/// Returns the initial state and the state after each operation. It backtracks if a step has several outcomes.
+fn replay(table: &mut dyn StateTable, ops: &[Op], order: &[usize]) -> Result<Vec<StateId>, Stop> {
+    let mut path = Vec::new();
+    let mut visited = FxHashSet::default();
+    let mut stack = vec![(0, 0)];
+    while let Some((step, state)) = stack.pop() {
+        path.truncate(step);
+        path.push(state);
+        let Some(&position) = order.get(step) else { return Ok(path) };
+        for next in table.after(state, ops[position].class)? {
+            if visited.insert((step + 1, next)) {
+                stack.push((step + 1, next));
+            }
+        }
+    }
+    panic!(
+        "the model rejected an order that it had accepted: its step function must depend only on its arguments"
+    );
+}

@@ -1,0 +1,161 @@
+//! Reduces a history without an order to the few results that contradict each other.
+//!
+//! We first find the shortest prefix without an order. Its last result is the *culprit*. We then ignore as many other
+//! results as we can. Ignoring a result only allows more orders, so the remaining contradiction is real.
+//!
+//! An operation whose result is ignored still takes effect within its interval. The reducer for built-in models also
+//! drops that constraint, but it relies on knowing the data type: twenty unordered pushes give a queue 20! states.
+
+use std::time::Duration;
+
+use super::problem::{Call, Decision, Expect, Partition};
+use super::search::{Refuted, Search};
+use crate::engine::meter::Meter;
+use crate::interface::Budget;
+
+/// The time for all probes together.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// A probe has fewer constraints than the whole history, so it may take this many more rounds.
+const EXTRA_ROUNDS: u32 = 4;
+/// The number of operations before the culprit that are tested for being related, and the number that are reported.
+const RELATED_CANDIDATES: usize = 32;
+const MAX_RELATED: usize = 3;
+
+/// A reduced contradiction. Operations are identified by the index of their invocation.
+pub(super) struct Contradiction {
+    /// The index up to which the history has no order.
+    pub end: u64,
+    /// The details, unless the budget ran out before the shortest prefix was found.
+    pub blame: Option<Blame>,
+}
+
+pub(super) struct Blame {
+    /// The operations whose results contradict the culprit's, whatever all others returned.
+    pub conflicting: Vec<u64>,
+    /// True if none of the `conflicting` results can be ignored.
+    pub is_minimal: bool,
+    /// Further operations. If any one of them had an unknown outcome, the prefix would have an order.
+    pub related: Vec<u64>,
+    /// A result of the culprit with which the prefix would have an order.
+    pub correct_result: Option<String>,
+}
+
+pub(super) fn reduce(
+    partition: &dyn Partition,
+    calls: &[Call],
+    refuted: &Refuted,
+    budget: Budget,
+) -> Contradiction {
+    let clock = Meter::new(&Budget { time: TIME_LIMIT, ..budget });
+    let reducer = Reducer { partition, clock, memory: budget.memory, rounds: refuted.rounds + EXTRA_ROUNDS };
+    let (end, is_shortest) = reducer.shortest_prefix(calls, refuted.stuck);
+    Contradiction { end, blame: is_shortest.then(|| reducer.blame(&prefix(calls, end))) }
+}
+
+/// Returns the calls as they were known at the index `end`.
+fn prefix(calls: &[Call], end: u64) -> Vec<Call> {
+    let invoked = calls.iter().take_while(|call| call.invoked < end);
+    invoked.map(|&call| if call.deadline > Some(end) { call.with_unknown_outcome() } else { call }).collect()
+}
+
+fn ignoring_results(calls: &[Call], positions: &[usize]) -> Vec<Call> {
+    let mut calls = calls.to_vec();
+    for &position in positions {
+        calls[position].expect = Expect::AnyResult;
+    }
+    calls
+}
+
+struct Reducer<'a> {
+    partition: &'a dyn Partition,
+    clock: Meter,
+    memory: usize,
+    rounds: u32,
+}
+
+impl Reducer<'_> {
+    /// Returns `None` if the budget ran out.
+    fn probe(&self, calls: Vec<Call>) -> Option<Decision> {
+        let mut search = Search::new(self.partition, calls);
+        for _ in 0..self.rounds {
+            if let Some(decision) = search.round(&self.clock, self.memory).ok()? {
+                return Some(decision);
+            }
+        }
+        None
+    }
+
+    /// Returns the end of a prefix without an order, and whether all shorter prefixes are known to have one.
+    fn shortest_prefix(&self, calls: &[Call], stuck: u64) -> (u64, bool) {
+        let mut ends: Vec<u64> =
+            calls.iter().filter_map(|call| call.deadline).filter(|&end| end >= stuck).collect();
+        ends.sort_unstable();
+        let mut low = 0;
+        let mut high = ends.len() - 1;
+        let mut is_shortest = true;
+        while low < high {
+            // The prefix usually ends where the search got stuck, so start there and double the distance.
+            let middle = low.midpoint(high).min(2 * low);
+            match self.probe(prefix(calls, ends[middle])) {
+                Some(Decision::NoOrder { .. }) => high = middle,
+                decision => {
+                    low = middle + 1;
+                    is_shortest = decision.is_some();
+                }
+            }
+        }
+        (ends[high], is_shortest)
+    }
+
+    fn blame(&self, calls: &[Call]) -> Blame {
+        let mut earlier: Vec<usize> = (0..calls.len()).filter(|&op| calls[op].deadline.is_some()).collect();
+        earlier.sort_by_key(|&op| calls[op].deadline);
+        let culprit = earlier.pop().expect("the prefix ends with a result");
+        let correct_result = match self.probe(ignoring_results(calls, &[culprit])) {
+            Some(Decision::Order { last_result }) => last_result,
+            _ => None,
+        };
+
+        let mut reduced = calls.to_vec();
+        let is_minimal = self.ignore_unneeded(&mut reduced, &earlier);
+        let (conflicting, ignored): (Vec<usize>, Vec<usize>) =
+            earlier.iter().partition(|&&op| reduced[op].expect == Expect::RecordedResult);
+
+        // The result of a write says nothing, but the reader of a stale read wants to see which write it missed.
+        let candidates = ignored.into_iter().rev().take(RELATED_CANDIDATES);
+        let related = candidates.filter(|&op| self.has_order_without_outcome(calls, op)).take(MAX_RELATED);
+        Blame {
+            conflicting: conflicting.into_iter().map(|op| calls[op].invoked).collect(),
+            is_minimal,
+            related: related.map(|op| calls[op].invoked).collect(),
+            correct_result,
+        }
+    }
+
+    /// Ignores the results of as many candidates as possible, oldest first. Returns true if the rest are all needed.
+    fn ignore_unneeded(&self, calls: &mut Vec<Call>, candidates: &[usize]) -> bool {
+        if candidates.is_empty() || self.clock.left().is_zero() {
+            return candidates.is_empty();
+        }
+        let weaker = ignoring_results(calls, candidates);
+        match self.probe(weaker.clone()) {
+            Some(Decision::NoOrder { .. }) => {
+                *calls = weaker;
+                true
+            }
+            decision if candidates.len() == 1 => decision.is_some(),
+            _ => {
+                let (older, newer) = candidates.split_at(candidates.len() / 2);
+                let older_are_minimal = self.ignore_unneeded(calls, older);
+                let newer_are_minimal = self.ignore_unneeded(calls, newer);
+                older_are_minimal && newer_are_minimal
+            }
+        }
+    }
+
+    fn has_order_without_outcome(&self, calls: &[Call], position: usize) -> bool {
+        let mut calls = calls.to_vec();
+        calls[position] = calls[position].with_unknown_outcome();
+        matches!(self.probe(calls), Some(Decision::Order { .. }))
+    }
+}
