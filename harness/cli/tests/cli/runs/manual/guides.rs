@@ -13,12 +13,13 @@ use super::output::compare;
 use super::page::{Step, root, steps};
 
 /// The guides that the tests below follow.
-const GUIDES: [&str; 7] = [
+const GUIDES: [&str; 8] = [
     "ci",
     "compose",
     "crash-safety",
     "finding-to-fix",
     "getting-started",
+    "library",
     "your-application",
     "your-cluster",
 ];
@@ -77,6 +78,13 @@ fn every_guide_has_a_test() {
 fn crash_safety() {
     if is_installed("python3") && has_fuse() {
         follow("crash-safety");
+    }
+}
+
+#[test]
+fn library() {
+    if is_installed("python3") {
+        follow("library");
     }
 }
 
