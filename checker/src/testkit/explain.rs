@@ -102,7 +102,7 @@ fn sentences(ops: &[WitnessOp], end: u64, blame: &Blame) -> Vec<String> {
     }
     if !blame.related.is_empty() {
         let related = list(&|op| !op.needed, " or ");
-        sentences.push(format!("The history would be valid up to index {end} if {related} had timed out."));
+        sentences.push(format!("This contradiction would disappear if {related} had timed out."));
     }
     if !blame.is_minimal {
         sentences

@@ -64,7 +64,7 @@ fn stale_read_names_its_key_and_the_missed_write() {
 
     let message = wallet().check(&recorder.history()).unwrap_err().to_string();
     assert!(message.starts_with("the history of key a is not linearizable"), "{message}");
-    assert!(message.contains("valid up to index 5 if Withdraw(2) → 4 (index 1) had timed out"), "{message}");
+    assert!(message.contains("would disappear if Withdraw(2) → 4 (index 1) had timed out"), "{message}");
 }
 
 #[test]
