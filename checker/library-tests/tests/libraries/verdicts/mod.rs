@@ -2,5 +2,7 @@
 
 mod certificates;
 mod corpus;
+mod generated;
 mod known_verdicts;
 mod kv;
+mod limits;
