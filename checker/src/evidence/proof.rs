@@ -29,6 +29,15 @@ pub use excerpt::Excerpt;
 
 /// Why a history without a contradiction proves nothing; `None` if it could have shown one.
 pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
+    missing_successes(history).or_else(|| hidden_events(history)).or_else(|| idle_under_faults(history))
+}
+
+/// Skips the rule for event stores, which would misread another data type's `delete`.
+pub(crate) fn unproven_ignoring_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
+    missing_successes(history).or_else(|| idle_under_faults(history))
+}
+
+fn missing_successes<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     let mut tally = Tally::default();
     for attempt in &history.attempts {
         tally.asked(&attempt.op);
@@ -39,7 +48,7 @@ pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
             break;
         }
     }
-    tally.missing().or_else(|| hidden_events(history)).or_else(|| idle_under_faults(history))
+    tally.missing()
 }
 
 /// Whether clients have hidden events, and no read of all events shows which.

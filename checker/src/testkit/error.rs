@@ -26,7 +26,7 @@ pub enum CheckError {
     /// Some operations have a key and others don't, so the keys may not be independent.
     #[error("only some operations have a key\n  hint: use `for_key` for all operations, or for none")]
     MixedKeys,
-    /// The history breaks an assumption of a built-in checker, for example that values are unique.
+    /// The history is malformed, or breaks an assumption of a built-in checker, for example that values are unique.
     #[error("the checker doesn't support this history: {0}")]
     Unsupported(String),
     /// The search reached its time limit.

@@ -12,10 +12,10 @@ use crate::evidence::draw::text::{UNNAMED, label, shortened};
 use crate::evidence::explain::witness_op;
 use crate::evidence::shrink::MOST_NEEDED;
 use crate::span::span_at;
-use crate::verdict::{By, Verdict, Witness, WitnessOp};
+use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
 /// The number of characters that a sentence shows of an operation or a result.
-const MAX_LABEL: usize = 120;
+pub(super) const MAX_LABEL: usize = 120;
 /// The number of operations to show if the contradiction couldn't be reduced.
 const UNREDUCED_OPS: usize = 12;
 
@@ -47,8 +47,9 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
     let prefix = history.attempts.iter().filter(|op| op.key == last.key && op.invoked.index < end);
     let mut ops: Vec<WitnessOp> = prefix.map(|op| witness_op(&span_at(op, end), false, false)).collect();
 
+    let last_failed = ops.iter().rfind(|op| op.standing == Standing::Failed).map(describe);
     let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MOST_NEEDED);
-    let sentences = if let Some(blame) = reduced {
+    let mut sentences = if let Some(blame) = reduced {
         for op in &mut ops {
             op.needed = op.completed == Some(end) || blame.conflicting.contains(&op.invoked);
             op.named = op.needed || blame.related.contains(&op.invoked);
@@ -63,6 +64,9 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
             "The checker couldn't reduce them to a few operations, so it shows the last ones.".to_owned(),
         ]
     };
+    if let Some(op) = last_failed {
+        sentences.push(format!("This assumes that failed operations, such as {op}, had no effect."));
+    }
     let witness = Witness {
         sentence: sentences.join(" "),
         key: last.key.clone(),
@@ -80,10 +84,27 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
     Violation::new(history, &assessment, &sentences)
 }
 
+fn describe(op: &WitnessOp) -> String {
+    format!("{} (index {})", label(op, MAX_LABEL), op.completed.unwrap_or(op.invoked))
+}
+
+/// Formats a correct result so that the reader can tell it from the actual result.
+fn contrast(correct: &str, actual: &str) -> String {
+    let short = shortened(correct, MAX_LABEL);
+    if correct == actual {
+        return format!("another {short}, but `Debug` doesn't show the difference");
+    }
+    if short != shortened(actual, MAX_LABEL) {
+        return short;
+    }
+    let common = correct.chars().zip(actual.chars()).take_while(|(one, other)| one == other).count();
+    let start = common.saturating_sub(MAX_LABEL / 4);
+    let excerpt = |text: &str| text.chars().skip(start).take(MAX_LABEL / 2).collect::<String>();
+    format!("…{}… instead of …{}…", excerpt(correct), excerpt(actual))
+}
+
 fn sentences(ops: &[WitnessOp], end: u64, blame: &Blame) -> Vec<String> {
     let list = |is_listed: &dyn Fn(&WitnessOp) -> bool, separator| {
-        let describe =
-            |op| format!("{} (index {})", label(op, MAX_LABEL), op.completed.unwrap_or(op.invoked));
         ops.iter().filter(|op| is_listed(op)).map(describe).collect::<Vec<_>>().join(separator)
     };
     let culprit = list(&|op| op.completed == Some(end), "");
@@ -95,10 +116,9 @@ fn sentences(ops: &[WitnessOp], end: u64, blame: &Blame) -> Vec<String> {
     let mut sentences =
         vec![format!("No order explains {culprit}{together}, whatever the other operations returned.")];
     if let Some(result) = &blame.correct_result {
-        sentences.push(format!(
-            "A correct result at index {end} would have been {}.",
-            shortened(result, MAX_LABEL)
-        ));
+        let actual = ops.iter().find(|op| op.completed == Some(end)).and_then(|op| op.result.as_ref());
+        let result = contrast(result, actual.and_then(Value::as_str).unwrap_or_default());
+        sentences.push(format!("A correct result at index {end} would have been {result}."));
     }
     if !blame.related.is_empty() {
         let related = list(&|op| !op.needed, " or ");

@@ -12,8 +12,8 @@ use super::problem::Call;
 use super::search::{self, Search};
 use super::steps::{KeyOps, Step};
 use super::{CheckError, Violation, explain, reduce};
-use crate::evidence::draw::text::caption;
-use crate::evidence::proof::unproven;
+use crate::evidence::draw::text::{caption, shortened};
+use crate::evidence::proof::{unproven, unproven_ignoring_events};
 use crate::interface::{Budget, Caveat, Checker};
 use crate::verdict::Verdict;
 
@@ -64,6 +64,7 @@ pub(super) struct ByChecker<C>(pub C);
 impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C> {
     fn find_violation<'a>(&'a self, history: &'a History<Op, Op::Ret>, budget: Budget) -> Checked<'a> {
         reject_mixed_keys(history.attempts.iter().filter(|attempt| !attempt.op.is_about_all_keys()))?;
+        reject_mismatched_results(history)?;
         let unchecked = |caveat| match caveat {
             Some(Caveat::Unfit(reason)) => Err(CheckError::Unsupported(reason)),
             Some(Caveat::Unchecked(reason)) => Ok(Some(reason)),
@@ -73,6 +74,7 @@ impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C
         let assessment = self.0.assess(history, &budget);
         let doubt = unchecked(assessment.caveat.clone())?.or(doubt);
 
+        let unproven = if self.0.name() == "events" { unproven } else { unproven_ignoring_events };
         match &assessment.verdict {
             Verdict::Invalid { witness } => {
                 let sentences = [witness.sentence.clone(), caption(witness)];
@@ -96,6 +98,20 @@ fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
     if has_key.all(|other| Some(other) == first) { Ok(()) } else { Err(CheckError::MixedKeys) }
 }
 
+/// Checkers rely on the file parser to reject, say, a read that returned `Written`. A recorded history isn't parsed.
+fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> Result<(), CheckError> {
+    for attempt @ Attempt { op, invoked, .. } in &history.attempts {
+        let Some(result) = attempt.ret() else { continue };
+        let fields = op.answer(result);
+        let fits = op.read_answer(&fields).is_ok_and(|parsed| discriminant(&parsed) == discriminant(result));
+        if !fits && !op.is_impossible(&fields) {
+            let reason = format!("the operation at index {} has the wrong kind of result", invoked.index);
+            return Err(CheckError::Unsupported(reason));
+        }
+    }
+    Ok(())
+}
+
 /// A queue whose `pop` always times out contradicts nothing. We can't tell which operations observe the state, so every
 /// variant of `Op` that was invoked must have succeeded once.
 fn require_success_of_each_kind<Op: Debug, Ret>(history: &History<Op, Ret>) -> Result<(), CheckError> {
@@ -103,7 +119,8 @@ fn require_success_of_each_kind<Op: Debug, Ret>(history: &History<Op, Ret>) -> R
     let kinds: FxHashSet<_> = successes.map(|attempt| discriminant(&attempt.op)).collect();
     match history.attempts.iter().find(|attempt| !kinds.contains(&discriminant(&attempt.op))) {
         Some(Attempt { op, .. }) => {
-            Err(CheckError::Inconclusive(format!("no operation like {op:?} succeeded")))
+            let op = shortened(&format!("{op:?}"), explain::MAX_LABEL);
+            Err(CheckError::Inconclusive(format!("no operation like {op} succeeded")))
         }
         None => Ok(()),
     }

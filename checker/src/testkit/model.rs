@@ -120,6 +120,13 @@ impl<Op, Ret> Model<Op, Ret> {
         if history.attempts.iter().all(|attempt| attempt.ret().is_none()) {
             return Err(CheckError::NothingSucceeded);
         }
+        // A history has public fields, so it may not come from a recorder.
+        let is_sorted = history.attempts.is_sorted_by(|one, next| one.invoked.index < next.invoked.index);
+        let mut successes = history.attempts.iter().filter(|op| op.ret().is_some());
+        if !is_sorted || !successes.all(|op| op.completed.is_some_and(|end| end.index > op.invoked.index)) {
+            let reason = "operations must be sorted by invocation, and complete after they are invoked";
+            return Err(CheckError::Unsupported(reason.to_owned()));
+        }
         self.method.find_violation(history, self.budget)
     }
 }

@@ -4,8 +4,9 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use checker::testkit::{Model, Recorder, assert_linearizable};
-use checker::{Budget, Checker as _, register};
+use checker::testkit::{CheckError, History, Model, Recorder, assert_linearizable};
+use checker::{Budget, Checker, Verdict, register};
+use history::{Answered, Asked, Plain};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Op {
@@ -158,4 +159,102 @@ fn built_in_model_gives_the_verdicts_of_the_command_line() {
     assert!(message.contains("cas [1,2] → false"), "{message}");
     let verdict = register().check(&recorder.history(), &Budget::default()).to_string();
     assert!(message.contains(verdict.strip_prefix("invalid: ").unwrap()));
+}
+
+#[test]
+fn explanation_says_that_it_trusts_failures() {
+    let recorder = Recorder::new();
+    recorder.invoke(Op::Withdraw(2)).fail("timeout");
+    recorder.record(Op::Balance, || 4);
+
+    let message = wallet().check(&recorder.history()).unwrap_err().to_string();
+    assert!(message.contains("failed operations, such as Withdraw(2) (index 1), had no effect"), "{message}");
+}
+
+#[test]
+fn long_results_are_shown_where_they_differ() {
+    let padded = |middle| format!("{0}{middle}{0}", "é".repeat(200));
+    let recorder = Recorder::new();
+    recorder.record("get", || padded("stale"));
+
+    let model = Model::new((), move |(), _| padded("fresh"));
+    let message = model.check(&recorder.history()).unwrap_err().to_string();
+    assert!(message.contains("éfreshé") && message.contains("éstaleé"), "{message}");
+}
+
+/// A value whose `Debug` format is long, has a control character, and hides the number.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Secret(u8);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "\x1b{}", "*".repeat(1000))
+    }
+}
+
+#[test]
+fn results_that_only_look_equal_are_pointed_out() {
+    let recorder = Recorder::new();
+    recorder.record("get", || Secret(1));
+
+    let message = Model::new((), |(), _| Secret(2)).check(&recorder.history()).unwrap_err().to_string();
+    assert!(message.contains("`Debug` doesn't show the difference"), "{message}");
+}
+
+#[test]
+fn operation_that_never_succeeded_is_escaped_and_shortened() {
+    let recorder = Recorder::new();
+    recorder.record(None, || ());
+    recorder.invoke(Some(Secret(1))).info("timeout");
+
+    let message = failure(&Model::new((), |(), _| ()), &recorder);
+    assert!(!message.contains('\x1b') && message.len() < 300, "{message:?}");
+}
+
+#[test]
+fn malformed_history_gets_no_verdict() {
+    let recorder = Recorder::new();
+    recorder.record(Op::Withdraw(2), || 4);
+    recorder.record(Op::Balance, || 6);
+    let mut never_completed = recorder.history();
+    never_completed.attempts[1].completed = None;
+    let mut unsorted = recorder.history();
+    unsorted.attempts.reverse();
+
+    for history in [never_completed, unsorted] {
+        let result = wallet().check(&history);
+        assert!(matches!(result, Err(CheckError::Unsupported(_))), "{result:?}");
+    }
+}
+
+#[test]
+fn built_in_model_rejects_the_result_of_another_operation() {
+    use register::{Op, Ret, register};
+
+    for (op, result) in [(Op::Write(1), Ret::Value(Some(7))), (Op::Read, Ret::Written)] {
+        let recorder = Recorder::new();
+        recorder.record(op, || result);
+        let result = Model::from_checker(register()).check(&recorder.history());
+        assert!(matches!(result, Err(CheckError::Unsupported(_))), "{result:?}");
+    }
+}
+
+#[test]
+fn custom_checker_may_have_an_operation_named_delete() {
+    struct AcceptAll;
+
+    impl Checker<Plain, Answered> for AcceptAll {
+        fn name(&self) -> &'static str {
+            "map"
+        }
+
+        fn check(&self, _: &History<Plain, Answered>, budget: &Budget) -> Verdict {
+            register::register().check(&History::default(), budget)
+        }
+    }
+
+    let recorder = Recorder::new();
+    let delete = Plain(Asked { f: "delete".to_owned(), value: 1.into() });
+    recorder.record(delete, || Answered { value: 1.into(), result: None });
+    assert_linearizable(&Model::from_checker(AcceptAll), &recorder.history());
 }
