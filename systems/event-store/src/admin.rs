@@ -13,8 +13,7 @@ use axum::extract::Request;
 use axum::http::uri::PathAndQuery;
 use axum::routing::post;
 use bytes::Bytes;
-use events::Store;
-use events::access::Caller;
+use events::access::{AuthStore, Caller};
 use futures_util::stream;
 use node::Handle;
 use prost::Message;
@@ -112,7 +111,7 @@ pub(crate) async fn send<C: Call>(channel: Channel, call: C) -> Result<C::Respon
 
 /// Sends a call to another node. The caller limits the wait.
 pub(crate) async fn ask_peer<C: Call>(
-    handle: &Handle<Store>,
+    handle: &Handle<AuthStore>,
     peer: NodeId,
     call: &C,
 ) -> Result<C::Response, Status> {

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use events::Reply;
+use events::access::AuthStore;
 use events::links::deletions;
-use events::{Reply, Store};
 use node::Handle;
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +37,7 @@ struct Blocker {
 
 impl DeletionLinks {
     /// Enables the links if all members support them. Call this before proposing a deletion.
-    pub(crate) async fn enable(&self, handle: &Handle<Store>) -> Result<(), Error> {
+    pub(crate) async fn enable(&self, handle: &Handle<AuthStore>) -> Result<(), Error> {
         while !self.are_enabled.load(Ordering::Relaxed) {
             // The links may have been enabled by another node, or before a restart.
             let Reply::View(view) = answered(handle.stale(()).await)? else { return Ok(()) };

@@ -70,9 +70,9 @@ pub(crate) fn missing_part(what: &str) -> Status {
 }
 
 /// The reply of the cluster, or an error if there is none.
-pub(crate) fn answered(outcome: Outcome<events::Reply>) -> Result<events::Reply, Error> {
+pub(crate) fn answered(outcome: Outcome<Result<events::Reply, AccessError>>) -> Result<events::Reply, Error> {
     match outcome {
-        Outcome::Done(reply) => Ok(reply),
+        Outcome::Done(reply) => Ok(reply?),
         Outcome::Failed(why) => Err(broken(&why)),
         Outcome::Unknown(why) => Err(Error::Cluster { why: why.to_string(), is_unknown: true }),
         Outcome::Leads(_) | Outcome::Members(_) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
-use events::Store;
+use events::access::AuthStore;
 use futures_util::future::BoxFuture;
 use node::{Handle, MetricsPage, More};
 use tonic::Status;
@@ -13,7 +13,7 @@ use crate::groups::Groups;
 use crate::projections;
 
 pub(crate) struct Extension {
-    pub(crate) handle: Handle<Store>,
+    pub(crate) handle: Handle<AuthStore>,
     pub(crate) more: Arc<dyn Fn() -> More + Send + Sync>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) projections: Arc<projections::Service>,

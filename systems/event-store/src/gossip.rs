@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use events::{EventId, Store};
+use events::EventId;
+use events::access::AuthStore;
 use node::{About, Handle};
 use prost::Message as _;
 use raft::{Membership, NodeId};
@@ -20,7 +21,7 @@ const ELECTION: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The service `Gossip` of one node.
-pub(crate) struct Members(pub(crate) Handle<Store>);
+pub(crate) struct Members(pub(crate) Handle<AuthStore>);
 
 /// The instance id of a member, which stays the same.
 fn instance(node: NodeId) -> EventId {

@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::time::Duration;
 
-use events::access::Caller;
+use events::access::{AuthStore, Caller};
 use events::cursor::{Absent, Begin, Request, Source};
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
 use events::links::{self, Item};
-use events::{Cursor, Expected, Filter, Refusal, Reply, State, Store, View};
+use events::{Cursor, Expected, Filter, Refusal, Reply, State, View};
 use futures_util::stream::{self, Stream, StreamExt as _};
 use node::Handle;
 use raft::Wall;
@@ -58,7 +58,7 @@ pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
 /// Reads events on one node.
 #[derive(Clone)]
 pub(crate) struct Reader {
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     news: News,
     shelf: Shelf,
     figures: Figures,
@@ -213,7 +213,7 @@ fn decode_filter(given: read_req::FilterOptions) -> Result<(Option<Filter>, u64)
 }
 
 impl Reader {
-    pub(crate) fn new(handle: Handle<Store>, news: News, shelf: Shelf, figures: Figures) -> Reader {
+    pub(crate) fn new(handle: Handle<AuthStore>, news: News, shelf: Shelf, figures: Figures) -> Reader {
         Reader { handle, news, shelf, figures }
     }
 

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use events::Store;
+use events::access::AuthStore;
 use futures_util::future::select_ok;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use node::operators::Ids;
@@ -41,14 +41,14 @@ struct Search {
 /// Finds the leader that this node does not know. Clones share what they have found.
 #[derive(Clone)]
 pub(crate) struct Redirect {
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     ids: Ids,
     tls: Option<Tls>,
     last: Arc<Mutex<Option<Search>>>,
 }
 
 impl Redirect {
-    pub(crate) fn new(handle: Handle<Store>, ids: Ids, tls: Option<Tls>) -> Redirect {
+    pub(crate) fn new(handle: Handle<AuthStore>, ids: Ids, tls: Option<Tls>) -> Redirect {
         Redirect { handle, ids, tls, last: Arc::default() }
     }
 

@@ -13,6 +13,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::map_request;
 use axum::response::Response;
 use axum::routing::{get, post};
+use events::access::AuthStore;
 use events::{Limits, Store};
 use node::cluster::{JoinError, join_secured};
 use node::operators::{Ids, Operators};
@@ -100,11 +101,11 @@ fn tune(config: &mut node::Config, plan: &Plan) {
     config.ignores_jumps = true;
 }
 
-fn empty_store(plan: &Plan) -> Store {
+fn empty_store(plan: &Plan) -> AuthStore {
     // The limits are for commands from older versions, which do not carry the size.
     let usual = Limits::default();
     let limits = Limits { bytes: plan.event_file_size.unwrap_or(usual.bytes), ..usual };
-    Store::with(limits).with_bugs(plan.bugs)
+    Store::with(limits).with_bugs(plan.bugs).into()
 }
 
 /// Logs who can reach this node without a certificate, and an address that clients cannot use.
@@ -134,9 +135,10 @@ fn on_applied(
     file_size: FileSize,
     access: LocalAccess,
     mut ahead: Ahead,
-) -> impl FnMut(&Store) + Send {
+) -> impl FnMut(&AuthStore) + Send {
     let mut last = 0;
-    move |store| {
+    move |machine| {
+        let store = machine.store();
         let before = std::mem::replace(&mut last, store.position());
         if before != last {
             ahead.update(store);
@@ -155,10 +157,10 @@ fn on_applied(
 ///
 /// # Errors
 /// Authentication is on while the peer port is open. The node has then been stopped.
-async fn load_access(handle: &Handle<Store>, access: &LocalAccess, plan: &Plan) -> Result<bool, Failure> {
+async fn load_access(handle: &Handle<AuthStore>, access: &LocalAccess, plan: &Plan) -> Result<bool, Failure> {
     // The hook may not have run yet, and the gate must never see the empty initial state.
     let local = access.clone();
-    handle.inspect(move |store| local.update(store)).await;
+    handle.inspect(move |machine| local.update(machine.store())).await;
     let has_auth = access.is_enabled();
     if has_auth && let Err(why) = plan.peer_port.clone() {
         handle.stop().await;

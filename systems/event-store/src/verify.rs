@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use events::Store;
+use events::access::AuthStore;
 use events::audit::Fault;
 use node::members::Members;
 use projections::{Codes, Registry};
@@ -27,8 +28,9 @@ pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
         Members::parse(identity.token(), &identity.members.join(",")).map_err(|why| unchecked(&why))?;
     // The disk is used synchronously, so its reports are ignored.
     let disk = FolderDisk::open(folder, |_, _| {}).map_err(|why| unchecked(&why))?;
-    let salvaged = Salvaged::from_disk(identity, node::place::first_membership(&members), Store::new(), disk);
-    Ok(salvaged.map_err(|why| Fault { is_passing: false, ..unchecked(&why) })?.machine)
+    let empty = AuthStore::from(Store::new());
+    let salvaged = Salvaged::from_disk(identity, node::place::first_membership(&members), empty, disk);
+    Ok(salvaged.map_err(|why| Fault { is_passing: false, ..unchecked(&why) })?.machine.into())
 }
 
 /// Checks the data folder of a node that is not running.

@@ -9,14 +9,14 @@ use std::sync::Once;
 use std::time::Duration;
 
 use bytes::Bytes;
-use events::access::{AccessError, Caller};
+use events::access::{AuthStore, Caller};
 use events::append::check_name;
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
 use events::links::deletions::deleted_stream;
 use events::{
     Append, Bug, Bugs, Command, Delete, EventId, Expected, Limits, MultiAppend, NewEvent, Refusal, Reply,
-    State, Store, View, Write,
+    State, View, Write,
 };
 use node::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -41,7 +41,7 @@ const QUICK_SYNC: Duration = Duration::from_micros(500);
 /// Sends commands to the log.
 #[derive(Clone)]
 pub(crate) struct Writer {
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     /// The largest append, in bytes.
     pub(crate) most: usize,
     files: FileSize,
@@ -78,7 +78,7 @@ pub(crate) type Place = (Option<u64>, u64);
 
 impl Writer {
     pub(crate) fn new(
-        handle: Handle<Store>,
+        handle: Handle<AuthStore>,
         (most, files): (usize, FileSize),
         shelf: Shelf,
         figures: Figures,
@@ -121,11 +121,7 @@ impl Writer {
         if let Some(why) = self.handle.needs_upgrade(&written) {
             return Err(Error::Cluster { why, is_unknown: false });
         }
-        let reply = answered(written)?;
-        match AccessError::from_reply(&reply) {
-            Some(why) => Err(why.into()),
-            None => Ok(reply),
-        }
+        answered(written)
     }
 
     async fn encode(&self, command: &Command) -> Result<Bytes, Error> {
@@ -381,7 +377,7 @@ mod tests {
 
     #[test]
     fn append_does_not_revive_a_stream_deleted_meanwhile() {
-        let mut store = Store::new();
+        let mut store = events::Store::new();
         let mut apply = |command: &Command| {
             let entry =
                 Entry { id: EntryId::new(1, 1), stamp: Wall(1), request: None, payload: Payload::Noop };

@@ -2,7 +2,6 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use crate::access::AccessError;
 use crate::codec::{Malformed, get_list, get_short, put_list, put_short};
 use crate::view::View;
 
@@ -40,8 +39,7 @@ pub enum Refusal {
     /// The stream is deleted, and the command needs one that is not.
     #[error("stream {} is deleted", .0.escape_ascii())]
     Deleted(Bytes),
-    /// The log entry is not a valid command, or access control has rejected it. Use [`AccessError::from_reply`] to tell
-    /// the two apart.
+    /// The log entry is not a valid command.
     #[error("the command {0}")]
     Malformed(Malformed),
 }
@@ -63,10 +61,6 @@ fn get_last(from: &mut Bytes) -> Result<Option<u64>, Malformed> {
 
 impl Reply {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(code) = AccessError::code_in(self) {
-            out.put_slice(&[5, code]);
-            return;
-        }
         match self {
             Reply::Done { revisions, position } => {
                 out.put_u8(0);
@@ -101,10 +95,7 @@ impl Reply {
             2 => Reply::Refused(Refusal::Malformed(Malformed::Unknown("format"))),
             3 => Reply::Members,
             4 => Reply::Refused(Refusal::Deleted(get_short(from)?)),
-            5 => {
-                let error = AccessError::from_code(from.try_get_u8()?);
-                Reply::Refused(error.ok_or(Malformed::Unknown("access error"))?.into_refusal())
-            }
+            // Kind 5 is an access error, which only `AuthStore` decodes.
             _ => return Err(Malformed::Unknown("kind")),
         })
     }

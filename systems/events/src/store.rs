@@ -17,9 +17,10 @@ use bytes::Bytes;
 use raft::machine::{Attachment, Content, Unreadable};
 use raft::{Entry, Membership, StateMachine, Wall};
 
-use crate::access::{self, AccessControl, AccessError};
+use crate::access::{self, AccessControl};
 use crate::append::{Append, Write};
 use crate::bug::{Bug, Bugs, Local};
+use crate::codec::Malformed;
 use crate::command::{AnyCommand, Command, Delete, Logged};
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::{Expected, State};
@@ -34,7 +35,10 @@ use crate::view::{Common, View};
 /// The type of the event that deletes a stream permanently.
 pub(crate) const TOMBSTONE: &[u8] = b"$streamDeleted";
 
-/// The state of the event store.
+/// The highest feature level that doesn't involve users.
+const LEVEL: u32 = 2;
+
+/// The state of the event store. To support users and permissions, wrap it in an [`AuthStore`](access::AuthStore).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Store {
     pub(crate) view: View,
@@ -136,27 +140,34 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
-    /// Authorizes and executes a command.
-    fn execute(&mut self, entry: &Entry, logged: Logged) -> Result<Reply, Refusal> {
+    /// Decodes a command, and makes the changes that apply even if the command is then rejected.
+    pub(crate) fn prepare(&mut self, entry: &Entry, command: &Bytes) -> Result<Logged, Malformed> {
+        self.local.forget_view();
+        if self.view.bugs.has(Bug::SealByLocalClock) && self.local.is_old(entry.stamp) {
+            self.view.seal();
+        }
+        let logged = Command::read(command.clone())?;
         self.view.level = self.view.level.max(logged.level());
-        let Logged { command, caller, limits, renews_deleted } = logged;
         // Limits are replicated with the commands, so that all nodes split their event files at the same points.
-        if let Some(limits) = limits {
+        if let Some(limits) = logged.limits {
             self.view.limits = limits;
             self.view.has_common_limits = Common(true);
         }
-        // The node that accepted the request may have had outdated permissions, so only this check is authoritative.
-        self.view.authorize_command(&caller, &command).map_err(AccessError::into_refusal)?;
-        match command {
-            AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, renews_deleted),
+        Ok(logged)
+    }
+
+    /// Executes a command, without checking its caller.
+    pub(crate) fn execute(&mut self, entry: &Entry, logged: Logged) -> Reply {
+        let result = match logged.command {
+            AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, logged.renews_deleted),
             AnyCommand::Level0(Command::Delete(delete)) => self.delete(entry, delete),
             AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
             AnyCommand::Group(command) => self.change_group(entry, *command),
             AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
-            AnyCommand::Access(change) => {
-                self.change_access(entry.stamp, *change).map_err(AccessError::into_refusal)
-            }
-        }
+            // Only `AuthStore` knows this kind of command.
+            AnyCommand::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
+        };
+        result.unwrap_or_else(|refusal| self.refuse(entry, refusal))
     }
 
     /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can append the
@@ -350,7 +361,7 @@ impl Store {
 
     /// Builds the reply to a rejected command. A rejected command must not use up a position in `$all`.
     /// `Bug::RefusedTakesPosition` breaks this rule by adding an invisible event.
-    fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
+    pub(crate) fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
         if self.view.bugs.has(Bug::RefusedTakesPosition) {
             let (position, stream, sent) = (self.view.position() + 1, Bytes::new(), NewEvent::default());
             let nothing = Event { position, revision: 0, stamp: entry.stamp, stream, is_last: true, sent };
@@ -373,42 +384,37 @@ impl Store {
     }
 }
 
+/// Returns the feature level of a command, or an error if this build can't decode the command.
+pub(crate) fn required_level(command: &Bytes) -> Result<u32, Unreadable> {
+    Command::level_of(command).map_err(|why| Unreadable(format!("a command of the event store {why}")))
+}
+
 impl StateMachine for Store {
     type Query = ();
     type Reply = Reply;
     type Frozen = Frozen;
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
-        Command::level_of(command)
-            .map_err(|why| Unreadable(format!("a command of the event store {why}")))?;
+        // A node that ignored permissions would execute commands that the other nodes reject.
+        if required_level(command)? > LEVEL || self.view.access.is_enabled() {
+            return Err(Unreadable("a command of the event store needs access control".to_owned()));
+        }
         Ok(())
     }
 
     fn level(&self) -> u32 {
-        access::LEVEL
+        LEVEL
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
-        match Command::level_of(command) {
-            // A member that was just added counts as level 0 until it has caught up. With authentication on, every
-            // write has level 3, so adding a member would stop all writes. Waiting wouldn't help either, because an
-            // older release already can't read this store.
-            Ok(..=access::LEVEL) if self.view.level >= access::LEVEL => 0,
-            Ok(level) => level,
-            Err(_) => u32::MAX,
-        }
+        Command::level_of(command).unwrap_or(u32::MAX)
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
-        self.local.forget_view();
-        if self.view.bugs.has(Bug::SealByLocalClock) && self.local.is_old(entry.stamp) {
-            self.view.seal();
-        }
-        let reply = match Command::read(command.clone()) {
+        match self.prepare(entry, command) {
             Ok(logged) => self.execute(entry, logged),
-            Err(why) => Err(Refusal::Malformed(why)),
-        };
-        reply.unwrap_or_else(|refusal| self.refuse(entry, refusal))
+            Err(why) => self.refuse(entry, Refusal::Malformed(why)),
+        }
     }
 
     fn membership(&mut self, _: &Entry, _: &Membership) -> Reply {

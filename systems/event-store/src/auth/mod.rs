@@ -18,7 +18,7 @@ mod users;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use events::access::{AccessControl, AccessError, Caller, Change};
+use events::access::{AccessControl, AccessError, AuthStore, Caller, Change};
 use events::{Reply, Store};
 use node::credentials::{CredentialsError, PasswordHasher};
 use node::{Handle, OpenPeerPortError};
@@ -62,7 +62,7 @@ impl LocalAccess {
 
 /// The authentication services of one node.
 pub(crate) struct Auth {
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     streams: Service,
     local: LocalAccess,
     /// The result of checking this node's own peer port.
@@ -81,7 +81,7 @@ pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
 impl Auth {
     /// Creates the services. With a `setup`, this also starts enabling authentication in the background.
     pub(crate) fn start(
-        handle: Handle<Store>,
+        handle: Handle<AuthStore>,
         streams: Service,
         local: LocalAccess,
         peer_port: Result<(), OpenPeerPortError>,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args;
 use events::Store;
+use events::access::AuthStore;
 use node::DraftFolder;
 use node::members::Members;
 use node::place;
@@ -77,7 +78,7 @@ impl Restore {
         let stamp = event_at(&store, draft.path(), position)?.map_or(Wall(0), |last| last.stamp);
         let positions = self.bump(&mut store, stamp)?;
         identity.cluster = identity.recovered(fingerprint(&store, &identity.members));
-        let mut salvaged = Salvaged::from_state(store);
+        let mut salvaged = Salvaged::from_state(AuthStore::from(store));
         salvaged.stamp = stamp;
         let disk = FolderDisk::open(draft.path(), |_, _| {}).map_err(at(&target))?;
         salvaged.plant(&identity, place::first_membership(&members), disk).map_err(at(&target))?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use events::Store;
+use events::access::AuthStore;
 use node::Handle;
 use raft::StateMachine as _;
 use tokio::sync::{Semaphore, mpsc};
@@ -30,14 +30,14 @@ type Pieces = ReceiverStream<Result<Piece, Status>>;
 
 /// The service `Backup` of one node.
 pub(crate) struct Service {
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     reader: Reader,
     folder: PathBuf,
     transfers: Arc<Semaphore>,
 }
 
 impl Service {
-    pub(crate) fn new(handle: Handle<Store>, reader: Reader, folder: PathBuf) -> Service {
+    pub(crate) fn new(handle: Handle<AuthStore>, reader: Reader, folder: PathBuf) -> Service {
         Service { handle, reader, folder, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)) }
     }
 
@@ -77,7 +77,7 @@ impl Backup for Service {
     async fn state(&self, _: Request<StateRequest>) -> Result<Response<Pieces>, Status> {
         // After a linearizable read, this node has every acknowledged event.
         self.reader.view(true).await?;
-        let frozen = self.handle.inspect(Store::freeze).await;
+        let frozen = self.handle.inspect(AuthStore::freeze).await;
         self.send(frozen.ok_or_else(|| Status::unavailable("the node has stopped"))?.map(Ok))
     }
 

@@ -22,9 +22,9 @@ mod task;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use events::access::{Caller, Role};
+use events::View;
+use events::access::{AuthStore, Caller, Role};
 use events::group::{BacklogMeter, Dispatcher, Group, GroupId};
-use events::{Store, View};
 use node::Handle;
 use raft::Term;
 use tonic::{Code, Status};
@@ -42,7 +42,7 @@ use crate::streams::Service;
 /// What groups need of their node.
 #[derive(Clone)]
 pub(crate) struct Node {
-    pub(crate) handle: Handle<Store>,
+    pub(crate) handle: Handle<AuthStore>,
     pub(crate) streams: Service,
     pub(crate) news: News,
     pub(crate) figures: Figures,

@@ -3,8 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use events::access::AuthStore;
 use events::cursor::Source;
-use events::{Append, Reply, Store, View};
+use events::{Append, Reply, View};
 use node::Handle;
 use projections::{Options, Runner};
 use replica::Outcome;
@@ -36,7 +37,7 @@ const SNAPSHOTS: usize = 16;
 
 /// What the thread needs of its node.
 pub(crate) struct Node {
-    pub(crate) handle: Handle<Store>,
+    pub(crate) handle: Handle<AuthStore>,
     pub(crate) news: News,
     pub(crate) shelf: Shelf,
     pub(crate) writer: Writer,
@@ -86,7 +87,7 @@ pub(crate) fn start(
 
 /// Sends the thread a view whenever there is something to do.
 async fn send_views(
-    handle: Handle<Store>,
+    handle: Handle<AuthStore>,
     news: News,
     projections: Projections,
     mut wanted: mpsc::Receiver<Wanted>,
@@ -116,7 +117,7 @@ async fn send_views(
             };
             has_all |= matches!(reply, Outcome::Done(_));
             match reply {
-                Outcome::Done(Reply::View(view)) if view.position() > after || is_due => break view,
+                Outcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
                 // There is no leader yet.
                 _ if !has_all => tokio::time::sleep(ELECTION).await,
                 // There is nothing new, or the node is busy.
@@ -148,7 +149,7 @@ async fn append(writer: Writer, mut appends: mpsc::Receiver<Append>) {
 fn run(
     mut runner: Runner<StateFiles>,
     projections: &Projections,
-    (handle, shelf): (&Handle<Store>, &Shelf),
+    (handle, shelf): (&Handle<AuthStore>, &Shelf),
     (wants, appends): (&mpsc::Sender<Wanted>, &mpsc::Sender<Append>),
     mut snapshots: mpsc::Receiver<SnapshotRequest>,
     report: impl Fn(&Runner<StateFiles>),

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use events::access::{Caller, Role};
+use events::access::{AuthStore, Caller, Role};
 use events::cursor::Source;
-use events::{Archive, EventId, Expected, Files, Refusal, State, Store, View};
+use events::{Archive, EventId, Expected, Files, Refusal, State, View};
 use node::Handle;
 use projections::past::{Moment, state_at};
 use projections::registry::{Change, Entry, Named, STREAM};
@@ -52,7 +52,7 @@ const LARGEST: usize = 32 << 20;
 /// The services on one node.
 #[derive(Clone)]
 pub(crate) struct Service {
-    pub(crate) handle: Handle<Store>,
+    pub(crate) handle: Handle<AuthStore>,
     pub(crate) projections: Projections,
     pub(crate) files: StateFiles,
     pub(crate) listings: Listings,

@@ -1,12 +1,7 @@
-//! The errors of access control, and their representation in a [`Reply`].
-//!
-//! [`Refusal`] is a released, exhaustive enum, so it can't get a variant for these errors. Its only open-ended case is
-//! [`Malformed::Unknown`], so each error travels there under a reserved label. No other module knows the labels.
+//! The errors of access control.
 
 use super::acl::{MAX_PREFIXES, MAX_SETTINGS_SIZE};
 use super::users::{MAX_GROUPS, MAX_NAME_LENGTH, MAX_USERS};
-use crate::codec::Malformed;
-use crate::reply::{Refusal, Reply};
 
 /// The reason why access control rejected a request. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -51,40 +46,28 @@ pub enum AccessError {
     SettingsChanged,
 }
 
-/// Each error and its label. Snapshots store an index into this table, so only append to it.
-const LABELS: [(AccessError, &str); 10] = [
-    (AccessError::NotLoggedIn, "caller (not logged in)"),
-    (AccessError::LoginRevoked, "caller (login revoked)"),
-    (AccessError::Denied, "permission"),
-    (AccessError::InvalidAcl, "ACL format"),
-    (AccessError::InvalidUser, "user format"),
-    (AccessError::UserNotFound, "user"),
-    (AccessError::UserExists, "user (name taken)"),
-    (AccessError::TooManyUsers, "user (limit reached)"),
-    (AccessError::LastAdmin, "successor for the last admin"),
-    (AccessError::SettingsChanged, "revision of $settings"),
+/// All errors. Snapshots store an index into this table, so only append to it.
+const CODES: [AccessError; 10] = [
+    AccessError::NotLoggedIn,
+    AccessError::LoginRevoked,
+    AccessError::Denied,
+    AccessError::InvalidAcl,
+    AccessError::InvalidUser,
+    AccessError::UserNotFound,
+    AccessError::UserExists,
+    AccessError::TooManyUsers,
+    AccessError::LastAdmin,
+    AccessError::SettingsChanged,
 ];
 
 impl AccessError {
-    /// Returns the error in a reply, if access control has rejected the command.
-    pub fn from_reply(reply: &Reply) -> Option<AccessError> {
-        let code = AccessError::code_in(reply)?;
-        AccessError::from_code(code)
+    /// The number that represents this error in an encoded reply.
+    pub(super) fn code(self) -> u8 {
+        let (code, _) = (0..).zip(CODES).find(|(_, error)| *error == self).expect("every error has a code");
+        code
     }
 
-    /// Returns the number under which the error in a reply is stored.
-    pub(crate) fn code_in(reply: &Reply) -> Option<u8> {
-        let Reply::Refused(Refusal::Malformed(Malformed::Unknown(label))) = reply else { return None };
-        let index = LABELS.iter().position(|(_, known)| known == label)?;
-        u8::try_from(index).ok()
-    }
-
-    pub(crate) fn from_code(code: u8) -> Option<AccessError> {
-        LABELS.get(usize::from(code)).map(|(error, _)| *error)
-    }
-
-    pub(crate) fn into_refusal(self) -> Refusal {
-        let (_, label) = LABELS.iter().find(|(error, _)| *error == self).expect("every error has a label");
-        Refusal::Malformed(Malformed::Unknown(label))
+    pub(super) fn from_code(code: u8) -> Option<AccessError> {
+        CODES.get(usize::from(code)).copied()
     }
 }

@@ -12,12 +12,13 @@
 //! caller or change users need feature level 3. A store that has neither keeps writing the older formats.
 //!
 //! `users` has the accounts, and `change` has the commands that manage them. `acl` parses access control lists (ACLs),
-//! and `authorize` applies them.
+//! and `authorize` applies them. [`AuthStore`] is the state machine that enforces them.
 
 mod acl;
 mod authorize;
 mod change;
 mod error;
+mod machine;
 mod users;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -27,6 +28,7 @@ pub(crate) use self::acl::Acl;
 pub use self::acl::StoredSettings;
 pub use self::change::Change;
 pub use self::error::AccessError;
+pub use self::machine::AuthStore;
 pub use self::users::{AccessControl, Role, User};
 use crate::codec::{Malformed, get_short, put_short};
 use crate::command::WITH_CALLER;

@@ -1,7 +1,7 @@
 //! Users and ACLs in the state machine.
 
 use bytes::Bytes;
-use events::access::{AccessError, Caller, Change, StoredSettings};
+use events::access::{AccessError, AuthStore, Caller, Change, StoredSettings};
 use events::cursor::Source;
 use events::{Command, Delete, EventId, Expected, Reply, Store};
 use raft::StateMachine as _;
@@ -27,10 +27,10 @@ impl Node {
     }
 
     fn apply_as(&mut self, caller: &Caller, command: Bytes) -> Result<(), AccessError> {
-        let reply = self.apply(&caller.attach(command));
-        let error = AccessError::from_reply(&reply);
-        assert!(error.is_some() || matches!(reply, Reply::Done { .. }), "{reply:?}");
-        error.map_or(Ok(()), Err)
+        let mut machine = AuthStore::from(std::mem::take(&mut self.store));
+        let reply = machine.apply(&self.next_entry(), &caller.attach(command));
+        self.store = machine.into();
+        reply.map(|reply| assert!(matches!(reply, Reply::Done { .. }), "{reply:?}"))
     }
 
     fn change(&mut self, caller: &Caller, change: &Change) -> Result<(), AccessError> {
@@ -168,7 +168,7 @@ fn switch_is_rejected_if_the_settings_have_changed() {
 fn only_callers_and_users_need_level_3() {
     let mut node = Node::new(100);
     let append = node.events(&[("$settings", "t", "{}"), ("$$a", "t", r#"{"$acl": 7}"#)]).encode(None);
-    let level = |command: Bytes| Store::new().level_of(&command);
+    let level = |command: Bytes| AuthStore::from(Store::new()).level_of(&command);
     assert_eq!(level(Caller::Anonymous.attach(append.clone())), 1);
     assert_eq!(level(Caller::System.attach(append.clone())), 3);
     assert_eq!(level(create("app", "staff").encode().unwrap()), 3);
@@ -184,9 +184,21 @@ fn only_callers_and_users_need_level_3() {
 fn stored_reply_keeps_its_access_error() {
     let mut node = Node::with_users();
     let command = node.events(&[("a", "t", "")]).encode(None);
-    let reply = node.apply(&command);
+    let entry = node.next_entry();
+    let reply = AuthStore::from(node.store).apply(&entry, &command);
+    assert_eq!(reply, Err(AccessError::NotLoggedIn));
     let mut encoded = Vec::new();
-    Store::encode_reply(&reply, &mut encoded);
+    AuthStore::encode_reply(&reply, &mut encoded);
     assert_eq!(encoded, [5, 0]);
-    assert_eq!(Store::decode_reply(&mut encoded.into()).unwrap(), reply);
+    assert_eq!(AuthStore::decode_reply(&mut encoded.into()).unwrap(), reply);
+}
+
+#[test]
+fn store_without_access_control_halts_instead_of_ignoring_permissions() {
+    let mut node = Node::with_users();
+    let anonymous = node.events(&[("a", "t", "")]).encode(None);
+    Store::new().check(&anonymous).unwrap();
+    Store::new().check(&Caller::System.attach(anonymous.clone())).unwrap_err();
+    node.store.check(&anonymous).unwrap_err();
+    AuthStore::from(node.store).check(&anonymous).unwrap();
 }

@@ -52,10 +52,13 @@ impl Node {
         Node { store, archive: Archive::new(Disk::default()), last: 0 }
     }
 
-    pub(crate) fn apply(&mut self, command: &Bytes) -> Reply {
+    pub(crate) fn next_entry(&mut self) -> Entry {
         self.last += 1;
-        let entry =
-            Entry { id: EntryId::new(self.last, 1), stamp: Wall(1), request: None, payload: Payload::Noop };
+        Entry { id: EntryId::new(self.last, 1), stamp: Wall(1), request: None, payload: Payload::Noop }
+    }
+
+    pub(crate) fn apply(&mut self, command: &Bytes) -> Reply {
+        let entry = self.next_entry();
         self.store.apply(&entry, command)
     }
 

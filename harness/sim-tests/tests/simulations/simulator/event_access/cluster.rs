@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use events::access::{AccessError, AuthStore};
 use events::{Reply, Store};
 use raft::{Envelope, Index, Membership, Mono, NodeId, Now, Role, SessionId};
 use rand::{RngExt as _, SeedableRng as _};
@@ -19,7 +20,7 @@ const TICK: Duration = Duration::from_millis(5);
 const FAULT_PROBABILITY: f64 = 1.0 / 200.0;
 
 struct Node {
-    replica: Replica<Store, MemoryDisk>,
+    replica: Replica<AuthStore, MemoryDisk>,
     disk: MemoryDisk,
     timers: BTreeMap<Timer, Mono>,
     /// The index at which the state was last compared with that of the other replicas.
@@ -33,7 +34,7 @@ pub(super) struct Cluster {
     /// The messages in transit, each with its time of arrival.
     messages: Vec<(Mono, Envelope)>,
     isolated: Option<NodeId>,
-    outcomes: Vec<(CallId, Outcome<Reply>)>,
+    outcomes: Vec<(CallId, Outcome<Result<Reply, AccessError>>)>,
     /// The hash of the state after each log entry, from the first replica that applied it.
     states: BTreeMap<Index, u64>,
     calls: u64,
@@ -65,7 +66,7 @@ impl Cluster {
 
     /// A node's own state, which may lag.
     pub(super) fn store(&self, id: NodeId) -> &Store {
-        self.nodes[&id].replica.machine()
+        self.nodes[&id].replica.machine().store()
     }
 
     pub(super) fn highest_term(&self) -> u64 {
@@ -80,7 +81,7 @@ impl Cluster {
     }
 
     /// Advances the time, and returns the calls that have ended.
-    pub(super) fn tick(&mut self) -> Vec<(CallId, Outcome<Reply>)> {
+    pub(super) fn tick(&mut self) -> Vec<(CallId, Outcome<Result<Reply, AccessError>>)> {
         self.now.mono = self.now.mono.after(TICK);
         if self.rng.random_bool(FAULT_PROBABILITY) {
             self.change_faults();
@@ -129,7 +130,8 @@ impl Cluster {
         config.snapshots.entries = 20;
         config.tail = raft::Tail { usual: 2, most: 5 };
         let mut effects = Effects::default();
-        let replica = Replica::open(config, Store::new(), disk.clone(), self.now, &mut effects);
+        let replica =
+            Replica::open(config, AuthStore::from(Store::new()), disk.clone(), self.now, &mut effects);
         let replica = replica.expect("the disk is intact");
         self.nodes.insert(id, Node { replica, disk, timers: BTreeMap::new(), compared: None });
         self.execute(id, effects);
@@ -148,7 +150,7 @@ impl Cluster {
         self.execute(id, effects);
     }
 
-    fn execute(&mut self, id: NodeId, effects: Effects<Reply>) {
+    fn execute(&mut self, id: NodeId, effects: Effects<Result<Reply, AccessError>>) {
         assert!(effects.halt.is_none(), "{id} halted: {:?}", effects.halt);
         for message in effects.send {
             let delay = Duration::from_millis(self.rng.random_range(1..20));

@@ -117,7 +117,7 @@ impl Run<'_> {
     fn tick(&mut self) {
         for (call, outcome) in self.cluster.tick() {
             if self.admin_call == Some(call) {
-                self.finish_admin_call(matches!(outcome, Outcome::Done(Reply::Done { .. })));
+                self.finish_admin_call(matches!(outcome, Outcome::Done(Ok(Reply::Done { .. }))));
             } else if let (Some(attempt), Outcome::Done(reply)) = (self.attempts.remove(&call), outcome) {
                 self.check(&attempt, &reply);
             }
@@ -191,12 +191,12 @@ impl Run<'_> {
         self.attempts.insert(self.cluster.call(node, call), attempt);
     }
 
-    fn check(&mut self, attempt: &Attempt, reply: &Reply) {
-        let (is_allowed, stale) = if let Reply::View(view) = reply {
+    fn check(&mut self, attempt: &Attempt, reply: &Result<Reply, AccessError>) {
+        let (is_allowed, stale) = if let Ok(Reply::View(view)) = reply {
             let source = Source::Stream(stream(attempt.grant).into());
             (view.authorize_read(&attempt.caller, &source).is_ok(), &mut self.coverage.stale_reads)
         } else {
-            (AccessError::from_reply(reply).is_none(), &mut self.coverage.stale_writes)
+            (reply.is_ok(), &mut self.coverage.stale_writes)
         };
         if attempt.started_after_revocation {
             assert!(!is_allowed, "{:?} still has grant {}", attempt.caller, attempt.grant);
