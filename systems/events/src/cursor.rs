@@ -126,7 +126,7 @@ fn shown(view: &View, stream: &[u8], follows: bool) -> Option<(u64, u64)> {
         State::Tombstoned if follows => (view.streams.get(stream)?.revision, true),
         state => (state.last()?, false),
     };
-    let first = view.rules(stream).map_or(0, |rules| rules.first(last));
+    let first = view.first_visible(stream, last);
     // The tombstone is visible even if the stream had been deleted before.
     let first = if is_over { first.min(last) } else { first };
     // Of a metadata stream, only the last event is visible.
@@ -404,7 +404,8 @@ impl Cursor {
             // Only `Bug::RefusedTakesPosition` creates events without a stream.
             Source::All if event.stream.is_empty() => false,
             Source::All => {
-                self.filter.as_ref().is_none_or(|filter| filter.wants(event))
+                !view.is_erased(event)
+                    && self.filter.as_ref().is_none_or(|filter| filter.wants(event))
                     && view.may_see(&self.caller, event)
             }
             Source::Stream(_) if self.is_computed() => view.may_see_link_to(&self.caller, event),
@@ -436,16 +437,19 @@ impl Cursor {
         if let Some((_, selection)) = &self.resolver.computed {
             return archive.selected(view, selection, directed(first, last), FIND.min(self.left));
         }
+        // Stubs don't count toward the limit, and skipping a long run of them one at a time would be slow.
+        let may_have_stubs = self.source == Source::All && !view.erased.is_empty();
+        let wanted = if may_have_stubs { FIND } else { FIND.min(self.left) };
         if let Some(selection) = self.filter.as_ref().and_then(Filter::selection) {
             let before = archive.count(view, selection, first - 1)?;
             let end = archive.count(view, selection, last)?;
             if before == end {
                 return Ok(Vec::new());
             }
-            return archive.selected(view, selection, directed(before, end - 1), FIND.min(self.left));
+            return archive.selected(view, selection, directed(before, end - 1), wanted);
         }
         // With a filter, more events may have to be examined than are returned.
-        let most = if self.filter.is_some() { FIND } else { FIND.min(self.left) };
+        let most = if self.filter.is_some() { FIND } else { wanted };
         let count = usize::try_from(most).unwrap_or(usize::MAX);
         match &self.source {
             Source::All if self.is_back => Ok(view.used_positions(first..=last).rev().take(count).collect()),

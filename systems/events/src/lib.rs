@@ -13,7 +13,8 @@
 //! Recent events are kept in memory. Once they reach a [size limit](Limits), they are written to an event
 //! [file](mod@file), which is identical on every node. Each stream category and each event type has an index stream,
 //! which holds [`links`] to the matching events. A [`group`] distributes events among competing consumers.
-//! [`access`] has the users, and decides which streams they may read and change.
+//! [`access`] has the users, and decides which streams they may read and change. A [`Scavenge`] erases
+//! deleted events.
 //!
 //! This crate's API is not stable yet.
 #![forbid(unsafe_code)]
@@ -36,6 +37,7 @@ mod metadata;
 mod multi_append;
 mod recent;
 mod reply;
+mod scavenge;
 mod snapshot;
 mod store;
 mod tail;
@@ -53,6 +55,7 @@ pub use filter::Filter;
 pub use gaps::PositionOverflowError;
 pub use multi_append::{Condition, MultiAppend};
 pub use reply::{Refusal, Reply};
+pub use scavenge::Scavenge;
 pub use snapshot::Frozen;
 pub use store::Store;
 pub use tail::Limits;

@@ -11,6 +11,7 @@
 //! 4 events    records of the events that have no file yet
 //! 5 groups    JSON u32 + bytes
 //! 6 access    JSON u32 + bytes; one item with all users and the default ACLs
+//! 7 erased    name of the stream u16 + bytes, revision after its last erased event u64
 //! ```
 //!
 //! In version 3, the first piece also has the number of full tails without a file (u32), and their last positions (u64
@@ -24,6 +25,8 @@
 //! 0 if they don't), and the gaps in positions: a count (u32), and for each gap the positions on both sides (u64 each).
 //!
 //! Version 6 is written at level 3. It is like 5, and has a piece for access control.
+//!
+//! Version 7 is written if a scavenge has erased events. It is like 6, and has pieces that identify those events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -50,6 +53,7 @@ const WITH_ENDS: u8 = 3;
 const LEVEL_1: u8 = 4;
 const LEVEL_2: u8 = 5;
 const LEVEL_3: u8 = 6;
+const WITH_ERASED: u8 = 7;
 /// The size after which a piece gets no more items, in bytes.
 const PIECE: usize = 64 << 10;
 
@@ -60,6 +64,7 @@ const IDS: u8 = 3;
 const EVENTS: u8 = 4;
 const GROUPS: u8 = 5;
 const ACCESS: u8 = 6;
+const ERASED: u8 = 7;
 
 /// A frozen copy of the store, which is encoded piece by piece.
 #[derive(Debug)]
@@ -74,6 +79,7 @@ pub struct Frozen {
     written: usize,
     groups: VecDeque<Arc<Chunk<Arc<Group>>>>,
     access: Option<Arc<AccessControl>>,
+    erased: VecDeque<Arc<Chunk<u64>>>,
 }
 
 impl Frozen {
@@ -83,7 +89,8 @@ impl Frozen {
             0 => WITH_ENDS,
             1 => LEVEL_1,
             2 => LEVEL_2,
-            _ => LEVEL_3,
+            _ if view.erased.is_empty() => LEVEL_3,
+            _ => WITH_ERASED,
         };
         let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
@@ -109,6 +116,7 @@ impl Frozen {
             written: 0,
             groups: view.groups.chunks(),
             access: (version >= LEVEL_3).then(|| Arc::clone(&view.access)),
+            erased: view.erased.chunks(),
         }
     }
 
@@ -144,6 +152,12 @@ impl Frozen {
                 }
             }),
             ACCESS => self.access.take().map(|access| access.encode(out)),
+            ERASED => self.erased.pop_front().map(|chunk| {
+                for (name, revision) in &*chunk {
+                    put_short(name, out);
+                    out.put_u64_le(*revision);
+                }
+            }),
             _ => self.events.front().cloned().map(|chunk| {
                 if let Some(kept) = chunk.get(self.written) {
                     out.put_slice(&kept.record);
@@ -166,7 +180,7 @@ impl Iterator for Frozen {
         if let Some(first) = self.first.take() {
             return Some(first);
         }
-        (FILES..=ACCESS).find_map(|kind| {
+        (FILES..=ERASED).find_map(|kind| {
             let mut out = vec![kind];
             while out.len() < PIECE && self.put(kind, &mut out) {}
             (out.len() > 1).then(|| out.into())
@@ -179,7 +193,7 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3) => {
+        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3 | WITH_ERASED) => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
             let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
@@ -298,6 +312,10 @@ impl Thawing {
             }
             GROUPS => self.store.put_group(Group::decode(from)?),
             ACCESS => view.access = Arc::new(AccessControl::decode(from)?),
+            ERASED => {
+                let name = Bytes::copy_from_slice(&get_short(from)?);
+                view.erased.insert(name, from.try_get_u64_le()?);
+            }
             _ => return Err(Malformed::Unknown("kind of piece")),
         }
         Ok(())

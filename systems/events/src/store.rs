@@ -91,6 +91,7 @@ impl Store {
     pub fn hash_state(&self, state: &mut impl Hasher) {
         self.view.streams.iter().for_each(|row| row.hash(state));
         self.view.rules.iter().for_each(|(name, rules)| (name, rules.text()).hash(state));
+        self.view.erased.iter().for_each(|row| row.hash(state));
         let Tail { number, first, events, .. } = &self.view.tail;
         (number, first).hash(state);
         events.iter().for_each(|kept| kept.record.hash(state));

@@ -27,11 +27,16 @@ const EVENTS: usize = 4096;
 const ENOUGH: usize = 1 << 20;
 
 /// All events up to a position. Clones are cheap, and do not change when the store does.
+///
+/// The methods that return stored events include the stubs of [erased](View::is_erased) events. A
+/// [`Cursor`](crate::Cursor) skips them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
     pub(crate) streams: Map<Stream>,
     /// The metadata of each stream that has any.
     pub(crate) rules: Map<Rules>,
+    /// For each stream with erased events, the revision after the last one. See `scavenge.rs`.
+    pub(crate) erased: Map<u64>,
     /// The consumer groups, by the texts of their ids.
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
@@ -94,6 +99,7 @@ impl View {
         View {
             streams: Map::default(),
             rules: Map::default(),
+            erased: Map::default(),
             groups: Map::default(),
             last_group_version: 0,
             access: Arc::default(),
@@ -170,6 +176,23 @@ impl View {
 
     pub(crate) fn rules(&self, stream: &[u8]) -> Option<&Rules> {
         self.rules.get(stream)
+    }
+
+    /// The first revision that is neither hidden nor erased, in a stream that ends at `last`. Age is not considered.
+    pub(crate) fn first_visible(&self, stream: &[u8], last: u64) -> u64 {
+        let first = self.rules(stream).map_or(0, |rules| rules.first(last));
+        first.max(self.erased_before(stream))
+    }
+
+    /// The revision after the last erased event of a stream, or 0 if no event was erased.
+    pub(crate) fn erased_before(&self, stream: &[u8]) -> u64 {
+        self.erased.get(stream).copied().unwrap_or(0)
+    }
+
+    /// True if this stored event is a stub, because a [`Scavenge`](crate::Scavenge) has erased its content.
+    pub fn is_erased(&self, event: &Event) -> bool {
+        // The record of a soft delete can lie between stubs, but it always has data.
+        event.sent.data.is_empty() && event.revision < self.erased_before(&event.stream)
     }
 
     /// The record at a position, if it is in memory.

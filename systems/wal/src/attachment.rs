@@ -129,6 +129,23 @@ impl Sums {
     }
 }
 
+/// Writes the content of an attachment and its checksums, for tools that work without a log. The caller syncs the file.
+///
+/// # Errors
+/// A write has failed.
+pub fn write(content: impl Iterator<Item = Bytes>, out: &mut impl io::Write) -> io::Result<Attachment> {
+    let mut sum = Sum::default();
+    let mut hash = Sha256::new();
+    for piece in content {
+        sum.add(&piece);
+        hash.update(&piece);
+        out.write_all(&piece)?;
+    }
+    let attachment = Attachment { length: sum.length, hash: hash.finalize().into() };
+    out.write_all(&Sums { attachment, blocks: sum.blocks }.encode())?;
+    Ok(attachment)
+}
+
 /// An attachment that is being written.
 pub(crate) struct Writing {
     number: u64,

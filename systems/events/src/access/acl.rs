@@ -22,7 +22,7 @@ use crate::metadata::{Rules, described};
 use crate::view::View;
 
 /// The stream whose last event has the default ACLs.
-pub(super) const SETTINGS: &[u8] = b"$settings";
+pub(crate) const SETTINGS: &[u8] = b"$settings";
 /// Each permission check may scan all prefixes, so their number is limited.
 pub(super) const MAX_PREFIXES: usize = 1000;
 pub(super) const MAX_SETTINGS_SIZE: usize = 256 << 10;

@@ -24,8 +24,8 @@ mod users;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::acl::Acl;
 pub use self::acl::StoredSettings;
+pub(crate) use self::acl::{Acl, SETTINGS};
 pub use self::change::Change;
 pub use self::error::AccessError;
 pub use self::machine::AuthStore;

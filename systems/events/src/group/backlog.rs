@@ -209,7 +209,7 @@ impl Scan {
         let (mut first, mut matches) = self.spans[0];
         while first < start && matches > 0 {
             let passed = view.events_within(archive, first..=start - 1)?;
-            matches -= passed.iter().filter(|event| self.matches(event)).count() as u64;
+            matches -= passed.iter().filter(|event| self.matches(view, event)).count() as u64;
             first = passed.last().map_or(start, |last| last.position + 1);
         }
         self.spans[0] = (start, matches);
@@ -227,7 +227,7 @@ impl Scan {
             let events = view.events_within(archive, self.end..=view.position())?;
             let mut matches = 0;
             for event in &events {
-                if self.matches(event) {
+                if self.matches(view, event) {
                     matches += 1;
                     self.last_match = event.position;
                 }
@@ -245,8 +245,10 @@ impl Scan {
         Ok(())
     }
 
-    fn matches(&self, event: &Event) -> bool {
-        !is_of_a_group(event) && self.filter.as_ref().is_none_or(|filter| filter.wants(event))
+    fn matches(&self, view: &View, event: &Event) -> bool {
+        !is_of_a_group(event)
+            && !view.is_erased(event)
+            && self.filter.as_ref().is_none_or(|filter| filter.wants(event))
     }
 
     /// The result of the scan. Events that were not scanned yet count as matches.

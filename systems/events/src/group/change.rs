@@ -101,6 +101,12 @@ pub(super) struct ParkingNote {
     pub(super) position: u64,
 }
 
+/// Returns the metadata of a parked link without the consumer's reason. `None` if the metadata is not a parking note.
+pub(crate) fn erase_parking_reason(metadata: &[u8]) -> Option<Bytes> {
+    let note: ParkingNote = serde_json::from_slice(metadata).ok()?;
+    Some(json(&ParkingNote { reason: "the event was erased".to_owned(), ..note }).into())
+}
+
 impl Change {
     /// Encodes the change for the log.
     pub fn encode(self) -> Bytes {

@@ -313,6 +313,7 @@ impl Dispatcher {
             let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
             if let Ok(ParkingNote { subscription_event_number: place, position, .. }) = note
                 && let Some(event) = view.stored_event(archive, position)?
+                && (self.cursor.is_computed() || !view.is_erased(&event))
                 && (!is_of_stream || links::is_visible(view, &event, now))
             {
                 let item = self.resolver.item(view, archive, (place, event), now)?;

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::backlog::{Backlog, BacklogMeter};
 pub use self::change::Change;
-pub(crate) use self::change::Command;
+pub(crate) use self::change::{Command, erase_parking_reason};
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
 pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};
 pub use self::statistics::{ConsumerStatistics, Statistics};
@@ -81,10 +81,10 @@ impl Group {
     }
 }
 
-/// The revisions of a stream that its metadata does not hide. Age is not considered.
+/// The revisions of a stream that are neither hidden nor erased. Age is not considered.
 fn visible_revisions(view: &View, stream: &Bytes) -> std::ops::Range<u64> {
     let State::Present(last) = view.state(stream) else { return 0..0 };
-    let first = view.rules(stream).map_or(0, |rules| rules.first(last));
+    let first = view.first_visible(stream, last);
     first.min(last + 1)..last + 1
 }
 

@@ -214,6 +214,9 @@ fn if_visible(view: &View, target: Event, now: Wall) -> Target {
 /// Whether a reader of an event's stream sees the event.
 pub(crate) fn is_visible(view: &View, event: &Event, now: Wall) -> bool {
     let State::Present(last) = view.state(&event.stream) else { return false };
+    if view.is_erased(event) {
+        return false;
+    }
     let rules = view.rules(&event.stream);
     rules.is_none_or(|rules| event.revision >= rules.first(last) && !rules.is_old(event.stamp, now))
 }

@@ -202,3 +202,18 @@ fn store_without_access_control_halts_instead_of_ignoring_permissions() {
     node.store.check(&anonymous).unwrap_err();
     AuthStore::from(node.store).check(&anonymous).unwrap();
 }
+
+#[test]
+fn scavenge_keeps_users_and_acls() {
+    let mut old = Node::with_users();
+    let admin = old.login("admin");
+    old.write(&admin, "$settings", r#"{"$userStreamAcl": {"$r": "staff"}}"#).unwrap();
+    old.write(&admin, "$$private", r#"{"$acl": {"$r": "hr"}}"#).unwrap();
+    old.write(&admin, "private", "1").unwrap();
+    old.delete_as(&admin, "private").unwrap();
+
+    let new = old.scavenged();
+    assert_eq!(new.store.access(), old.store.access());
+    assert!(new.may_read("app", "public"));
+    assert!(!new.may_read("app", "private"));
+}

@@ -10,5 +10,6 @@ mod groups;
 mod links;
 mod multi_appends;
 mod reads;
+mod scavenge;
 mod store;
 mod testing;

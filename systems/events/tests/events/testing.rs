@@ -2,13 +2,17 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use events::audit::Audit;
 use events::cursor::Request;
 use events::links::Item;
-use events::{Archive, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Store};
-use raft::machine::Attachment;
+use events::{
+    Archive, Cursor, Damaged, EventId, Files, Limits, MultiAppend, NewEvent, Reply, Scavenge, Store,
+};
+use raft::machine::{Attachment, Content};
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
 use sha2::{Digest as _, Sha256};
 
@@ -19,6 +23,16 @@ pub(crate) struct Disk {
     pub(crate) index: Rc<RefCell<BTreeMap<String, Bytes>>>,
     /// How many bytes of event files were read.
     pub(crate) read: Rc<Cell<usize>>,
+}
+
+impl Disk {
+    /// Stores the next event file.
+    fn add(&self, pieces: Content) -> Attachment {
+        let content = Bytes::from(pieces.collect::<Vec<_>>().concat());
+        let attachment = Attachment { length: content.len() as u64, hash: Sha256::digest(&content).into() };
+        self.events.borrow_mut().push(content);
+        attachment
+    }
 }
 
 impl Files for Disk {
@@ -41,6 +55,8 @@ impl Files for Disk {
 pub(crate) struct Node {
     pub(crate) store: Store,
     pub(crate) archive: Archive<Disk>,
+    /// The time of new entries and of reads.
+    pub(crate) now: Wall,
     /// The index of the last entry, and the id of the last event.
     last: u64,
 }
@@ -49,12 +65,12 @@ impl Node {
     /// A node whose event files have so many events.
     pub(crate) fn new(events: u64) -> Node {
         let store = Store::with(Limits { events, ..Limits::default() });
-        Node { store, archive: Archive::new(Disk::default()), last: 0 }
+        Node { store, archive: Archive::new(Disk::default()), now: Wall(1), last: 0 }
     }
 
     pub(crate) fn next_entry(&mut self) -> Entry {
         self.last += 1;
-        Entry { id: EntryId::new(self.last, 1), stamp: Wall(1), request: None, payload: Payload::Noop }
+        Entry { id: EntryId::new(self.last, 1), stamp: self.now, request: None, payload: Payload::Noop }
     }
 
     pub(crate) fn apply(&mut self, command: &Bytes) -> Reply {
@@ -83,11 +99,39 @@ impl Node {
     /// Stores all full tails as event files.
     pub(crate) fn store_files(&mut self) {
         while let Some(pieces) = self.store.unstored() {
-            let content = Bytes::from(pieces.collect::<Vec<_>>().concat());
-            let hash = Sha256::digest(&content).into();
-            self.store.stored(Attachment { length: content.len() as u64, hash });
-            self.archive.files().events.borrow_mut().push(content);
+            self.store.stored(self.archive.files().add(pieces));
         }
+    }
+
+    /// Returns a scavenged copy of this node.
+    pub(crate) fn scavenged(&self) -> Node {
+        let disk = Disk::default();
+        let mut scavenge = Scavenge::new(self.store.clone(), self.now);
+        for event in self.audited_events() {
+            scavenge.copy(&event, |_, content| Ok::<_, Infallible>(disk.add(content))).unwrap();
+        }
+        let mut node = Node { store: scavenge.finish([]), archive: Archive::new(disk), ..*self };
+        node.restart();
+        node
+    }
+
+    /// Checks the files and the state, and returns all stored events.
+    pub(crate) fn audited_events(&self) -> Vec<events::Event> {
+        let mut audit = Audit::new(self.store.view());
+        for number in 1..=self.store.files() as u64 {
+            audit.check_file(self.archive.files(), number).unwrap();
+        }
+        let pages = std::iter::repeat_with(|| audit.next(&self.archive).unwrap());
+        let events = pages.take_while(|page| !page.is_empty()).flatten().collect();
+        audit.finish().unwrap();
+        events
+    }
+
+    /// The content of the snapshot and all event files, for searching.
+    pub(crate) fn stored_text(&self) -> String {
+        let mut pieces = self.archive.files().events.borrow().clone();
+        pieces.extend(self.store.freeze());
+        String::from_utf8_lossy(&pieces.concat()).into_owned()
     }
 
     /// Starts again from a snapshot, with nothing else in memory.
@@ -108,7 +152,7 @@ impl Node {
     pub(crate) fn pages(&self, cursor: &mut Cursor) -> Vec<Item> {
         let mut all = Vec::new();
         loop {
-            let (items, is_last) = cursor.items(&self.store.view(), &self.archive, Wall(1)).unwrap();
+            let (items, is_last) = cursor.items(&self.store.view(), &self.archive, self.now).unwrap();
             all.extend(items);
             if is_last {
                 return all;

@@ -147,3 +147,38 @@ fn gaps_in_positions_and_skipped_deletions_are_not_lag() {
         assert_eq!(leader.backlog(&mut meter).lag, 1, "{source:?}");
     }
 }
+
+#[test]
+fn erased_events_are_neither_delivered_nor_replayed() {
+    // Each source, and its lag before the group has read anything. An index also counts the unread stub.
+    let sources = [
+        (definition("job-1", |_| {}), 1),
+        (filtered(Field::Type, "job"), 1),
+        (definition("$ce-job", |_| {}), 2),
+        (filtered(Field::Stream, "$idx-ce-job"), 2),
+    ];
+    for (source, lag) in sources {
+        let mut leader = Leader::new(source.clone());
+        leader.node.append(&[("job-1", "job", "secret")]);
+        let consumer = leader.connect(10);
+        let got = leader.receive(consumer);
+        leader.answer(consumer, &got, &Action::Park("cannot parse secret".to_owned()));
+        leader.wait(60);
+        leader.node.append(&[
+            ("job-1", "job", "b"),
+            ("job-1", "job", "c"),
+            ("$$job-1", "$metadata", r#"{"$tb":2}"#),
+        ]);
+        assert!(leader.node.stored_text().contains("cannot parse secret"));
+
+        leader.node = leader.node.scavenged();
+        leader.node.append(&[("$$job-1", "$metadata", "{}")]);
+        leader.fail_over();
+        assert!(!leader.node.stored_text().contains("secret"), "{source:?}");
+        assert_eq!(leader.backlog(&mut leader.meter()).lag, lag, "{source:?}");
+        leader.replay(1);
+        let consumer = leader.connect(10);
+        let received: Vec<String> = leader.receive(consumer).into_iter().map(|got| got.data).collect();
+        assert_eq!(received, ["c"], "{source:?}");
+    }
+}
