@@ -45,7 +45,7 @@ pub(crate) struct Mark {
 }
 
 /// A change of one field.
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub(crate) enum Change {
     Set(Value),
     Add(Value),
@@ -54,7 +54,7 @@ pub(crate) enum Change {
 }
 
 /// The type and the data of an emitted event.
-#[derive(Debug)]
+#[derive(PartialEq, Debug)]
 pub(crate) struct Emitted {
     pub(crate) kind: Bytes,
     pub(crate) data: Bytes,

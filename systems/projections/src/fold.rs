@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chunks::Map;
-use events::{Event, EventId, NewEvent};
+use events::{Event, EventId, NewEvent, View};
 use history::printable;
 use raft::Wall;
 
@@ -91,11 +91,8 @@ impl Fold {
     /// The state before the first event.
     pub fn new(version: Version) -> Fold {
         let (last, records) = (Default::default(), Map::default());
-        Fold::resume(
-            version,
-            State { position: 0, last, emitted: 0, records, memory: 0, size: 0 },
-            Scope::All,
-        )
+        let emitted = version.emits.first_revision;
+        Fold::resume(version, State { position: 0, last, emitted, records, memory: 0, size: 0 }, Scope::All)
     }
 
     /// The state of a file, with the records in a scope.
@@ -261,18 +258,40 @@ impl Fold {
 
     /// Applies the next event. Returns the events that the projection emits for it.
     pub fn apply(&mut self, event: &Event) -> Vec<NewEvent> {
+        self.advance(event, false)
+    }
+
+    /// Applies the next event of a view, or skips it if it was erased.
+    pub(crate) fn apply_stored(&mut self, view: &View, event: &Event) -> Vec<NewEvent> {
+        self.advance(event, view.is_erased(event))
+    }
+
+    /// Computes the effect of the next event, without changing the state.
+    pub(crate) fn evaluate<'a>(
+        &self,
+        definition: &'a Definition,
+        event: &Event,
+        is_erased: bool,
+    ) -> (Changes<'a>, Result<(), String>) {
+        let room = self.version.most_memory.saturating_sub(self.memory);
+        let output = (self.version.emits_for(event.position), self.version.needs_output_for(event.position));
+        let mut changes = Changes::new(self.records.clone(), output, room);
+        let result = match self.version.author_of(&event.stream) {
+            Author::Other if !is_erased => definition.apply(event, &mut changes),
+            // This only needs the event's ID and revision, which a stub still has.
+            Author::Own => self.check_output(event),
+            Author::Other | Author::OtherVersion => Ok(()),
+        };
+        (changes, result)
+    }
+
+    /// Moves past the next event. An erased event changes no records, and emits nothing.
+    pub(crate) fn advance(&mut self, event: &Event, is_erased: bool) -> Vec<NewEvent> {
         if self.failure.is_some() {
             return Vec::new();
         }
         let definition = Arc::clone(&self.version.definition);
-        let room = self.version.most_memory.saturating_sub(self.memory);
-        let output = (self.version.emits_for(event.position), self.version.needs_output_for(event.position));
-        let mut changes = Changes::new(self.records.clone(), output, room);
-        let applied = match self.version.author_of(&event.stream) {
-            Author::Other => definition.apply(event, &mut changes),
-            Author::Own => self.check_output(event),
-            Author::OtherVersion => Ok(()),
-        };
+        let (changes, applied) = self.evaluate(&definition, event, is_erased);
         self.is_too_large = applied.is_ok() && changes.is_too_large();
         let Changes { list, emitted, records, .. } = changes;
         // Otherwise, the records would be copied before they change.

@@ -83,7 +83,7 @@ pub fn state_at(
         for event in
             view.events_after(archive, fold.position())?.iter().take_while(|event| event.position <= end)
         {
-            fold.apply(event);
+            fold.apply_stored(view, event);
         }
     }
     let folded = fold.position() - begin;

@@ -145,7 +145,7 @@ impl Replay {
         }
         let events = view.events_after(archive, self.fold.position()).map_err(RebuildError::Damaged)?;
         for event in events.iter().take_while(|event| event.position <= last) {
-            self.fold.apply(event);
+            self.fold.apply_stored(view, event);
             if let Some(failure) = self.fold.failure() {
                 return Err(RebuildError::Stopped(failure.clone()));
             }

@@ -16,6 +16,20 @@ pub const STREAM: &str = "$projections";
 /// The type of the event that requests a rebuild. Older releases skip it, like every unknown type.
 const REBUILD_REQUESTED: &[u8] = b"$projection-rebuild-requested";
 
+/// The type of the event whose data is an [`OutputCheckpoint`]. Only a scavenge writes it.
+pub(crate) const SCAVENGED: &str = "$projection-scavenged";
+
+/// The point at which a version continues its output after a scavenge.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct OutputCheckpoint {
+    pub(crate) name: String,
+    pub(crate) version: u64,
+    /// The version has emitted everything for the events up to this position.
+    pub(crate) position: u64,
+    /// The number of events that it has emitted.
+    pub(crate) emitted: u64,
+}
+
 /// A change of the projections, stored as an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
@@ -215,6 +229,10 @@ impl Registry {
             && let Ok(Named { name, version }) = serde_json::from_slice(&event.sent.data)
         {
             self.rebuilds.insert((name, version), event.position);
+        } else if event.sent.kind == SCAVENGED
+            && let Ok(checkpoint) = serde_json::from_slice(&event.sent.data)
+        {
+            self.continue_output(checkpoint);
         }
         // Only current versions are rebuilt.
         let entries = &self.entries;
@@ -279,6 +297,16 @@ impl Registry {
             Change::Finished(Named { name, version }) => {
                 self.retired.remove(&(name, version));
             }
+        }
+    }
+
+    fn continue_output(&mut self, checkpoint: OutputCheckpoint) {
+        let id = (checkpoint.name, checkpoint.version);
+        let current = self.entries.values_mut().map(|entry| &mut entry.current);
+        if let Some(version) = current.chain(self.retired.values_mut()).find(|version| version.id() == id) {
+            // `emit_from` can name a position that is even later.
+            version.emits.after = version.emits.after.max(Some(checkpoint.position));
+            version.emits.first_revision = checkpoint.emitted;
         }
     }
 

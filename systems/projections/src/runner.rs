@@ -229,7 +229,7 @@ impl<S: Storage> Runner<S> {
                     let last = self.paused_at(&id).unwrap_or(u64::MAX);
                     let events = &events[..events.partition_point(|event| event.position <= last)];
                     let Some(running) = self.running.get_mut(&id) else { continue };
-                    running.apply(events, (now, self.options.process, self.bugs));
+                    running.apply(view, events, (now, self.options.process, self.bugs));
                     trouble = running.settle(&self.files, view, archive).and(trouble);
                 }
             }
@@ -344,12 +344,12 @@ impl Running {
     }
 
     /// Applies events.
-    fn apply(&mut self, events: &[Event], (now, process, bugs): (Wall, u64, Bugs)) {
+    fn apply(&mut self, view: &View, events: &[Event], (now, process, bugs): (Wall, u64, Bugs)) {
         let upto = self.fold.version().emits.upto.unwrap_or(u64::MAX);
         for event in events.iter().take_while(|event| event.position <= upto) {
             self.before = mutants::before(&self.fold, bugs);
             let event = mutants::received(event, &self.fold, now, bugs);
-            let emitted = self.fold.apply(&event);
+            let emitted = self.fold.apply_stored(view, &event);
             self.outbox.add(mutants::ordered(emitted, process, bugs));
             if let Some(failure) = self.fold.failure() {
                 let (projection, version) = self.fold.version().id();

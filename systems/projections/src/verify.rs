@@ -79,7 +79,8 @@ impl Replay {
         let mut left: Vec<Known> = stored.chain(live).collect();
         left.sort_by_key(Known::position);
         let fold = Fold::new(version.clone());
-        Replay { fold, left: left.into(), compared: 0, output: Default::default(), stored: 0 }
+        let output = (VecDeque::new(), version.emits.first_revision);
+        Replay { fold, left: left.into(), compared: 0, output, stored: 0 }
     }
 
     fn apply(
@@ -88,7 +89,7 @@ impl Replay {
         files: &impl Storage,
         (view, archive): (&View, &Archive<impl Files>),
     ) -> Result<(), Fault> {
-        for emitted in self.fold.apply(event) {
+        for emitted in self.fold.apply_stored(view, event) {
             self.check_output(&emitted, view, archive)?;
         }
         // A state after the event at which the projection stops can only be from a program that has its code.
@@ -118,7 +119,8 @@ impl Replay {
         }
         let Some(event) = events.pop_front() else { return Ok(()) };
         self.stored += 1;
-        if event.sent == *emitted {
+        let is_its_stub = view.is_erased(&event) && event.sent.id == emitted.id;
+        if is_its_stub || event.sent == *emitted {
             return Ok(());
         }
         let why = format!("event {} of `{stream}` differs from what the projection emits", event.revision);
@@ -131,10 +133,15 @@ impl Replay {
             0 => "no state to compare yet".to_owned(),
             compared => format!("{compared} stored and live states match the events"),
         }];
-        if self.fold.emitted() > 0 {
+        let unchecked = self.fold.version().emits.first_revision;
+        if unchecked > 0 {
+            parts.push(format!("{unchecked} emitted events are from before a scavenge, and are not checked"));
+        }
+        let emitted = self.fold.emitted() - unchecked;
+        if emitted > 0 {
             parts.push(format!("{} emitted events are correct", self.stored));
         }
-        let waiting = self.fold.emitted() - self.stored;
+        let waiting = emitted - self.stored;
         if waiting > 0 {
             parts.push(format!("{waiting} more are not stored yet"));
         }

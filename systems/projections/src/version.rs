@@ -33,6 +33,8 @@ pub(crate) struct Window {
     pub(crate) after: Option<u64>,
     /// Those up to this position, if another version has taken over.
     pub(crate) upto: Option<u64>,
+    /// The revision of the first event that is emitted in this window. Earlier output is from before a scavenge.
+    pub(crate) first_revision: u64,
 }
 
 impl Window {

@@ -1,5 +1,8 @@
 //! A rebuild replaces the state and its files, while queries and emitted events continue.
 
+#[path = "scavenge.rs"]
+mod scavenge;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

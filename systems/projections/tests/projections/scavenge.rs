@@ -1,0 +1,170 @@
+//! After a scavenge, a projection is rebuilt without the erased events, and its output continues exactly once.
+
+use events::Scavenge;
+use projections::{Codes, Registry, ScavengeError, ScavengeImpact};
+
+use super::*;
+
+const MAILS: &str = "emit_from = 'start'\nname = 'orders'\n[[rule]]\ntype = 'placed'\nkey = 'stream'\n\
+                     set.last = 'data.n'\nemit.type = 'due'\nemit.data.n = 'data.n'\n";
+const OUTPUT: &str = "emitted-orders-1";
+
+impl Node {
+    fn with_definition(definition: &str) -> Node {
+        let disk = Disk::default();
+        let mut node = Node { store: Store::new(), runner: new_runner(&disk), disk, last_id: 0 };
+        node.change(&Change::Created(definition.to_owned()));
+        node
+    }
+
+    fn write(&mut self, stream: &'static str, kind: &'static str, data: String) {
+        let event =
+            NewEvent { id: self.next_id(), kind: kind.into(), data: data.into(), ..NewEvent::default() };
+        self.append(stream, vec![NewEvent { is_json: true, ..event }]);
+    }
+
+    fn order(&mut self, stream: &'static str, number: u64) {
+        self.write(stream, "placed", format!(r#"{{"n":{number}}}"#));
+    }
+
+    fn truncate(&mut self, metadata_stream: &'static str, before: u64) {
+        self.write(metadata_stream, "$metadata", format!(r#"{{"$tb":{before}}}"#));
+    }
+
+    /// Replaces this node with a scavenged one, and returns the effect on the first version.
+    fn scavenge(&mut self) -> Result<ScavengeImpact, ScavengeError> {
+        let view = self.store.view();
+        let archive = Archive::new(NoFiles);
+        let mut registry = Registry::default();
+        registry.update(&view, &archive).unwrap();
+        let mut impacts: Vec<_> =
+            registry.versions().map(|version| ScavengeImpact::new(&registry, version)).collect();
+        let mut scavenge = Scavenge::new(self.store.clone(), Wall(1));
+        for event in view.events_after(&archive, 0).unwrap() {
+            let copy = scavenge.copy(&event, |_, _| Err("the store has no files")).unwrap();
+            for impact in &mut impacts {
+                impact.compare(&view, &event, copy.as_ref());
+            }
+        }
+        let appended: Result<Vec<_>, _> = impacts.iter().map(|impact| impact.finish(&view)).collect();
+        self.store = scavenge.finish(appended?.into_iter().flatten());
+        self.disk = Disk::default();
+        self.runner = new_runner(&self.disk);
+        Ok(impacts.remove(0))
+    }
+
+    /// Waits for all output, verifies the node, and returns the numbers in an output stream.
+    fn verified_output(&mut self, stream: &str) -> Vec<u64> {
+        self.settle();
+        assert!(self.runner.folds().all(|fold| fold.failure().is_none()));
+        let view = self.store.view();
+        let archive = Archive::new(NoFiles);
+        let live = self.runner.folds().map(|fold| (fold.version().id(), fold.clone())).collect();
+        let report = projections::verify::check(
+            view.clone(),
+            &archive,
+            &self.disk,
+            (&Codes::default(), &live),
+            |_| true,
+        );
+        assert!(!report.unwrap().contains("stopped"));
+
+        let events = view.events_from(&archive, stream.as_bytes(), 0).unwrap();
+        let number = |data: &[u8]| serde_json::from_slice::<BTreeMap<String, u64>>(data).unwrap()["n"];
+        events.iter().filter(|event| !view.is_erased(event)).map(|event| number(&event.sent.data)).collect()
+    }
+}
+
+#[test]
+fn output_continues_across_scavenges_restarts_and_rebuilds() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.order("b", 2);
+    node.truncate("$$a", 1);
+    node.settle();
+    let impact = node.scavenge().unwrap();
+    assert_eq!(impact.to_string(), "orders, version 1: its records change (1 removed, 0 updated)");
+    assert_eq!(impact.surviving_output(), Some((OUTPUT, 1)));
+    node.order("b", 3);
+    node.order("b", 4);
+    assert_eq!(node.verified_output(OUTPUT), [1, 2, 3, 4]);
+    assert!(!node.scavenge().unwrap().is_affected());
+
+    node.truncate("$$b", 2);
+    node.truncate("$$emitted-orders-1", 3);
+    let impact = node.scavenge().unwrap();
+    assert_eq!(impact.to_string(), "orders, version 1: its history changes, but not its current records");
+    assert_eq!(impact.surviving_output(), None);
+    node.settle();
+    node.runner.snapshot(&id()).unwrap();
+    node.runner = new_runner(&node.disk);
+    node.order("c", 5);
+    node.request_rebuild();
+    assert_eq!(node.verified_output(OUTPUT), [4, 5]);
+    assert_eq!(node.runner.rebuild(&id()).unwrap().1, RebuildState::Done);
+}
+
+#[test]
+fn erasing_only_output_does_not_affect_a_projection() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.settle();
+    node.truncate("$$emitted-orders-1", 1);
+    assert!(!node.scavenge().unwrap().is_affected());
+    node.order("a", 2);
+    assert_eq!(node.verified_output(OUTPUT), [2]);
+}
+
+#[test]
+fn paused_projection_emits_the_remaining_events_when_resumed() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.change(&Change::Paused(named()));
+    node.order("a", 2);
+    node.order("a", 3);
+    node.truncate("$$a", 2);
+    node.settle();
+    node.scavenge().unwrap();
+    node.change(&Change::Resumed(named()));
+    assert_eq!(node.verified_output(OUTPUT), [1, 3]);
+}
+
+#[test]
+fn stopped_projection_continues_if_the_bad_event_is_erased() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.write("a", "placed", "{}".to_owned());
+    node.order("a", 3);
+    node.truncate("$$a", 2);
+    node.settle();
+    assert!(node.scavenge().unwrap().to_string().ends_with("it no longer stops at position 3"));
+    assert_eq!(node.verified_output(OUTPUT), [1, 3]);
+}
+
+#[test]
+fn replacement_in_progress_can_be_finished() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.order("a", 2);
+    node.truncate("$$a", 1);
+    node.change(&Change::Created(MAILS.replace("'start'", "1")));
+    node.settle();
+    node.scavenge().unwrap();
+    node.change(&Change::Replaced(Named { version: 2, ..named() }));
+    node.order("a", 3);
+    assert_eq!(node.verified_output(OUTPUT), [1, 2]);
+    assert_eq!(node.verified_output("emitted-orders-2"), [2, 3]);
+}
+
+#[test]
+fn pending_output_or_missing_code_prevents_a_scavenge() {
+    for (definition, message) in
+        [(MAILS, "not in this backup yet"), ("name = 'orders'\ncode = 'x'", "written in Rust")]
+    {
+        let mut node = Node::with_definition(definition);
+        node.order("a", 1);
+        node.truncate("$$a", 1);
+        let error = node.scavenge().unwrap_err().to_string();
+        assert!(error.contains(message), "{error}");
+    }
+}
