@@ -10,7 +10,8 @@
 //! - `indexing` builds the indexes for reading categories.
 //! - `gossip` and `features` handle the discovery requests that clients send when they connect.
 //! - `projections` computes state from events and serves queries on that state.
-//! - `client` implements the subcommands, `verify` checks stored data, and `backup` creates and restores backups.
+//! - `client` implements the subcommands, `verify` checks stored data, and `backup` creates, scavenges and
+//!   restores backups.
 #![forbid(unsafe_code)]
 
 mod admin;
@@ -36,6 +37,7 @@ mod indexing;
 mod local_cluster;
 mod multi_appends;
 mod news;
+mod operations;
 mod projections;
 mod reading;
 mod receiving;

@@ -182,7 +182,7 @@ impl ReadOptions {
 /// Rejects reads of system streams that `KurrentDB` populates but this server doesn't. An empty response would
 /// wrongly suggest that there are no such events.
 pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
-    const NAMES: [&str; 4] = ["$scavenges", "$users", "$mem-node-state", "$mem-gossip"];
+    const NAMES: [&str; 3] = ["$users", "$mem-node-state", "$mem-gossip"];
     const PREFIXES: [&str; 6] = ["$bc-", "$category-", "$stats-", "$scavenges-", "$user-", "$projections-"];
     let name = match source {
         Source::Stream(name) if view.state(name) == State::Missing => String::from_utf8_lossy(name),

@@ -48,6 +48,7 @@ use crate::groups::{self, Groups};
 use crate::incomplete::Incomplete;
 use crate::indexing;
 use crate::news::News;
+use crate::operations;
 use crate::projections;
 use crate::reading::Reader;
 use crate::receiving;
@@ -311,6 +312,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         .add_service(auth.login_service())
         .into_axum_router()
         .route(deadlines::PATH, post(batch_append));
+    let routes = operations::add_routes(routes);
     let routes = with_pages(auth.add_routes(routes), extension);
     let routes = with_gate(routes, Arc::clone(&auth), incomplete, largest);
     let closing = CancellationToken::new();

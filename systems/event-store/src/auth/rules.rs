@@ -42,7 +42,8 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             }
             _ => return None,
         },
-        ("subscriptions", _) => Local(Ops),
+        ("subscriptions", _)
+        | ("event_store.client.operations.Operations", "StartScavenge" | "StopScavenge") => Local(Ops),
 
         // The built-in projections have no state, so these methods reveal and change nothing.
         ("event_store.client.projections.Projections", _) => match method {

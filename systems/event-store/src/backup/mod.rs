@@ -7,6 +7,7 @@
 //! Projections are not copied. Their definitions and their output are events, from which each node computes their state.
 
 mod restore;
+mod scavenge;
 mod service;
 mod state;
 mod take;
@@ -17,6 +18,7 @@ use events::audit::{Audit, Fault};
 use events::{Event, Store};
 
 pub(crate) use restore::Restore;
+pub(crate) use scavenge::Scavenge;
 pub(crate) use service::Service;
 pub(crate) use take::Backup;
 

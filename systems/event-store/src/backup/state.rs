@@ -19,6 +19,8 @@ use super::at;
 use crate::client::Failure;
 
 pub(super) const FILE: &str = "state";
+/// The name of the file until the backup is complete.
+pub(super) const DRAFT: &str = "state.part";
 const HEAD: &[u8] = b"event-store backup 1\n";
 /// The length of the checksum.
 const SUM: usize = 32;

@@ -21,8 +21,7 @@ use crate::client::{Channel, Failure, Node, connect, told};
 
 /// How long the node may take for the next piece.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The names of the files that are being received.
-const STATE_DRAFT: &str = "state.part";
+/// The name of the event file that is being received.
 const FILE_DRAFT: &str = "events.part";
 
 #[derive(Args, Clone, Debug)]
@@ -41,7 +40,7 @@ impl Backup {
         let mut client = BackupClient::new(channel).max_decoding_message_size(2 * LARGEST_APPEND);
         let _lock = self.lock()?;
         let result = self.update(&mut client).await;
-        for draft in [STATE_DRAFT, FILE_DRAFT] {
+        for draft in [state::DRAFT, FILE_DRAFT] {
             // Only a failure leaves drafts.
             let _ = fs::remove_file(self.folder.join(draft));
         }
@@ -56,15 +55,19 @@ impl Backup {
         }
         fs::create_dir_all(folder).map_err(at(folder))?;
         let lock = File::open(folder).map_err(at(folder))?;
-        let in_use =
-            |_| Failure::wrong(format!("{}: another backup is using this directory", folder.display()));
+        let in_use = |_| {
+            Failure::wrong(format!(
+                "{}: another backup or a scavenge is using this directory",
+                folder.display()
+            ))
+        };
         lock.try_lock().map_err(in_use)?;
         Ok(lock)
     }
 
     async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, Failure> {
         let folder = &self.folder;
-        let (path, draft) = (folder.join(state::FILE), folder.join(STATE_DRAFT));
+        let (path, draft) = (folder.join(state::FILE), folder.join(state::DRAFT));
         let older = path.exists().then(|| state::read(&path)).transpose().map_err(|mut failure| {
             failure.why += "; delete this file, or use another directory";
             failure

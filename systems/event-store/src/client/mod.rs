@@ -26,7 +26,7 @@ use projections::Codes;
 use tonic::Status;
 
 pub(crate) use self::connection::{Channel, Node, PASSWORD_FILE_VARIABLE, USER_VARIABLE, connect};
-use crate::backup::{Backup, Restore};
+use crate::backup::{Backup, Restore, Scavenge};
 use crate::errors::LOGIN_REQUIRED;
 
 /// How long a node may take to answer.
@@ -60,6 +60,8 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Create the data directory for a node of a new cluster from a backup
     Restore(Restore),
+    /// Copy a backup, and erase its deleted, truncated and expired events in the copy
+    Scavenge(Scavenge),
     /// Manage users, their groups and their passwords
     #[command(after_help = users::USER_EXAMPLES)]
     User {
@@ -126,6 +128,7 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
         Command::Verify(verify) => verify.run(codes).await,
         Command::Backup(backup) => backup.run().await,
         Command::Restore(restore) => restore.run(),
+        Command::Scavenge(scavenge) => Ok(scavenge.run(codes)?),
         Command::User { action } => action.run().await,
         Command::Auth { action } => action.run().await,
     }

@@ -45,7 +45,7 @@ pub(super) fn back_up(server: &Running, backup: &Path) -> Output {
     server.run(&format!("backup {}", backup.display()), "")
 }
 
-fn restore(backup: &Path, folder: &TempDir) -> Output {
+pub(super) fn restore(backup: &Path, folder: &TempDir) -> Output {
     restore_with(backup, folder, &[])
 }
 

@@ -11,9 +11,9 @@ use super::*;
 
 /// A backup that release 80b3236 wrote. It contains an event in `person-1`, that stream's tombstone, and one event each in
 /// `person-2` and `person-3`. The group `workers` on `$ce-person` has acknowledged the links up to `person-2`.
-const OLD_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/event_store/backup-80b3236");
+pub(super) const OLD_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/event_store/backup-80b3236");
 
-async fn tombstone(client: &mut StreamsClient<Channel>, stream: &str) {
+pub(super) async fn tombstone(client: &mut StreamsClient<Channel>, stream: &str) {
     let expected = Some(tombstone_req::options::ExpectedStreamRevision::Any(Empty {}));
     let options =
         tombstone_req::Options { stream_identifier: Some(name(stream)), expected_stream_revision: expected };
@@ -21,7 +21,7 @@ async fn tombstone(client: &mut StreamsClient<Channel>, stream: &str) {
 }
 
 /// Returns the data of the links in `$ce-person`.
-async fn category(server: &Running) -> Vec<String> {
+pub(super) async fn category(server: &Running) -> Vec<String> {
     let responses = read(&mut server.client().await, of_stream("$ce-person", 0)).await.unwrap();
     let data = |response: ReadResp| match response.content {
         Some(Content::Event(event)) => event.event.unwrap().data.escape_ascii().to_string(),
@@ -31,7 +31,7 @@ async fn category(server: &Running) -> Vec<String> {
 }
 
 /// Returns the revisions of the next two links that the group `workers` delivers.
-async fn next_deliveries(server: &Running) -> Vec<u64> {
+pub(super) async fn next_deliveries(server: &Running) -> Vec<u64> {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap();
     let options = groups::read_req::Options {
         stream_identifier: Some(name("$ce-person")),

@@ -18,9 +18,9 @@ use super::*;
 
 mod operators;
 
-type Groups = PersistentSubscriptionsClient<Channel>;
+pub(super) type Groups = PersistentSubscriptionsClient<Channel>;
 
-fn channel(server: &Running) -> Channel {
+pub(super) fn channel(server: &Running) -> Channel {
     Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap().connect_lazy()
 }
 
@@ -42,13 +42,13 @@ pub(super) fn define_named(stream: &str, group: &str) -> DefineReq {
     request
 }
 
-struct Consumer {
+pub(super) struct Consumer {
     answers: mpsc::Sender<groups::ReadReq>,
     events: Streaming<groups::ReadResp>,
 }
 
 impl Consumer {
-    async fn connect(client: &mut Groups, stream: &str) -> Result<Consumer, Status> {
+    pub(super) async fn connect(client: &mut Groups, stream: &str) -> Result<Consumer, Status> {
         let stream_identifier = Some(name(stream));
         let group_name = "workers".to_owned();
         let options = groups::read_req::Options {
@@ -68,19 +68,19 @@ impl Consumer {
     }
 
     /// The id of the next link, and the data of its target.
-    async fn next(&mut self) -> Result<(Vec<Uuid>, bytes::Bytes), Status> {
+    pub(super) async fn next(&mut self) -> Result<(Vec<Uuid>, bytes::Bytes), Status> {
         let response = timeout(PATIENCE, self.events.message()).await.unwrap()?.unwrap();
         let Some(groups::read_resp::Content::Event(event)) = response.content else { panic!("{response:?}") };
         Ok((vec![event.link.unwrap().id.unwrap()], event.event.unwrap().data))
     }
 
-    async fn answer(&self, content: groups::read_req::Content) {
+    pub(super) async fn answer(&self, content: groups::read_req::Content) {
         self.answers.send(groups::ReadReq { content: Some(content) }).await.unwrap();
     }
 }
 
 /// Waits until the only group is as expected.
-async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo) -> bool) {
+pub(super) async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo) -> bool) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let info = client.list(ListReq::default()).await.unwrap().into_inner().subscriptions.remove(0);

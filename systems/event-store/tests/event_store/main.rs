@@ -17,6 +17,7 @@ mod orders;
 mod own_process;
 mod projections;
 mod rebuilds;
+mod scavenge;
 mod subscriptions;
 
 use std::collections::BTreeMap;

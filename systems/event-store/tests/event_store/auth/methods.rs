@@ -42,6 +42,7 @@ const METHODS: &[(&str, &str, Needs)] = &[
     ("events.v1.Projections", "Create Replace Change Verify List", Needs::Admin),
     ("events.v1.Queries", "Locate", Needs::User),
     ("events.v1.Queries", "Get Range", Needs::Admin),
+    ("event_store.client.operations.Operations", "StartScavenge StopScavenge", Needs::Ops),
     ("events.backup.v1.Backup", "State File", Needs::Admin),
     ("etcdserverpb.Auth", "Authenticate", Needs::Nothing),
     ("etcdserverpb.Cluster", "MemberList", Needs::User),

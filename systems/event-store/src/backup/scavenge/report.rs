@@ -1,0 +1,123 @@
+//! Collects the effects of a scavenge, and describes them to the operator.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use events::{Event, View};
+use history::printable;
+use indicatif::HumanBytes;
+use projections::ScavengeImpact;
+
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) projections: Vec<ScavengeImpact>,
+    streams: BTreeMap<Vec<u8>, Counts>,
+    total: Counts,
+}
+
+#[derive(Default)]
+struct Counts {
+    erased: u64,
+    redacted: u64,
+    bytes: u64,
+}
+
+impl Counts {
+    fn add(&mut self, event: &Event, copy: Option<&Event>) {
+        if let Some(copy) = copy {
+            self.redacted += 1;
+            self.bytes += event.size().saturating_sub(copy.size()) as u64;
+        } else {
+            self.erased += 1;
+            self.bytes += (event.sent.data.len() + event.sent.metadata.len()) as u64;
+        }
+    }
+}
+
+impl Report {
+    /// Records an event of the old store and its copy, which is `None` if the event is erased.
+    pub(super) fn add(&mut self, old_view: &View, event: &Event, copy: Option<&Event>) {
+        for projection in &mut self.projections {
+            projection.compare(old_view, event, copy);
+        }
+        // The stubs of an earlier scavenge don't count again.
+        if copy != Some(event) && !old_view.is_erased(event) {
+            self.total.add(event, copy);
+            self.streams.entry(event.stream.to_vec()).or_default().add(event, copy);
+        }
+    }
+
+    pub(super) fn changes_projections(&self) -> bool {
+        self.projections.iter().any(ScavengeImpact::is_affected)
+    }
+
+    /// The data of the event that records the scavenge. `time` is in seconds since 1970.
+    pub(super) fn to_json(&self, time: u64) -> String {
+        let Counts { erased, redacted, bytes } = self.total;
+        serde_json::json!({"time": time, "erasedEvents": erased, "redactedEvents": redacted, "freedBytes": bytes})
+            .to_string()
+    }
+
+    pub(super) fn projection_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for projection in &self.projections {
+            lines.push(format!("projection {projection}"));
+            if let Some((stream, revision)) = projection.surviving_output() {
+                lines.push(format!(
+                    "  warning: {stream} keeps the events that were emitted for erased events"
+                ));
+                lines.push(format!("  hint: to erase them and all earlier output, set \"$tb\": {revision} in its metadata and back up again"));
+            }
+        }
+        lines
+    }
+
+    /// The output of a dry run.
+    pub(super) fn dry_run(&self, allows_projection_changes: bool) -> String {
+        let mut lines = Vec::new();
+        if !self.streams.is_empty() {
+            lines.push("    ERASED  REDACTED        FREED  STREAM".to_owned());
+            for (stream, Counts { erased, redacted, bytes }) in &self.streams {
+                let size = HumanBytes(*bytes).to_string();
+                let stream = String::from_utf8_lossy(stream);
+                lines.push(format!("{erased:>10}  {redacted:>8}  {size:>11}  {}", printable(&stream)));
+            }
+            lines.push(String::new());
+        }
+        lines.extend(self.projection_lines());
+        let Counts { erased, redacted, bytes } = self.total;
+        lines.push(format!(
+            "dry run: would erase {}, redact {redacted} and free {}",
+            events(erased),
+            HumanBytes(bytes)
+        ));
+        if self.changes_projections() && !allows_projection_changes {
+            lines.push(
+                "projections would change, so the scavenge needs --allow-projection-changes".to_owned(),
+            );
+        }
+        lines.join("\n")
+    }
+
+    /// The output of a scavenge that has written a backup to `path`.
+    pub(super) fn completed(&self, path: &Path) -> String {
+        let mut lines = self.projection_lines();
+        let Counts { erased, redacted, bytes } = self.total;
+        let path = path.to_string_lossy();
+        lines.push(format!(
+            "{}: erased {}, redacted {redacted} and freed {}",
+            printable(&path),
+            events(erased),
+            HumanBytes(bytes)
+        ));
+        lines.push(
+            "restore every node from this backup, and then delete the old data directories and backups"
+                .to_owned(),
+        );
+        lines.join("\n")
+    }
+}
+
+fn events(count: u64) -> String {
+    if count == 1 { "1 event".to_owned() } else { format!("{count} events") }
+}
