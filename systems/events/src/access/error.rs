@@ -4,7 +4,7 @@ use super::acl::{MAX_PREFIXES, MAX_SETTINGS_SIZE};
 use super::users::{MAX_GROUPS, MAX_NAME_LENGTH, MAX_USERS};
 
 /// The reason why access control rejected a request. Nothing has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AccessError {
     /// Authentication is on, and the client hasn't logged in.

@@ -176,7 +176,7 @@ impl Cluster {
             return;
         }
         let mut hasher = DefaultHasher::new();
-        node.replica.machine().hash_state(&mut hasher);
+        node.replica.machine().store().hash_state(&mut hasher);
         node.replica.sessions().hash(&mut hasher);
         let state = hasher.finish();
         assert_eq!(*self.states.entry(applied).or_insert(state), state, "{id} diverged at {applied:?}");
