@@ -1,8 +1,12 @@
 //! Definitions, and the state that follows from events.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+#[path = "projections/node.rs"]
+mod node;
 #[path = "projections/rebuild.rs"]
 mod rebuild;
+#[path = "projections/scavenge.rs"]
+mod scavenge;
 
 use std::io;
 

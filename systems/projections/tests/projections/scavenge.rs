@@ -1,22 +1,19 @@
 //! After a scavenge, a projection is rebuilt without the erased events, and its output continues exactly once.
 
-use events::Scavenge;
-use projections::{Codes, Registry, ScavengeError, ScavengeImpact};
+use std::collections::BTreeMap;
 
-use super::*;
+use events::{Archive, NewEvent, NoFiles, Scavenge};
+use projections::registry::{Change, Named};
+use projections::{Codes, RebuildState, Registry, ScavengeError, ScavengeImpact};
+use raft::Wall;
+
+use crate::node::{Disk, Node, id, named};
 
 const MAILS: &str = "emit_from = 'start'\nname = 'orders'\n[[rule]]\ntype = 'placed'\nkey = 'stream'\n\
                      set.last = 'data.n'\nemit.type = 'due'\nemit.data.n = 'data.n'\n";
 const OUTPUT: &str = "emitted-orders-1";
 
 impl Node {
-    fn with_definition(definition: &str) -> Node {
-        let disk = Disk::default();
-        let mut node = Node { store: Store::new(), runner: new_runner(&disk), disk, last_id: 0 };
-        node.change(&Change::Created(definition.to_owned()));
-        node
-    }
-
     fn write(&mut self, stream: &'static str, kind: &'static str, data: String) {
         let event =
             NewEvent { id: self.next_id(), kind: kind.into(), data: data.into(), ..NewEvent::default() };
@@ -49,7 +46,7 @@ impl Node {
         let appended: Result<Vec<_>, _> = impacts.iter().map(|impact| impact.finish(&view)).collect();
         self.store = scavenge.finish(appended?.into_iter().flatten());
         self.disk = Disk::default();
-        self.runner = new_runner(&self.disk);
+        self.restart();
         Ok(impacts.remove(0))
     }
 
@@ -97,7 +94,7 @@ fn output_continues_across_scavenges_restarts_and_rebuilds() {
     assert_eq!(impact.surviving_output(), None);
     node.settle();
     node.runner.snapshot(&id()).unwrap();
-    node.runner = new_runner(&node.disk);
+    node.restart();
     node.order("c", 5);
     node.request_rebuild();
     assert_eq!(node.verified_output(OUTPUT), [4, 5]);
