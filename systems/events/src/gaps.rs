@@ -53,7 +53,7 @@ impl Store {
             self.view.seal();
         }
         self.view.tail.first = after;
-        self.view.gaps.push(Gap { before, after });
+        self.view.gaps = self.view.gaps.iter().copied().chain([Gap { before, after }]).collect();
         // Level 1 releases assume consecutive positions, so they must reject the snapshot.
         self.view.level = self.view.level.max(2);
 

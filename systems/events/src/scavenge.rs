@@ -12,6 +12,7 @@
 //! A scavenge is not a command. Its result is the initial state of a new cluster.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chunks::List;
@@ -146,7 +147,7 @@ impl Scavenge {
     }
 
     fn mark_erased(&mut self, event: &Event) {
-        let erased = &mut self.new.view.erased;
+        let erased = Arc::make_mut(&mut self.new.view.erased);
         match erased.get_mut(&event.stream) {
             Some(end) => *end = (event.revision + 1).max(*end),
             // Copy the name, because a slice would keep a whole block of the old file in memory.

@@ -210,9 +210,10 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
                 view.level = 2;
                 let position = first.try_get_u64_le()?;
                 view.deletion_links_from = (position > 0).then_some(position);
-                view.gaps = get_list(&mut first, |from| {
+                let gaps = get_list(&mut first, |from| {
                     Ok(Gap { before: from.try_get_u64_le()?, after: from.try_get_u64_le()? })
                 })?;
+                view.gaps = gaps.into();
             }
             if version >= LEVEL_3 {
                 view.level = access::LEVEL;
@@ -314,7 +315,7 @@ impl Thawing {
             ACCESS => view.access = Arc::new(AccessControl::decode(from)?),
             ERASED => {
                 let name = Bytes::copy_from_slice(&get_short(from)?);
-                view.erased.insert(name, from.try_get_u64_le()?);
+                Arc::make_mut(&mut view.erased).insert(name, from.try_get_u64_le()?);
             }
             _ => return Err(Malformed::Unknown("kind of piece")),
         }

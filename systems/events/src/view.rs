@@ -36,7 +36,7 @@ pub struct View {
     /// The metadata of each stream that has any.
     pub(crate) rules: Map<Rules>,
     /// For each stream with erased events, the revision after the last one. See `scavenge.rs`.
-    pub(crate) erased: Map<u64>,
+    pub(crate) erased: Arc<Map<u64>>,
     /// The consumer groups, by the texts of their ids.
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
@@ -46,7 +46,7 @@ pub struct View {
     /// The first position at which a deletion gets a link. `None` until those links are enabled.
     pub(crate) deletion_links_from: Option<u64>,
     /// The gaps in positions, in ascending order.
-    pub(crate) gaps: Vec<Gap>,
+    pub(crate) gaps: Arc<[Gap]>,
     pub(crate) files: List<Stored>,
     /// Full tails that have no file yet, the oldest first.
     pub(crate) sealed: Vec<Arc<Tail>>,
@@ -99,13 +99,13 @@ impl View {
         View {
             streams: Map::default(),
             rules: Map::default(),
-            erased: Map::default(),
+            erased: Arc::default(),
             groups: Map::default(),
             last_group_version: 0,
             access: Arc::default(),
             level: 0,
             deletion_links_from: None,
-            gaps: Vec::new(),
+            gaps: Arc::default(),
             files: List::default(),
             sealed: Vec::new(),
             tail: Tail::new(1, 1),

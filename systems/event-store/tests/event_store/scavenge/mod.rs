@@ -114,8 +114,7 @@ async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
         node.process.kill().unwrap();
         assert!(!has_marker(node.folder.path()));
         let after = disk_usage(&node.folder.path().join("data"));
-        println!("a node shrank from {before} to {after} bytes");
-        assert!(10 * after <= before);
+        assert!(10 * after <= before, "a node only shrank from {before} to {after} bytes");
     }
 }
 
