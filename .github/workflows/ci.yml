@@ -3,7 +3,10 @@
 name: ci
 on:
   push:
+    branches: ["**"]
   pull_request:
+  # The release workflow runs this for each tag.
+  workflow_call:
 permissions:
   contents: read
 concurrency:
@@ -17,6 +20,9 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal --component rustfmt --component clippy && rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
+      - name: remove the image's MySQL, whose packages and data directory conflict with MariaDB
+        run: sudo apt-get purge --yes 'mysql-server*' 'mysql-client*' && sudo rm -rf /var/lib/mysql
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
       - run: echo "::notice::Public items, flags and stored data were not compared with the releases."

@@ -1,4 +1,4 @@
-# For each tag: a release with a tarball and a Python wheel for x86-64.
+# For each tag: a release with a tarball and a Python wheel for x86-64, if CI passes.
 name: release
 on:
   push:
@@ -6,6 +6,8 @@ on:
 permissions:
   contents: read
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
   package:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -29,7 +31,7 @@ jobs:
           name: packages
           path: target/packages
   release:
-    needs: package
+    needs: [ci, package]
     runs-on: ubuntu-latest
     permissions:
       contents: write
