@@ -87,6 +87,11 @@ pub struct Failure {
     pub why: String,
 }
 
+/// The metadata of the events that are emitted for `source`.
+pub(crate) fn output_metadata(source: &Event) -> String {
+    format!(r#"{{"$causationId":"{}"}}"#, source.sent.id)
+}
+
 impl Fold {
     /// The state before the first event.
     pub fn new(version: Version) -> Fold {
@@ -243,7 +248,8 @@ impl Fold {
         }
         // Code may emit nothing at all.
         if old.emits_by_rules() || self.emitted > 0 {
-            let first = position.max(self.version.emits.after.map_or(0, |after| after + 1));
+            let Window { after, scavenged_upto, .. } = self.version.emits;
+            let first = position.max(after.map_or(0, |after| after.max(scavenged_upto) + 1));
             return Err(format!(
                 "the current version {why}, and has emitted nothing for the events from position {first} on. Add `emit_from = {first}` at the top of the definition, or a later position to leave events out"
             ));
@@ -312,6 +318,10 @@ impl Fold {
                 self.change(key, field, change);
             }
         }
+        // This output still had to be computed, because an error in it decides whether a rule skips the event.
+        if event.position <= self.version.emits.scavenged_upto {
+            return Vec::new();
+        }
         emitted.into_iter().map(|emitted| self.number(event, emitted)).collect()
     }
 
@@ -342,7 +352,7 @@ impl Fold {
     fn number(&mut self, source: &Event, Emitted { kind, data }: Emitted) -> NewEvent {
         let id = self.version.emitted_id(self.emitted);
         self.emitted += 1;
-        let metadata = format!(r#"{{"$causationId":"{}"}}"#, source.sent.id);
+        let metadata = output_metadata(source);
         NewEvent { id, kind, is_json: true, metadata: metadata.into(), data }
     }
 

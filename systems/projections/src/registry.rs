@@ -304,8 +304,8 @@ impl Registry {
         let id = (checkpoint.name, checkpoint.version);
         let current = self.entries.values_mut().map(|entry| &mut entry.current);
         if let Some(version) = current.chain(self.retired.values_mut()).find(|version| version.id() == id) {
-            // `emit_from` can name a position that is even later.
-            version.emits.after = version.emits.after.max(Some(checkpoint.position));
+            // An earlier scavenge can have made the version stop before its previous checkpoint.
+            version.emits.scavenged_upto = version.emits.scavenged_upto.max(checkpoint.position);
             version.emits.first_revision = checkpoint.emitted;
         }
     }

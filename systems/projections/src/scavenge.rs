@@ -12,7 +12,7 @@ use std::fmt;
 
 use events::{Event, View};
 
-use crate::fold::{Failure, Fold};
+use crate::fold::{Failure, Fold, output_metadata};
 use crate::registry::{OutputCheckpoint, Registry, SCAVENGED, STREAM};
 use crate::version::Version;
 
@@ -28,6 +28,8 @@ pub struct ScavengeImpact {
     output_stream: String,
     /// The revision after the last event that was emitted for an erased event.
     derived_end: u64,
+    /// The metadata of that emitted event, if it is from before an earlier scavenge.
+    derived_metadata: Option<String>,
     /// The revision after the last erased event of the output stream.
     erased_end: u64,
 }
@@ -66,6 +68,7 @@ impl ScavengeImpact {
             paused_at: entry.and_then(|entry| entry.paused_at),
             output_stream: version.output(),
             derived_end: 0,
+            derived_metadata: None,
             erased_end: 0,
         }
     }
@@ -76,6 +79,7 @@ impl ScavengeImpact {
         if self.new.is_none() && is_altered && self.has_different_effect(event, copy) {
             self.new = Some(self.old.clone());
         }
+        self.track_earlier_output(event, is_altered);
         let emitted = self.old.apply_stored(old_view, event);
         // The new state has counted fewer emitted events, so it would mistake valid output for foreign events.
         let is_output = event.stream == self.output_stream;
@@ -92,10 +96,29 @@ impl ScavengeImpact {
             self.checkpoint.emitted = self.old.emitted();
             if is_altered && !emitted.is_empty() {
                 self.derived_end = self.old.emitted();
+                self.derived_metadata = None;
             }
         }
         if is_output && copy.is_none() {
             self.erased_end = event.revision + 1;
+        }
+    }
+
+    /// Finds output for erased events that was emitted before an earlier scavenge. A replay can't number that output, so
+    /// it is recognized by its metadata.
+    fn track_earlier_output(&mut self, event: &Event, is_altered: bool) {
+        let window = self.old.version().emits;
+        if event.stream == self.output_stream {
+            if self.derived_metadata.as_ref().is_some_and(|metadata| event.sent.metadata == *metadata) {
+                self.derived_end = event.revision + 1;
+            }
+        } else if is_altered && event.position <= window.scavenged_upto {
+            let (changes, _) = self.old.evaluate(self.old.definition(), event, false);
+            if !changes.emitted.is_empty() {
+                // Until the output is found, assume that it was the last before the checkpoint.
+                self.derived_end = window.first_revision;
+                self.derived_metadata = Some(output_metadata(event));
+            }
         }
     }
 

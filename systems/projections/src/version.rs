@@ -33,7 +33,9 @@ pub(crate) struct Window {
     pub(crate) after: Option<u64>,
     /// Those up to this position, if another version has taken over.
     pub(crate) upto: Option<u64>,
-    /// The revision of the first event that is emitted in this window. Earlier output is from before a scavenge.
+    /// The output for the events up to this position was stored before a scavenge, so a replay discards it.
+    pub(crate) scavenged_upto: u64,
+    /// The revision of the first event that is emitted after `scavenged_upto`.
     pub(crate) first_revision: u64,
 }
 

@@ -37,7 +37,7 @@ impl Node {
         let mut impacts: Vec<_> =
             registry.versions().map(|version| ScavengeImpact::new(&registry, version)).collect();
         let mut scavenge = Scavenge::new(self.store.clone(), Wall(1));
-        for event in view.events_after(&archive, 0).unwrap() {
+        for event in (1..=view.position()).map(|position| view.event(position).unwrap()) {
             let copy = scavenge.copy(&event, |_, _| Err("the store has no files")).unwrap();
             for impact in &mut impacts {
                 impact.compare(&view, &event, copy.as_ref());
@@ -164,4 +164,35 @@ fn pending_output_or_missing_code_prevents_a_scavenge() {
         let error = node.scavenge().unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
     }
+}
+
+#[test]
+fn output_from_before_an_earlier_scavenge_is_reported() {
+    let mut node = Node::with_definition(MAILS);
+    node.order("a", 1);
+    node.order("b", 2);
+    node.order("c", 3);
+    node.truncate("$$a", 1);
+    node.settle();
+    node.scavenge().unwrap();
+
+    node.truncate("$$b", 1);
+    assert_eq!(node.scavenge().unwrap().surviving_output(), Some((OUTPUT, 2)));
+    node.order("c", 4);
+    assert_eq!(node.verified_output(OUTPUT), [1, 2, 3, 4]);
+}
+
+#[test]
+fn event_with_oversized_output_is_still_skipped_after_a_scavenge() {
+    let mut node = Node::with_definition(&format!("{MAILS}on_error = 'skip'"));
+    let has_record = |node: &Node| node.runner.folds().any(|fold| fold.record("large").is_some());
+    node.order("a", 1);
+    node.write("large", "placed", format!(r#"{{"n":"{}"}}"#, "x".repeat(1 << 20)));
+    node.truncate("$$a", 1);
+    node.settle();
+    assert!(!has_record(&node));
+
+    node.scavenge().unwrap();
+    assert_eq!(node.verified_output(OUTPUT), [1]);
+    assert!(!has_record(&node));
 }
