@@ -174,10 +174,18 @@ impl Scavenge {
         }
     }
 
-    /// Removes the reason for which an erased event was parked. It is often an error message that quotes the event.
+    /// True if an event that was already copied has been erased, or is metadata that has been redacted.
+    fn has_lost_content(&self, stream: &[u8], revision: u64) -> bool {
+        if described(stream).is_some() {
+            return self.old.state(stream) != State::Present(revision);
+        }
+        revision < self.new.view.erased_before(stream)
+    }
+
+    /// Removes the reason for which an erased or redacted event was parked. The reason often quotes the event.
     fn redact_parked_link(&self, link: &mut Event) {
         if let Some((revision, stream)) = links::parse(link)
-            && revision < self.new.view.erased_before(stream.as_bytes())
+            && self.has_lost_content(stream.as_bytes(), revision)
             && let Some(metadata) = erase_parking_reason(&link.sent.metadata)
         {
             link.sent.metadata = metadata;

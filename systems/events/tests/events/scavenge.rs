@@ -83,7 +83,7 @@ impl Node {
         NewEvent { id, kind: "noted".into(), is_json: false, metadata: data.clone(), data }
     }
 
-    fn remove_stream(&mut self, stream: &'static str, is_final: bool) -> Reply {
+    pub(crate) fn remove_stream(&mut self, stream: &'static str, is_final: bool) -> Reply {
         let delete =
             Delete { stream: stream.into(), expected: Expected::Any, is_final, id: self.unique_id() };
         self.apply(&Command::Delete(delete).encode())

@@ -182,3 +182,23 @@ fn erased_events_are_neither_delivered_nor_replayed() {
         assert_eq!(received, ["c"], "{source:?}");
     }
 }
+
+#[test]
+fn parking_reason_is_erased_with_the_metadata_that_it_quotes() {
+    for is_replaced in [false, true] {
+        let mut leader = Leader::new(filtered(Field::Type, "$metadata"));
+        leader.node.append(&[("$$job-1", "$metadata", r#"{"$tb":9223372036854775807,"owner":"secret"}"#)]);
+        let consumer = leader.connect(10);
+        let got = leader.receive(consumer);
+        leader.answer(consumer, &got, &Action::Park("cannot parse secret".to_owned()));
+        leader.wait(60);
+        assert!(leader.node.scavenged().stored_text().contains("cannot parse secret"));
+
+        if is_replaced {
+            leader.node.append(&[("$$job-1", "$metadata", "{}")]);
+        } else {
+            leader.node.remove_stream("job-1", true);
+        }
+        assert!(!leader.node.scavenged().stored_text().contains("secret"), "replaced: {is_replaced}");
+    }
+}
