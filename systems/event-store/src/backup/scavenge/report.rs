@@ -8,6 +8,11 @@ use history::printable;
 use indicatif::HumanBytes;
 use projections::ScavengeImpact;
 
+const NEXT_STEPS: &str =
+    "restore every node from this backup, and then delete the old data directories and backups";
+const NOTHING_TO_ERASE: &str =
+    "the backup has nothing to erase; delete or truncate the streams first, and then update the backup";
+
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) projections: Vec<ScavengeImpact>,
@@ -96,6 +101,9 @@ impl Report {
                 "projections would change, so the scavenge needs --allow-projection-changes".to_owned(),
             );
         }
+        if self.streams.is_empty() {
+            lines.push(NOTHING_TO_ERASE.to_owned());
+        }
         lines.join("\n")
     }
 
@@ -110,10 +118,8 @@ impl Report {
             events(erased),
             HumanBytes(bytes)
         ));
-        lines.push(
-            "restore every node from this backup, and then delete the old data directories and backups"
-                .to_owned(),
-        );
+        // An operator who forgot to delete, or used an old backup, must not believe that the data is gone.
+        lines.push(if self.streams.is_empty() { NOTHING_TO_ERASE } else { NEXT_STEPS }.to_owned());
         lines.join("\n")
     }
 }
