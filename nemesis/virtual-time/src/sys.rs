@@ -29,6 +29,9 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
         // Addresses seed hash tables. A container may forbid this call, which the tracer finds out later.
         // SAFETY: the call takes no pointer.
         unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE.unsigned_abs().into()) };
+        // A descriptor that the user's shell or `make` has left open would shift the numbers of the program's own.
+        // SAFETY: the call takes no pointer. It fails before Linux 5.11, which leaves the descriptors as they are.
+        unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
         prctl::set_no_new_privs()?;
         ptrace::traceme()?;
 

@@ -188,6 +188,16 @@ fn timer_file_and_cycle_counter_follow_virtual_time() {
 }
 
 #[test]
+fn program_inherits_no_other_descriptors() {
+    if is_skipped() {
+        return;
+    }
+    let _inheritable = nix::unistd::dup(tempfile::tempfile().unwrap()).unwrap();
+    // The last descriptor is the directory that `ls` reads.
+    assert_eq!(Run::whole(&shell("ls /proc/self/fd"), 0).stdout, "0\n1\n2\n3\n");
+}
+
+#[test]
 fn input_larger_than_a_pipe_arrives_whole() {
     if is_skipped() {
         return;
