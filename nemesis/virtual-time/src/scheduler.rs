@@ -403,7 +403,7 @@ mod tests {
         assert_eq!(scheduler.next_wakeup(), None);
 
         assert_eq!(scheduler.wake_futex(LOCK, 1), 1);
-        assert_eq!(scheduler.runnable().collect::<Vec<_>>(), [(3, Wakeup::Ready)]);
+        assert_eq!(scheduler.runnable, [scheduler.position(3)]);
         assert_eq!(scheduler.wake_futex(LOCK, 9), 1);
     }
 

@@ -1,7 +1,7 @@
 //! Hides the CPU's sources of randomness from the programs of a cluster.
 //!
 //! The `rdrand` and `rdseed` instructions can't be intercepted, but programs ask `cpuid` whether they exist, and fall back
-//! to a system call if they don't. For example, C++'s `std::random_device` does that, and MongoDB uses it to shuffle its
+//! to a system call if they don't. For example, C++'s `std::random_device` does that, and `mongod` uses it to shuffle its
 //! startup code. So the tracer makes `cpuid` trap, and removes these features from its result.
 //!
 //! Not every CPU can trap `cpuid`. On the others, programs see the real features.
