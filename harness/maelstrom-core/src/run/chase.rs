@@ -138,7 +138,7 @@ impl Strike {
         match (cut, previous) {
             (Cut::Follower, _) => strike.target = cluster.any_follower(rng),
             (Cut::Leader, Some(previous)) if rng.random() => {
-                strike.cut = Cut::favoring(previous.target, cluster)
+                strike.cut = Cut::favoring(previous.target, cluster);
             }
             _ => {}
         }
