@@ -99,7 +99,7 @@ impl Rules {
         serde_json::to_vec(&all).expect("texts and JSON are JSON").into()
     }
 
-    /// The same metadata with only the keys that the store itself uses.
+    /// Returns the metadata with only the keys that the store itself uses.
     pub(crate) fn without_custom_keys(&self) -> Bytes {
         let mut all: Object = serde_json::from_slice(&self.text).unwrap_or_default();
         all.retain(|key, _| matches!(key.as_str(), "$tb" | "$maxCount" | "$maxAge" | "$acl"));
