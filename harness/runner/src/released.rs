@@ -84,7 +84,7 @@ fn typed<O: Operation>(attempt: Attempt<Plain, Answered>) -> Result<Attempt<O, O
     Ok(Attempt { process, node, key, op, invoked, completed, outcome })
 }
 
-/// In release 1358362, the name of a system decides how its members are replaced, whatever its protocol. That still
+/// In release 0.1.2, the name of a system decides how its members are replaced, whatever its protocol. That still
 /// holds for a protocol that does not replace members itself.
 impl DefaultMembership for Cluster {
     fn default_membership(&self) -> Option<&'static dyn Membership> {

@@ -11,7 +11,7 @@ pub enum Ops {
     Txn,
 }
 
-/// Converts the result of [`Source::ops`](crate::source::Source::ops) to what release 2ae0756 returned.
+/// Converts the result of [`Source::ops`](crate::source::Source::ops) to what release 0.1.1 returned.
 impl From<Model> for Ops {
     fn from(model: Model) -> Ops {
         match model {

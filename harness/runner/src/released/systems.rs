@@ -24,7 +24,7 @@ pub fn named(name: &str) -> Option<Box<dyn Protocol>> {
     registry::client(name).map(ClientEntry::protocol)
 }
 
-/// The systems of release 1358362.
+/// The systems of release 0.1.2.
 pub fn systems() -> [Arc<dyn System>; 8] {
     ["raft", "cache", "event-store", "etcd", "redis", "postgres", "mariadb", "galera"].map(built_in)
 }

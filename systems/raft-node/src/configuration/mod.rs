@@ -121,7 +121,7 @@ fn setting_of_variable((name, value): (OsString, OsString)) -> Option<Setting> {
     Some(Setting { name, value: value.to_string_lossy().into_owned(), origin, source: Source::Variable })
 }
 
-/// Rejects a file that moves the node away from its data. Release 80b3236 and earlier ones ignored keys with capital
+/// Rejects a file that moves the node away from its data. Release 0.1.4 and earlier ones ignored keys with capital
 /// letters, such as `Data-Dir` or `Name`, and kept the data in the default directory instead.
 fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
     let was_ignored = |setting: &Setting| setting.source == Source::File && setting.origin != setting.name;

@@ -35,7 +35,7 @@ impl Client for Scripted {
     }
 }
 
-/// Invokes these ops in order. It borrows them, as generators of release 2ae0756 may.
+/// Invokes these ops in order. It borrows them, as generators of release 0.1.1 may.
 struct Listed<'a>(&'a [Op]);
 
 impl Generator for Listed<'_> {
