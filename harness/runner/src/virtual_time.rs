@@ -104,7 +104,10 @@ impl Machine {
         let started = SystemTime::now();
 
         let _core = OneCore::claim();
-        cluster.enter()?;
+        cluster.enter().map_err(|error| {
+            let hint = private_net::namespace_hint("user namespaces");
+            io::Error::new(error.kind(), format!("{error}; {hint}"))
+        })?;
         let machine = self.clone();
         thread::spawn(move || {
             drop(io::copy(&mut io::stdin(), &mut io::sink()));

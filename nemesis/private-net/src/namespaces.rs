@@ -51,7 +51,10 @@ pub fn enter() -> io::Result<()> {
     if !trial.status.success() {
         let said = String::from_utf8_lossy(&trial.stderr);
         let said = said.lines().next().map_or_else(|| trial.status.to_string(), str::to_owned);
-        let why = format!("this machine does not allow one ({said}); {}", remedy());
+        let why = format!(
+            "this machine does not allow one ({said}); {}",
+            namespace_hint("user namespaces and the module veth")
+        );
         return Err(io::Error::new(io::ErrorKind::Unsupported, why));
     }
     leave_machine_network()?;
@@ -76,7 +79,8 @@ pub(crate) fn trial() -> io::Result<()> {
     host::trial()
 }
 
-fn remedy() -> String {
+/// Explains how to allow namespaces on this machine. If no setting forbids them, names the required `kernel_features`.
+pub fn namespace_hint(kernel_features: &str) -> String {
     let value = |name: &str| fs::read_to_string(Path::new("/proc/sys").join(name.replace('.', "/")));
     let in_container = ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());
     let container = "a container needs `--privileged`, or `--security-opt X=unconfined` for each of seccomp, \
@@ -86,7 +90,7 @@ fn remedy() -> String {
             format!("allow it with `sudo sysctl {name}={allows}`; {container}")
         }
         Some((name, _, allows)) => format!("allow it with `sudo sysctl {name}={allows}`"),
-        None => format!("the kernel needs user namespaces and the module veth, and {container}"),
+        None => format!("the kernel needs {kernel_features}, and {container}"),
     }
 }
 

@@ -49,8 +49,7 @@ impl Cluster {
     /// called once. The original process only waits, and exits with the same code. It must have a single thread.
     pub fn enter(&self) -> io::Result<()> {
         self.try_to_enter().map_err(|error| {
-            let remedy = "set `kernel.apparmor_restrict_unprivileged_userns` to 0, or start a container with `--privileged`";
-            io::Error::new(io::ErrorKind::Unsupported, format!("user namespaces are not allowed: {error}; {remedy}"))
+            io::Error::new(io::ErrorKind::Unsupported, format!("cannot create namespaces ({error})"))
         })
     }
 

@@ -106,6 +106,15 @@ fn without_namespaces_a_capture_is_refused() {
 }
 
 #[test]
+#[cfg(target_arch = "x86_64")]
+fn without_namespaces_virtual_time_names_the_setting() {
+    if has_namespaces() {
+        let error = Run::of(&mut command_in(FORBID_NAMESPACES, &folder(&[]), "--virtual-time")).stderr;
+        assert!(error.contains("cannot create namespaces") && error.contains(REMEDY), "{error}");
+    }
+}
+
+#[test]
 #[ignore = "night: real run"]
 fn without_namespaces_proxies_serve_where_they_can() {
     if has_namespaces() {
