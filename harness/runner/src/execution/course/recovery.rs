@@ -140,6 +140,7 @@ impl Run {
             nodes: &layout.clients,
             has_plain_refusals: self.system.protocol().starts_programs(),
             can_choose_ops: !layout.ops.is_empty() && self.settings.overrides.script.is_none(),
+            is_application: !layout.ops.is_empty(),
             login: login.as_deref(),
         };
         let limit = self.service_limit();

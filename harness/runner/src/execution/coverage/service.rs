@@ -29,6 +29,8 @@ pub(crate) struct Requirement<'a> {
     pub(crate) has_plain_refusals: bool,
     /// True if the workload can invoke any kind of op on request, as an application can.
     pub(crate) can_choose_ops: bool,
+    /// True if the ops come from the system file.
+    pub(crate) is_application: bool,
     /// The op that a client makes only when its login has ended, so that it may never come again.
     pub(crate) login: Option<&'a str>,
 }
@@ -147,7 +149,17 @@ impl Requirement<'_> {
         let attempts = service.errors + rejections;
         let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
-        let is_decisive = group == Group::Writes || attempts >= ENOUGH_FAILURES || was_requested;
+        // The clients of a slow node can lose every race for a key, and no built-in workload requires fairness.
+        let is_built_in = !self.is_application && !self.has_plain_refusals;
+        let has_contention = record.groups.iter().any(|(group, service)| {
+            matches!(group, Group::Node { is_write: true, .. }) && service.has_contention
+        });
+        let may_be_outraced = cause == Cause::Rejections
+            && matches!(group, Group::Node { is_write: true, .. })
+            && is_built_in
+            && has_contention;
+        let has_failed_often = attempts >= ENOUGH_FAILURES && !may_be_outraced;
+        let is_decisive = group == Group::Writes || has_failed_often || was_requested;
 
         let since = if is_unproven {
             "the last fault".to_owned()

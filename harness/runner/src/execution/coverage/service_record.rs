@@ -50,6 +50,8 @@ pub(super) struct Service {
     pub(super) last_failed: Option<LoggedOp>,
     /// True if ops were already being rejected before any fault could have caused that.
     pub(super) is_exhausted: bool,
+    /// True if an op has succeeded after a rejection since the latest heal, as when clients compete for a key.
+    pub(super) has_contention: bool,
     /// True if a fault was active at or after the latest success. Rejections then say nothing about the data.
     has_fault_since_success: bool,
     /// Whether each of the latest served ops succeeded, oldest first.
@@ -72,6 +74,7 @@ impl ServiceRecord {
         for service in self.groups.values_mut() {
             service.errors = 0;
             service.rejections = 0;
+            service.has_contention = false;
             service.has_fault_since_success = true;
         }
     }
@@ -82,6 +85,7 @@ impl Service {
         let is_success = op.answer == Answer::Success;
         if is_success {
             self.last_success = self.last_success.max(Some(op.began));
+            self.has_contention |= self.rejections > 0;
             self.rejections = 0;
             self.has_fault_since_success = false;
         } else {

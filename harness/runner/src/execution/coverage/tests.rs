@@ -85,6 +85,7 @@ impl Recording {
             nodes: &cluster(nodes),
             has_plain_refusals,
             can_choose_ops,
+            is_application: can_choose_ops,
             login: None,
         };
         requirement.gaps(&self.log)
@@ -244,6 +245,23 @@ fn node_must_serve_again_only_if_all_nodes_did() {
     };
     assert!(doubt(Success).unwrap().starts_with("no write at n1 succeeded after the last fault"));
     assert_eq!(doubt(failure("not the primary")), None);
+}
+
+#[test]
+fn node_may_lose_every_race_only_in_a_contended_built_in_workload() {
+    let is_doubt = |at_n1: &[Answer], is_application| {
+        let mut run = Recording::default();
+        run.writes(1, &[Success]).op(2, &write(), Success);
+        run.inject().heal().writes(1, at_n1);
+        for _ in 0..5 {
+            run.op(2, &write(), Refusal);
+        }
+        let gaps = run.gaps(2, false, is_application);
+        gaps.iter().find(|gap| gap.subject == "write at n2").unwrap().is_decisive
+    };
+    assert!(!is_doubt(&[Refusal, Success], false));
+    assert!(is_doubt(&[Refusal, Success], true));
+    assert!(is_doubt(&[Success], false));
 }
 
 #[test]
