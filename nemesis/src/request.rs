@@ -262,12 +262,11 @@ impl Faults {
         ))
     }
 
-    /// True if a partition may isolate the leader of the default role, because no target rules that out.
-    pub(crate) fn may_isolate_leader(&self, roles: &Roles) -> bool {
-        let mut entries = self.entries_of(Kind::Partition.name()).peekable();
-        let is_untargeted = entries.peek().is_none() || entries.any(|entry| entry.target.is_none());
-        let is_requested = self.kinds.as_slice().contains(&Kind::Partition);
-        is_requested && is_untargeted && roles.default_role().allows(Kind::Partition)
+    /// True if a fault of this kind may hit any node of the default role, because no target rules that out.
+    pub(crate) fn may_hit_any_node(&self, kind: Kind, roles: &Roles) -> bool {
+        let is_untargeted = self.entries_of(kind.name()).all(|entry| entry.target.is_none());
+        let is_requested = self.kinds.as_slice().contains(&kind);
+        is_requested && is_untargeted && roles.default_role().allows(kind)
     }
 
     fn entries_of(&self, name: &str) -> impl Iterator<Item = &Entry> {

@@ -10,6 +10,8 @@ use nemesis::{
     StartCue, Time, Trigger, Who,
 };
 
+const PREVIOUS_NODE: &str = "the node that the previous fault hit";
+
 /// A fault as a verb and its object, and the action that ends it.
 struct Action {
     verb: &'static str,
@@ -23,6 +25,9 @@ struct Action {
 /// Times have this many `decimals`.
 pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decimals: usize) -> String {
     let Action { verb, object, heal, .. } = match step.aim.built_in() {
+        Some(Aim::Harm { harm, .. }) if step.hits_previous => {
+            action_on(*harm, PREVIOUS_NODE.to_owned(), true)
+        }
         Some(aim) => action(aim),
         None => Action::new("inject", "injected", format!("the fault `{}`", step.aim), Some("Heal it")),
     };
@@ -42,11 +47,7 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
     }
     let _ = write!(text, ", {verb} {object}.");
     if let Some(favorite) = step.favorite {
-        let node = if favorite == Favorite::Previous {
-            "the node that the previous fault hit"
-        } else {
-            "one follower"
-        };
+        let node = if favorite == Favorite::Previous { PREVIOUS_NODE } else { "one follower" };
         let _ =
             write!(text, " With four or more nodes, also cut all links between followers, except to {node}.");
     }
@@ -93,6 +94,7 @@ fn after_trigger(cue: StartCue) -> String {
         Trigger::PreviousBegan => "the previous fault begins",
         Trigger::PreviousReacted => "the cluster reacts to the previous fault",
         Trigger::PreviousHealed => "the previous fault is healed",
+        Trigger::Recovered => "all nodes are serving",
         _ => "the healthy cluster accepts a write",
     };
     if cue.delay.is_zero() {
@@ -189,8 +191,11 @@ fn action_of_harm(harm: Harm, who: &Who) -> Action {
         Who::These(nodes) => nodes.len() == 1,
         Who::Minority | Who::Majority | Who::All => false,
     };
+    action_on(harm, nodes(who), is_one)
+}
+
+fn action_on(harm: Harm, who: String, is_one: bool) -> Action {
     let pronoun = if is_one { "it" } else { "them" };
-    let who = nodes(who);
     let restart = format!("Restart {pronoun}");
     let resume = format!("Resume {pronoun}");
     let restart_node = if is_one { "Restart the node" } else { "Restart the nodes" };

@@ -38,6 +38,8 @@ pub struct AnyStep {
     pub heal_cue: Option<HealCue>,
     /// For a partition that isolates the leader: the node that should win the election.
     pub favorite: Option<Favorite>,
+    /// True if a fault on one node hits the node that the previous fault stopped or isolated, provided that there is one.
+    pub hits_previous: bool,
     /// None for the role that its fault goes to by default.
     pub(crate) scope: Option<Scope>,
 }
@@ -54,6 +56,7 @@ impl AnyStep {
             start_cue: None,
             heal_cue: None,
             favorite: None,
+            hits_previous: false,
             scope: None,
         }
     }
@@ -64,6 +67,7 @@ impl AnyStep {
             || self.start_cue.is_some()
             || self.heal_cue.is_some()
             || self.favorite.is_some()
+            || self.hits_previous
     }
 
     /// When it ends, if that is known in advance.

@@ -7,6 +7,7 @@
 //! they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the durations to the system.
 
 mod comebacks;
+mod recoveries;
 
 use std::time::Duration;
 
@@ -108,8 +109,15 @@ impl Faults {
             step.start_cue = Some(start);
             previous = Some(step);
         }
-        let can_steer = self.style.steers_elections && self.may_isolate_leader(roles);
-        if can_steer && let Some(limit) = failover {
+        let can_steer = self.style.steers_elections && self.may_hit_any_node(Kind::Partition, roles);
+        let mut crashes = vec![Harm::Power, Harm::Kill];
+        crashes.retain(|harm| self.may_hit_any_node(harm.kind(), roles));
+        // A returning node can either win an election or crash, so most chains concentrate on one of the two.
+        let prefers_crashes = crashes.contains(&Harm::Power) && rng.random_ratio(3, 4);
+        if can_steer
+            && !prefers_crashes
+            && let Some(limit) = failover
+        {
             comebacks::steer_elections(&mut steps, limit, rng);
         }
         if let Some((index, duration)) = long_step.zip(self.style.long_fault) {
@@ -118,9 +126,26 @@ impl Faults {
         }
         if can_steer && let Some(limit) = failover {
             steps = comebacks::isolate_frozen_leaders(steps, limit, rng);
+            // On a slow system, these checks would leave little time for the other faults.
+            if self.style.is_fast() {
+                steps = recoveries::check_recoveries(steps, limit, rng);
+            }
+            steps = recoveries::crash_returning_nodes(steps, &crashes, rng);
         }
         steps.into()
     }
+}
+
+fn takes_one_node_away(step: &AnyStep) -> bool {
+    let is_in_default_role = step.scope.is_none();
+    is_in_default_role
+        && match step.aim.built_in() {
+            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
+            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
+                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
+            }
+            _ => false,
+        }
 }
 
 fn can_last_long(step: &AnyStep) -> bool {

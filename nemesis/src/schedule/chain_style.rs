@@ -10,6 +10,8 @@ const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
 /// The upper limit for a fault that was stretched to match a slow failover.
 const MAX_STRETCHED: Duration = Duration::from_mins(1);
+/// The extra time for a steered chain, which has additional steps and may wait for an election that has stalled.
+const STEERING_TIME: Duration = Duration::from_secs(35);
 /// Waits last this many times as long as the typical duration, because that duration varies from one fault to the next.
 const MARGIN: u32 = 2;
 
@@ -23,8 +25,8 @@ pub struct ChainStyle {
     pub recovery: Option<Duration>,
     /// If set, the first partition, kill or pause hits the leader and lasts this long.
     pub long_fault: Option<Duration>,
-    /// True if some partitions [favor](crate::Favorite) one node in the next election, or keep a paused leader isolated
-    /// after it resumes.
+    /// True if some partitions [favor](crate::Favorite) one node in the next election, and the chain has other patterns that
+    /// test the return of a deposed leader.
     pub steers_elections: bool,
 }
 
@@ -35,7 +37,7 @@ impl ChainStyle {
     }
 
     /// The longest time that a step waits for the system to recover from earlier faults.
-    pub fn recovery_wait(&self) -> Duration {
+    pub(crate) fn recovery_wait(&self) -> Duration {
         with_margin(self.recovery.max(self.failover)).max(MIN_RECOVERY_WAIT)
     }
 
@@ -43,7 +45,16 @@ impl ChainStyle {
     pub fn time_for(&self, length: u32) -> Duration {
         let per_fault = with_margin(self.failover.max(Some(FAST_FAILOVER)));
         let per_fault = per_fault.saturating_add(self.recovery.unwrap_or_default());
-        per_fault.saturating_mul(length).saturating_add(self.long_fault.unwrap_or_default())
+        let for_steering = if self.steers_elections { STEERING_TIME } else { Duration::ZERO };
+        per_fault
+            .saturating_mul(length)
+            .saturating_add(self.long_fault.unwrap_or_default())
+            .saturating_add(for_steering)
+    }
+
+    /// True if the system recovers quickly, and fails over well within the default wait.
+    pub(super) fn is_fast(&self) -> bool {
+        self.recovery.is_none() && self.failover_wait() == MIN_FAILOVER_WAIT
     }
 
     /// Stretches a duration that suits a fast system in proportion to this system's failover time.

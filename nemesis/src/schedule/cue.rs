@@ -21,6 +21,8 @@ pub enum Trigger {
     PreviousHealed,
     /// All earlier steps were healed, and a write has succeeded since.
     Serving,
+    /// Like `Serving`, and every node also passes its readiness check. This wait has no time limit.
+    Recovered,
 }
 
 /// When a step begins.
@@ -87,6 +89,7 @@ impl fmt::Display for StartCue {
             Trigger::PreviousReacted => "the system reacted to the previous fault",
             Trigger::PreviousHealed => "the previous fault was healed",
             Trigger::Serving => "a write succeeded without any fault",
+            Trigger::Recovered => "all nodes were serving",
         };
         if self.delay.is_zero() {
             write!(f, "as soon as {event}")

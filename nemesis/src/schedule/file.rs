@@ -155,6 +155,9 @@ struct Entry {
     pace: Option<Spanned<String>>,
 }
 
+/// The value of `nodes` for the node that the previous fault hit.
+const PREVIOUS: &str = "previous";
+
 /// Names that fields had in earlier versions. They are still read.
 const FORMER_NAMES: [&str; 3] = ["day", "night", "weather"];
 
@@ -295,6 +298,7 @@ impl Reader<'_> {
         let heal_cue = self.heal_cue(entry.get_ref())?;
         let favorite = self.favorite(entry.get_ref(), &aim)?;
         let mut step = AnyStep { every, start_cue, heal_cue, favorite, ..AnyStep::once(start, end, aim) };
+        step.hits_previous = self.hits_previous(entry.get_ref(), &step.aim)?;
         if let Some(target) = target {
             target.apply(&mut step);
         }

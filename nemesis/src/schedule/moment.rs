@@ -56,6 +56,11 @@ impl Moment {
         Moment { activity, pattern: "*".to_owned(), nth, node: None, max_wait: Some(RANDOM_WAIT) }
     }
 
+    /// One of the next few syncs of any file.
+    pub(crate) fn random_sync(rng: &mut impl Rng) -> Moment {
+        Moment { activity: Activity::Sync, nth: rng.random_range(1..=4), ..Moment::random(rng) }
+    }
+
     /// One of the next lines of output. A node prints when it does something unusual.
     pub(crate) fn random_line(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Output, nth: magnitude(1, 4, rng), ..Moment::random(rng) }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
+use crate::aim::Aim;
 use crate::aim::shape::Impossible;
 use crate::fault::Fault;
 use crate::ids::{NodeId, Nodes, Time};
@@ -109,6 +110,8 @@ pub struct Nemesis {
     latest_heal: (Time, u64),
     /// The node that the latest fault stopped or isolated, if it hit exactly one.
     latest_victim: Option<NodeId>,
+    /// True if all nodes have been seen serving since the latest heal.
+    has_recovered: bool,
     /// How long a step without a fixed end waits for the system to recover from earlier faults.
     recovery_wait: Duration,
     /// A copy of `steps` and `applied` for the released methods. Each change of these clears it.
@@ -213,6 +216,7 @@ impl Nemesis {
             writes: 0,
             latest_heal: (Time::default(), 0),
             latest_victim: None,
+            has_recovered: false,
             recovery_wait: ChainStyle::default().recovery_wait(),
             view: OnceLock::new(),
         };
@@ -245,6 +249,17 @@ impl Nemesis {
     /// Tells it how many writes have succeeded so far.
     pub fn observe_writes(&mut self, writes: u64) {
         self.writes = writes;
+    }
+
+    /// Calls `all_nodes_serve` if a step is waiting for [`Trigger::Recovered`] and for nothing else.
+    pub fn observe_recovery(&mut self, now: Time, all_nodes_serve: impl FnOnce() -> bool) {
+        let is_waiting = |index: &usize| {
+            let trigger = self.steps[*index].step.start_cue.map(|cue| cue.trigger);
+            trigger == Some(Trigger::Recovered) && self.has_come(Trigger::Serving, *index, now)
+        };
+        if self.watched.iter().any(is_waiting) {
+            self.has_recovered = all_nodes_serve();
+        }
     }
 
     /// The moments that steps wait for now, each with the number of its step and the nodes to watch.
@@ -361,7 +376,8 @@ impl Nemesis {
         let mut steps = Vec::new();
         let mut comments = Vec::new();
         for done in &self.applied {
-            let keeps_aim = done.aim.follows_leader() || done.is_beside_leader;
+            let hits_previous = self.steps[done.step].step.hits_previous && done.aim.exact_fault().is_none();
+            let keeps_aim = done.aim.follows_leader() || done.is_beside_leader || hits_previous;
             let aim = if keeps_aim { done.aim.clone() } else { AnyAim::exactly(done.fault.clone()) };
             let (since, moment) = done.waited.clone().unzip();
             let mut step = AnyStep::once(Start::At(since.unwrap_or(done.at)), End::Until(done.until), aim);
@@ -373,7 +389,7 @@ impl Nemesis {
                 let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
             }
-            steps.push(AnyStep { moment, ..step });
+            steps.push(AnyStep { moment, hits_previous, ..step });
             comments.push(keeps_aim.then(|| done.fault.to_string()));
         }
         AnySchedule::from(steps).into_toml(begins, &comments)
@@ -418,6 +434,7 @@ impl Nemesis {
                 let has_served = self.writes > writes_by_then || now >= healed.after(self.recovery_wait);
                 has_served && !active.any(|fault| fault.step < step)
             }
+            Trigger::Recovered => self.has_recovered && self.has_come(Trigger::Serving, step, now),
         }
     }
 
@@ -598,6 +615,12 @@ impl Nemesis {
                 let node = if *favorite == Favorite::Previous { self.latest_victim } else { None };
                 fault = steer(isolation, node, &mut rng).map_or(fault, AnyFault::from);
             }
+            if step.hits_previous
+                && let Some(Aim::Harm { harm, .. }) = aim.built_in()
+                && let Some(node) = self.latest_victim.filter(|node| role.nodes().contains(node))
+            {
+                fault = harm.on([node].into()).into();
+            }
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {
                 None => return Ok(fault),
                 Some(other) => clash = Some(self.applied[*other].fault.clone()),
@@ -630,6 +653,7 @@ impl Nemesis {
     fn heal(&mut self, turn: usize, now: Time) -> AnyFault {
         self.view.take();
         self.latest_heal = (now, self.writes);
+        self.has_recovered = false;
         let index = self.active.remove(turn);
         self.claimed.retain(|_, other| *other != index);
         let done = &mut self.applied[index];

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use nemesis::{
-    AnySchedule, ChainStyle, End, Fault, Faults, Kind, Kinds, Link, Nemesis, NodeId, Roles, Schedule, Seen,
-    Time, Turn, cluster,
+    AnySchedule, AnyStep, ChainStyle, End, Fault, Faults, Kind, Kinds, Link, Nemesis, NodeId, Roles,
+    Schedule, Seen, Time, Trigger, Turn, cluster,
 };
 
 const TWO_LEADERS: &str = r#"
@@ -225,6 +226,8 @@ fn chain_steers_only_on_request_and_with_a_visible_leader() {
 fn paused_leader_resumes_before_its_isolation_ends() {
     let mut steering = ChainStyle::default();
     steering.steers_elections = true;
+    // A chain for a slow system gets no other extra steps.
+    steering.recovery = Some(Duration::from_secs(9));
     let roles = Roles::single(cluster(5));
     let mut isolated_returns = 0;
     for mut chain in chains(&[Kind::Pause, Kind::Partition], steering, 2, Some(Duration::from_secs(4))) {
@@ -265,4 +268,108 @@ fn steering_respects_the_target_of_partitions() {
     };
     assert!(isolates_leader("pause,partition"));
     assert!(!isolates_leader("pause,partition:n1->n2"));
+}
+
+const RETURNING_LEADER_CRASHES: &str = r#"
+[[step]]
+when = "serving"
+lasting = "2s"
+fault = "partition"
+shape = "isolate-leader"
+
+[[step]]
+when = "previous-healed"
+lasting = "1s"
+fault = "kill"
+nodes = "previous"
+
+[[step]]
+when = "recovered"
+lasting = "1s"
+fault = "pause"
+nodes = "leader"
+
+[[step]]
+when = "recovered"
+lasting = "1s"
+fault = "pause"
+nodes = "leader"
+"#;
+
+/// Plays this schedule on five nodes, where n4 replaces n2 as leader. All nodes serve only at these seconds.
+fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
+    let roles = Roles::single(cluster(5));
+    let schedule = AnySchedule::parse(RETURNING_LEADER_CRASHES, &roles).expect("it is a schedule");
+    let mut nemesis = Nemesis::playing(schedule.clone(), roles.clone(), seed, Time::seconds(99));
+    let mut faults = Vec::new();
+    for second in 0..90 {
+        let now = Time::seconds(second);
+        let seen = Seen { leader: Some(NodeId(if second == 0 { 2 } else { 4 })), ..Seen::default() };
+        nemesis.observe_writes(second + 1);
+        nemesis.observe_recovery(now, || recoveries.contains(&second));
+        if let Turn::Inject(fault) = nemesis.next_turn(now, &seen, &mut |_| true) {
+            faults.push(format!("{second}: {fault}"));
+        }
+    }
+    let saved = AnySchedule::parse(&nemesis.replay(), &roles).expect("a saved schedule is valid");
+    assert_eq!(saved.steps, schedule.steps[..faults.len()]);
+    faults
+}
+
+#[test]
+fn step_can_hit_the_node_of_the_previous_fault() {
+    for seed in 0..10 {
+        assert_eq!(play_with_recoveries(seed, &[])[1..], ["3: kill n2"]);
+    }
+}
+
+#[test]
+fn each_step_waits_for_its_own_recovery() {
+    assert_eq!(play_with_recoveries(1, &[0, 40, 70])[2..], ["40: pause n4", "70: pause n4"]);
+}
+
+#[test]
+fn previous_is_rejected_where_it_would_be_ignored() {
+    let text = RETURNING_LEADER_CRASHES.replace("kill", "membership");
+    let error = AnySchedule::parse(&text, &roles()).unwrap_err();
+    assert_eq!(error.to_string(), "line 12: `membership` doesn't support `nodes = \"previous\"`");
+}
+
+/// Returns the steps of some steered chains of these faults.
+fn steered_steps(list: &str, mut style: ChainStyle) -> Vec<Vec<AnyStep>> {
+    style.steers_elections = true;
+    let faults = Faults::parse(list, &roles(), &Kind::ALL).expect("the list is valid").with_style(style);
+    (0..20).map(|seed| faults.draw_chain(8, seed, &roles(), Some(Duration::from_secs(4))).steps).collect()
+}
+
+#[test]
+fn returning_node_gets_only_a_requested_crash() {
+    let crashes = |list| {
+        let steps = steered_steps(list, ChainStyle::default()).concat();
+        steps
+            .iter()
+            .filter(|step| step.hits_previous)
+            .filter_map(|step| step.aim.kind())
+            .unique()
+            .collect_vec()
+    };
+    assert_eq!(crashes("partition,power"), [Kind::Power]);
+    assert_eq!(crashes("partition,kill"), [Kind::Kill]);
+    assert_eq!(crashes("partition,kill:n1"), []);
+    assert_eq!(crashes("partition,pause"), []);
+}
+
+#[test]
+fn chain_waits_for_all_nodes_only_if_they_should_return_soon() {
+    let waits = |step: &AnyStep| step.start_cue.is_some_and(|cue| cue.trigger == Trigger::Recovered);
+    let chains = steered_steps("partition,bit-flip", ChainStyle::default());
+    assert!(chains.concat().iter().any(waits));
+    for steps in chains {
+        let from_flip = steps.iter().skip_while(|step| step.aim.kind() != Some(Kind::BitFlip));
+        assert!(!from_flip.skip(1).any(waits));
+    }
+
+    let mut slow = ChainStyle::default();
+    slow.recovery = Some(Duration::from_secs(9));
+    assert!(!steered_steps("partition", slow).concat().iter().any(waits));
 }

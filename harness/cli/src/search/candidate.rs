@@ -44,9 +44,14 @@ impl Candidate {
     /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
     pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
-        // The first step has no previous one to wait for.
-        if let Some(cue) = self.steps.first_mut().and_then(|step| step.start_cue.as_mut()) {
-            cue.trigger = Trigger::Serving;
+        // The first step has no previous one to refer to.
+        if let Some(first) = self.steps.first_mut() {
+            first.hits_previous = false;
+            if let Some(cue) = &mut first.start_cue
+                && cue.trigger != Trigger::Recovered
+            {
+                cue.trigger = Trigger::Serving;
+            }
         }
         let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };
         if steps.iter().any(|step| time_of(step).is_none()) {

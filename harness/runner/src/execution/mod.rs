@@ -26,6 +26,7 @@ mod resources;
 mod run_record;
 mod schedule;
 mod script;
+mod stalled_election;
 mod violations;
 
 pub use invariants::model::{ModelError, model_of};

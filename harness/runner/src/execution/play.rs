@@ -29,6 +29,7 @@ use crate::execution::moments::{self, Moments};
 use crate::execution::own_faults::OwnFaults;
 use crate::execution::progress::Progress;
 use crate::execution::recorder::{ClientState, Recorder};
+use crate::execution::stalled_election::{ElectionWatch, Observation};
 use crate::folder::Folder;
 
 /// The nemesis of a run, with all that it needs.
@@ -96,6 +97,7 @@ pub struct Played {
     /// Why the system may lose data and still keeps its promises, and from which line on.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
+    pub(crate) elections: ElectionWatch,
     pub(crate) own: OwnFaults,
     /// A line for each moment that a step has waited for in vain.
     pub(crate) missed_moments: Vec<String>,
@@ -103,7 +105,7 @@ pub struct Played {
     without_moment: Vec<Kind>,
     /// The leaders of other roles than the default one.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
-    /// True if the faults end as soon as a node crashes.
+    /// True if the faults end as soon as a node crashes or an election stalls.
     ends_at_crash: bool,
     aftermath: Aftermath,
     /// The restarts that became necessary after disk faults.
@@ -116,10 +118,11 @@ impl Played {
     /// Prepares for a run that waits for these failovers.
     pub(super) fn new(
         failovers: Failovers,
+        elections: ElectionWatch,
         other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
         ends_at_crash: bool,
     ) -> Played {
-        Played { failovers, other_leaders, ends_at_crash, ..Played::default() }
+        Played { failovers, elections, other_leaders, ends_at_crash, ..Played::default() }
     }
 
     /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted. This call blocks.
@@ -230,6 +233,10 @@ impl Player {
                 self.report("a node has crashed, so the remaining faults are skipped");
                 break;
             }
+            if played.ends_at_crash && played.elections.stalled.is_some() {
+                self.report("an election has stalled, so the remaining faults are skipped");
+                break;
+            }
             let seen = self.seen();
             self.nemesis.observe_writes(self.recorder.writes());
             for (role, leadership) in &played.other_leaders {
@@ -237,6 +244,10 @@ impl Player {
             }
             let is_ending = played.active.iter().any(|active| ends_nodes(&active.fault));
             let (cluster, recovery) = (&self.cluster, &mut self.recovery);
+            self.nemesis.observe_recovery(self.recorder.schedule_time(), || {
+                played.elections.is_healthy = recovery.is_complete(cluster, runtime);
+                played.elections.is_healthy
+            });
             let mut may_begin = |fault: &Fault| {
                 let is_safe = !ends_nodes(fault) || !cluster.loses_data();
                 is_safe || !is_ending && recovery.is_complete(cluster, runtime)
@@ -248,6 +259,9 @@ impl Player {
                         None => self.inject_own(&fault, played)?,
                     }
                     played.note_overlaps();
+                    // A successor may have been elected while the fault was being injected.
+                    let before = Observation { leader_changes: seen.leader_changes, ..self.observe() };
+                    played.elections.after_injection(&fault, seen.leader, before);
                     self.publish(played)?;
                     self.watch(&mut moments)?;
                     played.failovers.after_injection(self, stop, &fault, seen.leader);
@@ -343,6 +357,17 @@ impl Player {
         Seen { leader: leadership.leader, ops, leader_changes: leadership.changes }
     }
 
+    fn observe(&self) -> Observation {
+        let leadership = *self.leader.borrow();
+        Observation {
+            time: self.recorder.time(),
+            leader_changes: leadership.changes,
+            // Read in this order, a write that completes in between counts twice instead of never.
+            open_ops: self.recorder.client_state(&Nodes::new()).open,
+            successful_writes: self.recorder.writes(),
+        }
+    }
+
     fn inject(&mut self, fault: Fault, played: &mut Played) -> Result<(), Error> {
         self.recovery = Recovery::default();
         let (name, from) = (fault.kind().name(), self.recorder.next_index());
@@ -368,6 +393,7 @@ impl Player {
     }
 
     fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
+        played.elections.before_heal(fault, self.observe());
         let Some(fault) = fault.built_in() else {
             self.heal_own(played.own.position(fault), played, false)?;
             return self.publish(played);

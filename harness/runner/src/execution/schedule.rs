@@ -9,6 +9,7 @@ use nemesis::{
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
+use super::stalled_election::{election_timeout, outlast_elections};
 use crate::cluster::interface::system::System;
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
@@ -25,6 +26,13 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
         schedule = with_rolling_restarts(schedule, &layout.clients);
     }
     faults.aim(&mut schedule.steps);
+    // The user's own durations and failover timeout take precedence.
+    if faults.chain().is_some()
+        && layout.failover_timeout().is_none()
+        && let Some(timeout) = election_timeout(settings, system)
+    {
+        outlast_elections(&mut schedule.steps, timeout);
+    }
     Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit).with_waits_for(faults.style())
 }
 
@@ -67,7 +75,7 @@ fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Some(Kind::Power));
     for step in power_failures.skip(1).step_by(2) {
-        step.moment = Some(Moment::random(&mut rng));
+        step.moment.get_or_insert_with(|| Moment::random(&mut rng));
     }
     schedule
 }

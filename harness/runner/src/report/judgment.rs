@@ -27,6 +27,8 @@ use crate::settings::Settings;
 use crate::settings::layout::Layout;
 
 const FAILURE_HINT: &str = "this alone doesn't make a run invalid; add --fail-on-crash if it should";
+/// The name of the finding for a stalled election.
+const NO_LEADER: &str = "no leader was elected";
 
 /// Everything that a run has observed.
 pub(super) struct Facts<'a> {
@@ -128,8 +130,10 @@ impl Facts<'_> {
 
         // A node that is down explains why reads fail, or why the nodes can't be compared. The other doubts must stay,
         // so that ignoring the crash doesn't hide them.
-        if !failures.is_empty() || ending.failed_recovery.is_some() {
+        if failures.iter().any(|failure| failure.signature != NO_LEADER) || ending.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
+        } else if !failures.is_empty() {
+            doubts.retain(|doubt| !matches!(doubt.reason, Reason::NoFailover));
         }
         if verdict == Unknown {
             for synopsis in failures.iter_mut().filter_map(|failure| failure.synopsis.as_mut()) {
@@ -195,7 +199,7 @@ impl Facts<'_> {
         failed_recovery.into_iter().chain(disagreement).chain(timeline.of_logs(self.logs)).collect()
     }
 
-    /// Returns the crashes, the failed restarts, or else the outage.
+    /// Returns the crashes, the failed restarts, or else the outages.
     fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
         let Ending { node_failures, failed_recovery, outage, harness_failure, .. } = self.ending;
         // The system is not to blame if one of our links or disks has broken down.
@@ -209,7 +213,19 @@ impl Facts<'_> {
         let outage = outage
             .iter()
             .map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence));
-        outage.map(|finding| timeline.placed_at(finding, self.end())).collect()
+        let stalled = self.stalled_election().into_iter().map(|(time, sentence)| {
+            let finding = Finding::new(Kind::Liveness, NO_LEADER, sentence);
+            timeline.placed_at(finding, time.since(Time::default()))
+        });
+        stalled.chain(outage.map(|finding| timeline.placed_at(finding, self.end()))).collect()
+    }
+
+    /// Returns the stalled election, unless a crash or a failure of the harness may explain it.
+    fn stalled_election(&self) -> Option<&(Time, String)> {
+        let Ending { node_failures, failed_recovery, harness_failure, played, .. } = self.ending;
+        let is_explained =
+            !node_failures.is_empty() || failed_recovery.is_some() || harness_failure.is_some();
+        if is_explained { None } else { played.elections.stalled.as_ref() }
     }
 
     fn end(&self) -> Duration {
@@ -246,6 +262,10 @@ impl Facts<'_> {
             let unfinished = usize::from(failovers.was_cut_short && ending.shortage.is_some());
             add(Reason::NoFailover, &mut failovers.missing.iter().dropping_back(unfinished).cloned());
         }
+        add(
+            Reason::NoFailover,
+            &mut self.stalled_election().into_iter().map(|(_, sentence)| sentence.clone()),
+        );
         add(Reason::OpNeverSucceeded, &mut never_acknowledged(self.tally).into_iter());
         add(Reason::OutputUnsearched, &mut unsearched_for_findings(self.logs, &settings.layout).into_iter());
         if settings.plan.strict {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt as _};
 
-use super::{lasting_for, pick};
+use super::{lasting_for, pick, takes_one_node_away};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
@@ -62,18 +62,6 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
             ..AnyStep::once(Start::After(0), lasting_for(failover_wait / 2), aim)
         };
     }
-}
-
-fn takes_one_node_away(step: &AnyStep) -> bool {
-    let is_in_default_role = step.scope.is_none();
-    is_in_default_role
-        && match step.aim.built_in() {
-            Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
-            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
-                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
-            }
-            _ => false,
-        }
 }
 
 /// Adds a partition to most steps that freeze the leader, and keeps it in place after the leader resumes. The leader then

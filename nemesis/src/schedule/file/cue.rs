@@ -3,8 +3,8 @@
 use strum::VariantNames as _;
 use toml::Spanned;
 
-use super::reader::Reader;
-use super::{BadSchedule, Entry};
+use super::reader::{Reader, RoleOrList};
+use super::{BadSchedule, Entry, PREVIOUS};
 use crate::aim::Aim;
 use crate::aim::shape::Shape;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
@@ -57,6 +57,21 @@ impl Reader<'_> {
                 format!("unknown value `{}` for `elect`; known: {known}", name.get_ref()),
             )
         })
+    }
+
+    pub(super) fn hits_previous(&self, entry: &Entry, aim: &AnyAim) -> Result<bool, BadSchedule> {
+        let Some(nodes) = &entry.nodes else { return Ok(false) };
+        // A system file may have a role with this name.
+        if !matches!(nodes.get_ref(), RoleOrList::Role(name) if name == PREVIOUS)
+            || self.roles.is_role(PREVIOUS)
+        {
+            return Ok(false);
+        }
+        if !matches!(aim.built_in(), Some(Aim::Harm { .. })) {
+            let problem = format!("`{}` doesn't support `nodes = \"{PREVIOUS}\"`", aim.name());
+            return Err(self.error(&nodes.span(), problem));
+        }
+        Ok(true)
     }
 
     fn span_or_zero(&self, field: Option<&Spanned<String>>) -> Result<Span, BadSchedule> {

@@ -236,7 +236,7 @@ impl Reader<'_> {
                 nodes => Ok(Who::These(nodes)),
             },
             // The target of the step replaces this.
-            RoleOrList::Role(name) if self.is_target(name) => Ok(Who::One),
+            RoleOrList::Role(name) if self.is_target(name) || name == super::PREVIOUS => Ok(Who::One),
             RoleOrList::Role(role) => {
                 let found = Who::ROLES.into_iter().find(|who| who.to_string() == *role);
                 found.ok_or_else(|| {

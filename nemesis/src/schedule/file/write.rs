@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::PREVIOUS;
 use crate::aim::{Aim, Who};
 use crate::fault::{Fault, Grudge, Harm, LinkConditions, Sever, Skew};
 use crate::ids::Time;
@@ -46,6 +47,9 @@ impl AnySchedule {
                 .as_ref()
                 .map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
             let fields = match &step.aim.0 {
+                Aimed::BuiltIn(Aim::Harm { harm, .. }) if step.hits_previous => {
+                    with_parameters(&format!("nodes = \"{PREVIOUS}\""), *harm)
+                }
                 Aimed::BuiltIn(aim) => fields(aim),
                 Aimed::Own { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
                 Aimed::Own { who, .. } => format!("nodes = \"{who}\""),

@@ -178,7 +178,8 @@ impl Readme<'_> {
         let BugReport { finding, plan, settings, .. } = self.report;
         match finding.kind {
             Kind::Crash => "No node crashes.".to_owned(),
-            Kind::Liveness => "The cluster serves requests again after all faults are healed.".to_owned(),
+            Kind::Liveness => "The cluster serves requests again after all faults are healed. If it elects its leaders, a connected \
+                 majority replaces a failed leader.".to_owned(),
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
                 "All invariants hold, the nodes agree on their data, and none logs a violation.".to_owned()

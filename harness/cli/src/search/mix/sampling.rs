@@ -31,8 +31,9 @@ const MAX_KINDS: usize = 4;
 const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
 /// The kinds of fault that `--long-fault` applies to.
 const LONG_FAULTS: [Kind; 3] = [Kind::Partition, Kind::Kill, Kind::Pause];
-/// The faults that depose a leader without erasing its memory. A run with both always steers its elections.
-const DEPOSING_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Pause];
+/// The pairs of faults that steering combines. A deposed leader returns with stale state in the first pair, and loses
+/// power while it catches up in the second. A run with such a pair always steers its elections.
+const STEERED_PAIRS: [[Kind; 2]; 2] = [[Kind::Partition, Kind::Pause], [Kind::Partition, Kind::Power]];
 
 impl Mix {
     /// Returns the case of the run with this seed.
@@ -97,18 +98,20 @@ impl Mix {
     }
 
     fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&String> {
-        // Many bugs need an old leader to return with stale state, which most other faults would erase.
-        let deposes = |entry: &&String| DEPOSING_FAULTS.iter().any(|kind| kind.name() == *entry);
-        let deposing = self.faults.iter().filter(deposes).collect_vec();
-        if deposing.len() == DEPOSING_FAULTS.len() && self.expects_failover() && rng.random_ratio(1, 5) {
-            return deposing;
+        // Many bugs need one of these combinations several times, and other faults would get in between.
+        let pair = pick(rng, &STEERED_PAIRS);
+        let is_in_pair = |entry: &&String| pair.iter().any(|kind| kind.name() == *entry);
+        let paired = self.faults.iter().filter(is_in_pair).collect_vec();
+        if paired.len() == pair.len() && self.expects_failover() && rng.random_ratio(2, 5) {
+            return paired;
         }
 
-        // Faults that change the leader find the most.
+        // Faults that change the leader find the most. Replacements and flipped bits reach code that no other fault does.
         let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
             Ok(Kind::Partition | Kind::Kill) => 6.0,
             Ok(Kind::Power) => 4.0,
-            Ok(Kind::Pause | Kind::Membership) | Err(_) => 2.0,
+            Ok(Kind::Membership | Kind::BitFlip) => 3.0,
+            Ok(Kind::Pause) | Err(_) => 2.0,
             Ok(_) => 1.0,
         };
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
@@ -168,7 +171,8 @@ impl Mix {
         }
         let has = |kind: Kind| flags.common.nemesis().split(',').any(|name| name == kind.name());
         if has(Kind::Partition) && self.expects_failover() {
-            flags.steer_elections = DEPOSING_FAULTS.into_iter().all(has) || rng.random_ratio(1, 2);
+            let has_pair = STEERED_PAIRS.iter().any(|pair| pair.iter().copied().all(has));
+            flags.steer_elections = has_pair || rng.random_ratio(1, 2);
         }
 
         if let Some(pace) = self.pace {

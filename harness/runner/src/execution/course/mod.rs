@@ -65,6 +65,7 @@ use crate::execution::recorder::Recorder;
 use crate::execution::resources::shortage;
 use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
 use crate::execution::schedule::nemesis_of;
+use crate::execution::stalled_election::{ElectionWatch, election_timeout};
 use crate::folder::Folder;
 use crate::paths::is_file;
 use crate::settings::Settings;
@@ -409,7 +410,10 @@ impl Run {
         let runtime = Handle::current();
         let _stops_when_dropped = stop.clone().drop_guard();
         let stopped = stop.clone();
-        let played = Played::new(self.failovers(), observer.other_roles.clone(), self.ends_at_crash());
+        let voters = self.settings.layout.roles.default_role().nodes().clone();
+        let elections = ElectionWatch::new(election_timeout(&self.settings, &*self.system), voters);
+        let played =
+            Played::new(self.failovers(), elections, observer.other_roles.clone(), self.ends_at_crash());
         let play = move || player.play_with(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 

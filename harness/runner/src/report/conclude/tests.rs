@@ -193,6 +193,18 @@ fn crash_is_a_finding_but_fails_the_run_only_on_request() {
 }
 
 #[test]
+fn stalled_election_is_a_finding_but_fails_the_run_only_on_request() {
+    for (fails_on_crash, verdict) in [(false, "unknown"), (true, "invalid")] {
+        let results = results_after(|run| {
+            run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
+            run.overrides.fails_on_crash = fails_on_crash;
+        });
+        assert_eq!(results.report.verdict, verdict);
+        assert_eq!(signatures(&results.findings), ["no leader was elected"]);
+    }
+}
+
+#[test]
 fn crash_explains_only_the_doubts_that_follow_from_it() {
     let results = results_after(|run| {
         crash(run);

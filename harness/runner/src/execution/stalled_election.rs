@@ -1,0 +1,227 @@
+//! Detects a healthy majority that doesn't elect a leader.
+//!
+//! A consensus protocol promises to replace a failed leader. If its election stalls, for example because the vote splits
+//! again and again, the old leader's return breaks the tie, and the end of the run shows nothing. So some faults of a
+//! chain wait for the whole recovery timeout, and a cluster that has no new leader by then gets a finding.
+//!
+//! The cluster is only blamed if all nodes were serving when the leader's fault began, no other fault overlapped it, and
+//! no earlier fault could have cost another node its vote.
+
+use std::time::Duration;
+
+use nemesis::{
+    Aim, AnyFault, AnyStep, End, Fault, Grudge, Harm, Kind, NodeId, Nodes, Shape, Span, Time, Trigger, Wait,
+    Who,
+};
+
+use crate::cluster::interface::system::System;
+use crate::settings::Settings;
+
+/// With fewer nodes, the followers are not a majority.
+const MIN_NODES: usize = 3;
+/// A fault outlasts the timeout by this much, because injecting it takes some of its time.
+const MARGIN: Duration = Duration::from_secs(2);
+
+/// Returns how long an election may take, or `None` if this system doesn't promise one that a run can see.
+pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Option<Duration> {
+    let layout = &settings.layout;
+    // Some members of an external cluster may be down, or may not vote.
+    let has_majority = layout.roles.default_role().nodes().len() >= MIN_NODES && !layout.has_running_nodes();
+    if !has_majority || !layout.can_show_failover() || !system.protocol().elects_leaders() {
+        return None;
+    }
+    let failover = layout.failover_timeout().unwrap_or(settings.faults.style().failover_wait());
+    Some(failover.max(layout.timeouts.for_recovery()))
+}
+
+/// Lets the steps that take the leader of a fully recovered cluster away wait longer than `timeout` for its successor.
+pub(super) fn outlast_elections(steps: &mut [AnyStep], timeout: Duration) {
+    let millis = u64::try_from(timeout.saturating_add(MARGIN).as_millis()).unwrap_or(u64::MAX);
+    let mut is_overlapped = false;
+    for step in steps.iter_mut().rev() {
+        let trigger = step.start_cue.map(|cue| cue.trigger);
+        let hits_only_leader = matches!(
+            step.aim.built_in(),
+            Some(
+                Aim::Partition { shape: Shape::IsolateLeader, .. }
+                    | Aim::Harm { who: Who::Leader, harm: Harm::Kill | Harm::Pause | Harm::Power }
+            )
+        );
+        if hits_only_leader
+            && trigger == Some(Trigger::Recovered)
+            && step.heal_cue.is_some()
+            && !is_overlapped
+        {
+            step.end = End::Lasting(Wait::Exactly(Span::millis(millis)));
+        }
+        is_overlapped = trigger == Some(Trigger::PreviousBegan);
+    }
+}
+
+/// The state of a run when a fault begins or ends.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Observation {
+    pub(super) time: Time,
+    pub(super) leader_changes: u64,
+    pub(super) successful_writes: u64,
+    pub(super) open_ops: u64,
+}
+
+/// Watches the elections that the faults of a run cause.
+#[derive(Default)]
+pub(crate) struct ElectionWatch {
+    /// `None` if the cluster isn't required to elect a leader.
+    timeout: Option<Duration>,
+    voters: Nodes,
+    /// True if all nodes have been seen serving, and no fault has begun since.
+    pub(super) is_healthy: bool,
+    active_faults: usize,
+    /// The leader that the only active fault has taken away, and the state at that time.
+    absent_leader: Option<(NodeId, Observation)>,
+    /// When the first stalled election timed out, and a sentence about it.
+    pub(crate) stalled: Option<(Time, String)>,
+}
+
+impl ElectionWatch {
+    pub(super) fn new(timeout: Option<Duration>, voters: Nodes) -> ElectionWatch {
+        ElectionWatch { timeout, voters, ..ElectionWatch::default() }
+    }
+
+    pub(super) fn after_injection(&mut self, fault: &AnyFault, leader: Option<NodeId>, now: Observation) {
+        self.active_faults += 1;
+        self.absent_leader = None;
+        let was_healthy = std::mem::take(&mut self.is_healthy);
+        let Some(fault) = fault.built_in().filter(|fault| !may_disable_a_node(fault.kind())) else {
+            self.timeout = None;
+            return;
+        };
+        if let Some(leader) = leader
+            && self.active_faults == 1
+            && was_healthy
+            && self.hits_only(leader, fault)
+        {
+            self.absent_leader = Some((leader, now));
+        }
+    }
+
+    fn hits_only(&self, leader: NodeId, fault: &Fault) -> bool {
+        match fault {
+            Fault::Partition { grudge, .. } => grudge.links() == Grudge::apart(leader, &self.voters).links(),
+            Fault::Kill { .. } | Fault::Pause { .. } | Fault::Power { .. } => {
+                fault.nodes() == [leader].into()
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn before_heal(&mut self, fault: &AnyFault, now: Observation) {
+        self.active_faults = self.active_faults.saturating_sub(1);
+        let Some((leader, before)) = self.absent_leader.take() else { return };
+        let Some(timeout) = self.timeout else { return };
+
+        // The old leader may have committed the writes that were in flight. Any further write shows that there is a
+        // leader, even if the probes have missed it.
+        let has_new_writes = now.successful_writes > before.successful_writes + before.open_ops;
+        let lasted = now.time.since(before.time);
+        if lasted < timeout || has_new_writes || now.leader_changes > before.leader_changes {
+            return;
+        }
+        let sentence = format!(
+            "no node replaced {leader} as leader during {} s of `{fault}`, although the other nodes were a connected \
+             majority; if elections may take longer, raise --start-timeout",
+            lasted.as_secs()
+        );
+        self.stalled.get_or_insert((before.time.after(timeout), sentence));
+    }
+}
+
+/// True if a node may be unable to vote even after this kind of fault was healed.
+fn may_disable_a_node(kind: Kind) -> bool {
+    matches!(kind, Kind::BitFlip | Kind::FullDisk | Kind::FailedSync | Kind::Wipe | Kind::Membership)
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{AnySchedule, Roles, Sever, cluster};
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    const LEADER: Option<NodeId> = Some(NodeId(1));
+
+    fn on(node: u16, harm: Harm) -> AnyFault {
+        harm.on([NodeId(node)].into()).into()
+    }
+
+    fn at(second: u64) -> Observation {
+        Observation { time: Time::seconds(second), open_ops: 5, ..Observation::default() }
+    }
+
+    /// Kills this node at 1 s, heals that at `end`, and returns the finding's sentence.
+    fn stall(mut watch: ElectionWatch, node: u16, end: Observation) -> Option<String> {
+        watch.is_healthy = true;
+        watch.after_injection(&on(node, Harm::Kill), LEADER, at(1));
+        watch.before_heal(&on(node, Harm::Kill), end);
+        watch.stalled.map(|(_, sentence)| sentence)
+    }
+
+    fn watch() -> ElectionWatch {
+        ElectionWatch::new(Some(TIMEOUT), cluster(3))
+    }
+
+    #[test]
+    fn election_has_stalled_without_any_sign_of_a_leader() {
+        let sentence = stall(watch(), 1, Observation { successful_writes: 5, ..at(32) }).unwrap();
+        assert!(sentence.starts_with("no node replaced n1 as leader during 31 s of `kill n1`"), "{sentence}");
+
+        assert_eq!(stall(watch(), 1, at(30)), None, "the fault was too short");
+        assert_eq!(stall(watch(), 2, at(32)), None, "the fault hit a follower");
+        assert_eq!(stall(watch(), 1, Observation { leader_changes: 1, ..at(32) }), None);
+        assert_eq!(stall(watch(), 1, Observation { successful_writes: 6, ..at(32) }), None);
+    }
+
+    #[test]
+    fn cluster_is_not_blamed_if_another_node_may_be_down() {
+        let is_blamed = |harm, is_healed| {
+            let mut watch = watch();
+            watch.after_injection(&on(2, harm), LEADER, at(0));
+            if is_healed {
+                watch.before_heal(&on(2, harm), at(1));
+            }
+            stall(watch, 1, at(32)).is_some()
+        };
+        assert!(is_blamed(Harm::Pause, true));
+        assert!(!is_blamed(Harm::Pause, false));
+        assert!(!is_blamed(Harm::BitFlip, true));
+    }
+
+    #[test]
+    fn followers_must_be_healthy_and_connected() {
+        let is_blamed = |is_healthy, blocks: &[&[u16]]| {
+            let blocks = blocks.iter().map(|block| block.iter().copied().map(NodeId).collect()).collect();
+            let fault = Fault::Partition { grudge: Grudge::Blocks(blocks), sever: Sever::Cut }.into();
+            let mut watch = ElectionWatch { is_healthy, ..watch() };
+            watch.after_injection(&fault, LEADER, at(1));
+            watch.before_heal(&fault, at(32));
+            watch.stalled.is_some()
+        };
+        assert!(is_blamed(true, &[&[2, 3], &[1]]));
+        assert!(!is_blamed(false, &[&[2, 3], &[1]]));
+        assert!(!is_blamed(true, &[&[1], &[2], &[3]]));
+        assert!(!is_blamed(true, &[&[1], &[2]]));
+    }
+
+    #[test]
+    fn only_a_lone_fault_in_a_recovered_cluster_waits_longer() {
+        let text = ["recovered", "serving", "recovered", "previous-began"].map(|when| {
+            format!("[[step]]\nwhen = '{when}'\nlasting = '4s'\nheal-when = 'failover'\nfault = 'kill'\nnodes = 'leader'\n")
+        });
+        let mut steps = AnySchedule::parse(&text.concat(), &Roles::single(cluster(3))).unwrap().steps;
+        outlast_elections(&mut steps, TIMEOUT);
+        let ends: Vec<End> = steps.iter().map(|step| step.end).collect();
+        assert_eq!(
+            ends,
+            [32_000, 4_000, 4_000, 4_000].map(|millis| End::Lasting(Wait::Exactly(Span::millis(millis))))
+        );
+    }
+}
