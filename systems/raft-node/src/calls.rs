@@ -12,7 +12,7 @@ use http_body_util::BodyExt as _;
 use node::MetricsPage;
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
+use tower::Service;
 use wal::Histogram;
 use wire::schema::METHODS;
 
@@ -150,21 +150,9 @@ impl Drop for Call {
     }
 }
 
-/// Wraps the services of a listener in [`Counted`].
-#[derive(Clone)]
-pub(crate) struct CountCalls(pub(crate) Arc<Calls>);
-
-impl<S> Layer<S> for CountCalls {
-    type Service = Counted<S>;
-
-    fn layer(&self, services: S) -> Counted<S> {
-        Counted(services, Arc::clone(&self.0))
-    }
-}
-
 /// Services whose calls are counted.
 #[derive(Clone)]
-pub(crate) struct Counted<S>(S, Arc<Calls>);
+pub(crate) struct Counted<S>(pub(crate) S, pub(crate) Arc<Calls>);
 
 /// A response and its call, which are joined without a box.
 type Answered<E> = (Result<Response, E>, Option<Call>);

@@ -22,7 +22,7 @@ use prost::Message;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Service, ServiceExt as _};
 use wire::etcdserverpb::kv_server::Kv as _;
 
 use crate::api::Api;
@@ -36,23 +36,11 @@ const PREFIX: usize = 5;
 /// The longest frame that takes this path, in bytes: HTTP/2's default, and far below the limit for messages.
 const MAX_FRAME: usize = 16 << 10;
 
-/// Wraps the services of a listener in [`Direct`].
-#[derive(Clone)]
-pub(crate) struct WithDirectCalls(pub(crate) Arc<Api>);
-
-impl<S> Layer<S> for WithDirectCalls {
-    type Service = Direct<S>;
-
-    fn layer(&self, library: S) -> Direct<S> {
-        Direct { library, api: Arc::clone(&self.0) }
-    }
-}
-
 /// gRPC services whose most frequent calls bypass the library.
 #[derive(Clone)]
 pub(crate) struct Direct<S> {
-    library: S,
-    api: Arc<Api>,
+    pub(crate) library: S,
+    pub(crate) api: Arc<Api>,
 }
 
 impl<S> Service<Request> for Direct<S>

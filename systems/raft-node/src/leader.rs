@@ -12,7 +12,6 @@ use replica::Failed;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tower::Layer;
 
 use crate::api::Api;
 use crate::refusal;
@@ -38,21 +37,9 @@ pub(crate) async fn lost(api: &Api, election: Duration) -> Status {
     refusal::failed(Failed::NoLeader)
 }
 
-/// Wraps the services of a listener in [`Led`].
-#[derive(Clone)]
-pub(crate) struct RequireLeader(pub(crate) Arc<Services>);
-
-impl<S> Layer<S> for RequireLeader {
-    type Service = Led<S>;
-
-    fn layer(&self, services: S) -> Led<S> {
-        Led(services, Arc::clone(&self.0))
-    }
-}
-
 /// Services that refuse requests that need a leader while there is none.
 #[derive(Clone)]
-pub(crate) struct Led<S>(S, Arc<Services>);
+pub(crate) struct Led<S>(pub(crate) S, pub(crate) Arc<Services>);
 
 impl<S> Service<http::Request<Body>> for Led<S>
 where

@@ -26,13 +26,13 @@ use wire::v3lockpb::lock_server::LockServer;
 
 use crate::api::Api;
 use crate::args::{Disk, Listen, Plan};
-use crate::auth::{self, AuthSettings, Authenticator, Client, WithGate};
-use crate::calls::CountCalls;
+use crate::auth::{self, AuthSettings, Authenticator, Client, Gate};
+use crate::calls::Counted;
 use crate::connection::Connection;
-use crate::direct::WithDirectCalls;
-use crate::gateway::WithGateway;
+use crate::direct::Direct;
+use crate::gateway::Gateway;
 use crate::ids::Ids;
-use crate::leader::RequireLeader;
+use crate::leader::Led;
 use crate::metrics::Latest;
 use crate::outgoing::{self, MAX_ANSWER};
 use crate::place::{self, Misplaced, Place};
@@ -274,13 +274,13 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .layer(tower::util::MapResponseLayer::new(outgoing::hold))
-            .layer(WithGateway(Arc::clone(&shared)))
-            .layer(CountCalls(Arc::clone(calls)))
+            .layer(layer_with(Arc::clone(&shared), Gateway))
+            .layer(layer_with(Arc::clone(calls), Counted))
             .layer(tower::util::MapResponseLayer::new(refusal::too_long))
             .layer(Names("raft-node"))
-            .layer(RequireLeader(Arc::clone(&shared)))
-            .layer(WithGate(Arc::new(api.clone())))
-            .layer(WithDirectCalls(Arc::new(api.clone())))
+            .layer(layer_with(Arc::clone(&shared), Led))
+            .layer(layer_with(Arc::new(api.clone()), |services, api| Gate { services, api }))
+            .layer(layer_with(Arc::new(api.clone()), |library, api| Direct { library, api }))
             .add_service(health)
             .add_service(bounded_kv(api))
             .add_service(WatchServer::new(services.clone()).max_decoding_message_size(MAX_MESSAGE))
@@ -298,6 +298,11 @@ fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool
         open.spawn(server.serve_with_incoming_shutdown(incoming, closing.clone().cancelled_owned()));
     }
     open
+}
+
+/// Returns a layer that calls `wrap` with the inner service and the shared `state`.
+fn layer_with<S, T, W>(state: Arc<T>, wrap: fn(S, Arc<T>) -> W) -> impl tower::Layer<S, Service = W> + Clone {
+    tower::layer::layer_fn(move |inner| wrap(inner, Arc::clone(&state)))
 }
 
 fn bounded_kv(api: &Api) -> KvServer<Api> {

@@ -18,7 +18,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use kv::auth::Caller;
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Service, ServiceExt as _};
 
 use super::authenticator::auth_error;
 use super::credentials::Credentials;
@@ -29,23 +29,11 @@ use crate::outgoing::Unsent;
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
-/// Wraps the services of a listener in a [`Gate`].
-#[derive(Clone)]
-pub(crate) struct WithGate(pub(crate) Arc<Api>);
-
-impl<S> Layer<S> for WithGate {
-    type Service = Gate<S>;
-
-    fn layer(&self, services: S) -> Gate<S> {
-        Gate { services, api: Arc::clone(&self.0) }
-    }
-}
-
 /// gRPC services that check their callers.
 #[derive(Clone)]
 pub(crate) struct Gate<S> {
-    services: S,
-    api: Arc<Api>,
+    pub(crate) services: S,
+    pub(crate) api: Arc<Api>,
 }
 
 impl<S> Service<Request> for Gate<S>

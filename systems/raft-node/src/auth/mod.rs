@@ -17,7 +17,7 @@ mod upkeep;
 pub(crate) use authenticator::{Authenticator, auth_error, credentials_error};
 pub(crate) use credentials::{Client, ViaGateway, caller, new_token};
 pub(crate) use flags::{AuthFlags, AuthSettings};
-pub(crate) use gate::WithGate;
+pub(crate) use gate::Gate;
 pub(crate) use upkeep::spawn_tasks;
 
 /// The size limit for a request to the `Auth` service. Anyone can send hundreds of logins that wait for the hasher. The

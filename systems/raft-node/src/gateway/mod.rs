@@ -24,7 +24,7 @@ use node::MetricsPage;
 use serde_json::{Value, json};
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Service, ServiceExt as _};
 use wire::schema::{self, METHODS};
 
 use crate::auth::ViaGateway;
@@ -93,21 +93,9 @@ const ROUTES: [(&str, &str); 50] = [
     ("auth/role/revoke", "RoleRevokePermission"),
 ];
 
-/// Wraps the services of a listener in a [`Gateway`].
-#[derive(Clone)]
-pub(crate) struct WithGateway(pub(crate) Arc<Services>);
-
-impl<S> Layer<S> for WithGateway {
-    type Service = Gateway<S>;
-
-    fn layer(&self, grpc: S) -> Gateway<S> {
-        Gateway(grpc, Arc::clone(&self.0))
-    }
-}
-
 /// gRPC services that also answer plain HTTP.
 #[derive(Clone)]
-pub(crate) struct Gateway<S>(S, Arc<Services>);
+pub(crate) struct Gateway<S>(pub(crate) S, pub(crate) Arc<Services>);
 
 impl<S> Service<Request> for Gateway<S>
 where
