@@ -8,6 +8,8 @@ use history::{
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use super::foreign::outcome_to_json;
+
 fn read<O: Operation>(text: &str) -> Result<History<O, O::Ret>, ReadError> {
     Reader::of(Format::JepsenEdn, text.as_bytes()).read_all()
 }
@@ -18,17 +20,11 @@ fn refusal(text: &str) -> String {
 
 /// Process, key, f, argument, and how the op ended.
 fn ops(history: &History<Plain, Answered>) -> Vec<Value> {
-    let end = |outcome: &Outcome<Answered>| match outcome {
-        Outcome::Ok(Answered { value, result: None }) => json!({ "ok": value }),
-        Outcome::Ok(Answered { value, result }) => json!({ "ok": value, "result": result }),
-        Outcome::Fail(why) => json!({ "fail": why }),
-        Outcome::Info(why) => json!({ "info": why }),
-    };
     let attempts = history.attempts.iter();
     attempts
         .map(|attempt| {
             let Asked { f, value } = &attempt.op.0;
-            json!([attempt.process, attempt.key, f, value, end(&attempt.outcome)])
+            json!([attempt.process, attempt.key, f, value, outcome_to_json(&attempt.outcome)])
         })
         .collect()
 }

@@ -15,19 +15,23 @@ fn refusal(format: Format, text: &str) -> String {
     read(format, text).expect_err("the text is not a history").to_string()
 }
 
-/// Process, f, argument, and how the op ended: with which value and result, or why not.
-fn ends(history: &Ops) -> Vec<(u64, &str, Value, Value)> {
-    let end = |outcome: &Outcome<Answered>| match outcome {
+/// Converts an outcome to JSON, which is shorter to write in an expectation.
+pub(super) fn outcome_to_json(outcome: &Outcome<Answered>) -> Value {
+    match outcome {
         Outcome::Ok(Answered { value, result: None }) => json!({ "ok": value }),
         Outcome::Ok(Answered { value, result }) => json!({ "ok": value, "result": result }),
         Outcome::Fail(why) => json!({ "fail": why }),
         Outcome::Info(why) => json!({ "info": why }),
-    };
+    }
+}
+
+/// Process, f, argument, and how the op ended: with which value and result, or why not.
+fn ends(history: &Ops) -> Vec<(u64, &str, Value, Value)> {
     let attempts = history.attempts.iter();
     attempts
         .map(|attempt| {
             let Asked { f, value } = &attempt.op.0;
-            (attempt.process.0, f.as_str(), value.clone(), end(&attempt.outcome))
+            (attempt.process.0, f.as_str(), value.clone(), outcome_to_json(&attempt.outcome))
         })
         .collect()
 }
