@@ -164,6 +164,9 @@ fn unknown_key_outweighs_valid_one() {
             "verified: the history is linearizable for 1 of its 2 keys"
         ]
     );
+    // `harness check --json` prints this object.
+    let expected = serde_json::json!({ "name": "some-keys", "description": "the history is linearizable for 1 of its 2 keys" });
+    assert_eq!(serde_json::json!(assessment.verified[1]), expected);
 }
 
 /// The hard key is longer, so its search would be the first, and would use up all steps.

@@ -65,6 +65,20 @@ const REDUCTION: &str =
 const SIM_SERIES: &str = "runs ops.fail ops.info faults.runs faults.effective situations.situation situations.runs \
     situations.times bad reason repeat coverage.faults coverage.facts.op coverage.facts.overlap coverage.situations";
 
+// The keys that were added after 80b3236.
+
+const RUN_FINDINGS: &str = "coverage_notes startup_s recovery_s doubts diagnosis.anomalies findings.name \
+    findings.kind findings.sentence findings.at_s findings.nodes findings.ops findings.faults \
+    findings.synopsis.headline findings.synopsis.sentences";
+
+const SEARCH_DETAILS: &str = "known calibration findings.real_time.runs findings.real_time.reproduced";
+
+const REDUCTION_DETAILS: &str = "before.nodes before.clients after.nodes after.clients steps run_report \
+    ran_out_of_time";
+
+const CASE: &str = "format chosen generated flags checksum environment.variables environment.other_variables \
+    environment.programs";
+
 /// The keys that are missing. Of a list, the first element is searched.
 fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     let has = |path: &&str| {
@@ -77,8 +91,9 @@ fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     keys.split(' ').filter(|path| !has(path)).collect()
 }
 
+/// Asserts that the object has all of these keys, which are separated by spaces.
 #[track_caller]
-fn assert_keys(object: &Value, keys: &str) {
+pub(crate) fn assert_keys(object: &Value, keys: &str) {
     assert_eq!(missing(object, keys), [""; 0], "{object:#}");
 }
 
@@ -86,6 +101,7 @@ fn assert_keys(object: &Value, keys: &str) {
 pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Value) {
     assert_keys(runs, RUNS);
     assert_keys(&runs["runs"][0], FAILED_RUN);
+    assert_keys(&runs["runs"][0], RUN_FINDINGS);
     assert_keys(&runs["runs"][0]["diagnosis"], DIAGNOSIS);
     assert_keys(&runs["runs"][0]["checks"][0]["witness"], WITNESS);
     for series in [&runs["series"], &search["series"]] {
@@ -93,9 +109,17 @@ pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Va
         assert_keys(series["failures"].as_object().unwrap().values().next().unwrap(), GROUP);
     }
     assert_keys(search, SEARCH);
-    assert_keys(&search["findings"][0]["reduction"], REDUCTION);
+    assert_keys(search, SEARCH_DETAILS);
     assert_keys(reduce, REDUCE);
-    assert_keys(&reduce["reduction"], REDUCTION);
+    for reduction in [&search["findings"][0]["reduction"], &reduce["reduction"]] {
+        assert_keys(reduction, REDUCTION);
+        assert_keys(reduction, REDUCTION_DETAILS);
+    }
+}
+
+/// Checks the `case.json` of a run in virtual time.
+pub(crate) fn assert_keys_of_a_case(case: &Value) {
+    assert_keys(case, CASE);
 }
 
 /// Checks the report of a run of registers with faults. Real runs are few, so another test makes it.
@@ -123,6 +147,7 @@ fn json_keys_of_releases_stay() {
     ));
     assert_keys(&stale["files"][0]["diagnosis"], DIAGNOSIS);
     assert_keys(&stale["files"][0]["witness"], WITNESS);
+    assert_keys(&stale["files"][0], "diagnosis.anomalies synopsis.headline synopsis.sentences");
 
     let sim = printed("sim --nemesis kill --seeds 0..3 --time-limit 5");
     assert_keys(&sim, SIM);

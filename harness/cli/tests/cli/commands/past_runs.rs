@@ -8,6 +8,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::json_keys::assert_keys;
 use super::{BAD, words};
 
 const VALID: &str = "raft-register-none/20260101T100000-1";
@@ -115,6 +116,19 @@ STARTED (UTC)     VERDICT        SIZE  RUN
 5 runs (SIZE) in histories/runs. To see a report: harness open RUN
 ";
     assert_eq!(project.transcript(&["runs"]), expected);
+}
+
+#[test]
+fn json_keys_of_runs_and_clean_stay() {
+    let project = Project::new();
+    let printed =
+        |arguments: &[&str]| -> Value { serde_json::from_slice(&project.run(arguments).stdout).unwrap() };
+    let listing = printed(&["runs", "--json"]);
+    let cleaned = printed(&["clean", "--dry-run", "--json"]);
+    assert_keys(&cleaned, "dry_run skipped failures_kept");
+    for run in [&listing["runs"][0], &cleaned["deleted"][0]] {
+        assert_keys(run, "name path kind started verdict summary report bytes");
+    }
 }
 
 #[test]

@@ -92,6 +92,7 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
         let again: Value = serde_json::from_slice(&again.stdout).unwrap();
         assert_eq!(again["sentence"], object["bad"]["shrunk"]["sentence"]);
         assert_eq!(again["witness"], object["bad"]["shrunk"]["witness"]);
+        assert!(again["signatures"].is_array(), "{again}");
     }
 }
 

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use super::attempts::repeat_until;
 use super::machine::PYTHON_PATH;
 use super::{Run, folder, is_night};
+use crate::commands::json_keys::assert_keys;
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node.py");
@@ -186,6 +187,7 @@ fn assert_crash_is_reported(flags: &str) {
     assert_reason(&run, "crash", "n0 exited with code 1");
     assert!(run.report["node_output"].to_string().contains("the planted crash"), "{run}");
     assert!(run.report["signature"].as_str().unwrap().starts_with("crash: KeyError in "), "{run}");
+    assert_keys(&run.report, "other_findings");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::{EXAMPLES, Run, folder, has_namespaces};
+use crate::commands::json_keys::assert_keys;
 
 const SYSTEM: &str = r#"
 protocol = "command"
@@ -102,6 +103,7 @@ fn known_finding_is_not_reduced_and_hides_none_with_other_faults() {
     let known = search();
     known.assert_verdict("valid");
     assert_eq!(known.report["known"][0]["runs"], 2, "{known}");
+    assert_keys(&known.report, "known.name known.path");
     assert!(!project.path().join("histories/runs/latest-search/finding-1").exists());
 
     let file = project.path().join("known/lost/finding.json");

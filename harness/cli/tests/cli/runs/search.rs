@@ -7,6 +7,7 @@ use tempfile::TempDir;
 
 use super::outcome::Run;
 use super::{folder, run};
+use crate::commands::json_keys::assert_keys;
 
 /// A node that ends by itself if the option `mode` is `brittle`.
 const SYSTEM: &str = r#"
@@ -140,6 +141,7 @@ fn faults_last_until_a_slow_failover() {
     let search = search_standby("8", VISIBLE_LEADER);
     search.assert_verdict("invalid");
     assert!(search.report["calibration"]["failover_s"].as_f64().is_some_and(|time| time > 7.0), "{search}");
+    assert_keys(&search.report["calibration"], "startup_s recovery_s");
 }
 
 #[test]

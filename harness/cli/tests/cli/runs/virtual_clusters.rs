@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::machine::PYTHON_PATH;
 use super::processes::{becomes_true, family, runs};
 use super::{Run, command, folder, has_namespaces, is_installed, record, run};
-use crate::commands::json_keys::assert_keys_of_a_finding;
+use crate::commands::json_keys::{assert_keys_of_a_case, assert_keys_of_a_finding};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 pub(super) const REDIS: &str =
@@ -46,6 +46,7 @@ fn failure_repeats_in_another_folder_and_shell() {
     let first = run(&first_folder, &format!("{flags} --seed 1"));
     first.assert_verdict("invalid");
     assert_eq!(first.report["virtual_time"]["repeated"], true, "{first}");
+    assert_keys_of_a_case(&record(&first_folder, "case.json"));
 
     let other_folder = folder(&[]);
     let case = first_folder.path().join("latest/case.json");
