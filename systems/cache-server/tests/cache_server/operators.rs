@@ -24,6 +24,14 @@ pub(crate) fn json(arguments: &[&str], node: &Running) -> Value {
     })
 }
 
+/// Asserts that a JSON object has these keys. Scripts read them, so a released key must stay.
+#[track_caller]
+pub(crate) fn assert_keys(object: &Value, keys: &str) {
+    for key in keys.split(' ') {
+        assert!(object.get(key).is_some(), "`{key}` is missing from {object:#}");
+    }
+}
+
 /// Waits until a subcommand succeeds and prints `expected`, in which `*` matches any word. The widths of the columns are ignored.
 fn until_printed(arguments: &[&str], node: &Running, expected: &str) {
     let deadline = Instant::now() + PATIENCE;
@@ -63,7 +71,10 @@ fn status_and_log_follow_a_failover() {
          n3    {third}   replica"
     );
     until_printed(&["locate", "key"], &cluster.nodes[1], &located);
-    assert_eq!(json(&["locate", "{key}\r\n"], &cluster.nodes[1])["shard"], 195);
+    let location = json(&["locate", "{key}\r\n"], &cluster.nodes[1]);
+    assert_eq!(location["shard"], 195);
+    assert_keys(&location, "key slot");
+    assert_keys(&location["nodes"][0], "name address role");
 
     cluster.nodes[0].process.kill().unwrap();
     for survivor in &cluster.nodes[1..] {
@@ -100,6 +111,7 @@ fn standalone_server_has_a_status_but_no_shards() {
     server.ask(b"SET a 1\r\nSELECT 3\r\nSET b 2\r\n");
     let status = json(&["status"], &server);
     assert_eq!((&status["nodes"][0]["keys"], &status["cluster"]), (&2.into(), &Value::Null));
+    assert_keys(&status["nodes"][0], "number name address state shards_served copies_held used_memory error");
     let error =
         format!("cache-server: locate: {}: This instance has cluster support disabled\n", server.address);
     assert_eq!(run(&["locate", "a"], &server), (1, error));

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::cluster::Cluster;
-use crate::operators::{json, run};
+use crate::operators::{assert_keys, json, run};
 use crate::running::until;
 
 const KEYS: usize = 400;
@@ -58,6 +58,9 @@ fn fifth_node_takes_a_fifth_of_the_copies_and_no_key_is_lost() {
     cluster.nodes[0].until_logged("rebalancing finished: moved 155 of 256 shards (155 of 768 copies)");
     let summary = &json(&["status"], &cluster.nodes[4])["cluster"];
     assert_eq!((&summary["placement"], &summary["last_rebalance"]["shards"]), (&"ring".into(), &155.into()));
+    assert_keys(summary, "leader term is_founded replication min_copies");
+    assert_keys(summary, "unplaced_shards moves_paused lost_shards lost_writes");
+    assert_keys(&summary["last_rebalance"], "copies total_copies primaries");
 
     // The joining node had no flag, and a founder doesn't need it again.
     cluster.nodes[0].process.kill().unwrap();

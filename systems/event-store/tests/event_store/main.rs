@@ -57,6 +57,14 @@ fn until<T: Debug>(mut ask: impl FnMut() -> T, is_expected: impl Fn(&T) -> bool)
     }
 }
 
+/// Asserts that a JSON object has these keys. Scripts read them, so a released key must stay.
+#[track_caller]
+fn assert_keys(object: &serde_json::Value, keys: &str) {
+    for key in keys.split(' ') {
+        assert!(object.get(key).is_some(), "`{key}` is missing from {object:#}");
+    }
+}
+
 struct Running {
     process: Process,
     port: Port,

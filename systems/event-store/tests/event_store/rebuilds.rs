@@ -25,6 +25,7 @@ async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
     let taken = server.answer("projection snapshot mails");
     let file = taken.strip_prefix("mails: saved the state at position 3 to ").unwrap();
     let listed = &snapshots(&server)[0];
+    assert_keys(listed, "time bytes error");
     assert_eq!(
         (&listed["position"], &listed["records"], &listed["file"]),
         (&3.into(), &1.into(), &file.into())

@@ -95,6 +95,11 @@ async fn available(endpoints: &str) -> (Value, String) {
         let members = status["members"].as_array().unwrap();
         let leader = members.iter().find(|member| member["name"] == status["leader"])?;
         let url = leader["client_urls"][0].as_str()?.to_owned();
+        // Scripts read these keys, so they must stay.
+        assert!(status["available"].is_boolean(), "{status}");
+        for key in "id role voter term commit_index applied_index revision bytes problems".split(' ') {
+            assert!(leader.get(key).is_some(), "`{key}` is missing from {status}");
+        }
         Some((status, url))
     };
     eventually("the cluster is available", query).await

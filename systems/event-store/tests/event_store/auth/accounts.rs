@@ -204,4 +204,8 @@ async fn subcommands_manage_users_and_log_in() {
         let error = String::from_utf8(status(&invalid).stderr).unwrap();
         assert!(error.contains("USER:PASSWORD@") && !error.contains(PASSWORD_PREFIX), "{error}");
     }
+
+    let listed: serde_json::Value =
+        serde_json::from_slice(&server.run_as("admin", "user list --json").stdout).unwrap();
+    assert_keys(&listed["users"][0], "name full_name groups disabled");
 }

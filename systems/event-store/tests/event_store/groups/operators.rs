@@ -6,6 +6,25 @@ use tonic_prost::ProstCodec;
 use super::*;
 use crate::emitted::{Cluster, insist};
 
+const GROUP_KEYS: &str = "stream group status lag lag_is_exact in_flight buffered retrying parked replaying \
+    oldest_parked_seconds oldest_parked_reason checkpoint last_event events_per_second delivered parked_by_nack \
+    parked_after_retries filter settings consumers";
+
+const SETTINGS_KEYS: &str = "start resolves_links strategy timeout_ms max_retries checkpoint_after_ms \
+    max_checkpoint_count max_consumers measures_times min_checkpoint_count live_buffer_size history_buffer_size \
+    read_batch_size";
+
+const CONSUMER_KEYS: &str = "name user address in_flight available_slots delivered events_per_second";
+
+const HTTP_GROUP_KEYS: &str = "eventStreamId groupName status averageItemsPerSecond totalItemsProcessed \
+    lastProcessedEventNumber lastKnownEventNumber lastCheckpointedEventPosition lastKnownEventPosition \
+    connectionCount totalInFlightMessages parkedMessageCount lag readBufferCount retryBufferCount \
+    outstandingMessagesCount connections";
+
+const HTTP_CONFIG_KEYS: &str = "resolveLinktos startFrom startPosition messageTimeoutMilliseconds \
+    extraStatistics maxRetryCount liveBufferSize bufferSize readBatchSize checkPointAfterMilliseconds \
+    minCheckPointCount maxCheckPointCount maxSubscriberCount namedConsumerStrategy";
+
 /// The JSON body of a successful HTTP request.
 fn get_json(port: &Port, path: &str) -> Value {
     let response = until(|| get(port, path), |response| !response.starts_with("HTTP/1.1 503 "));
@@ -36,6 +55,10 @@ async fn parked_events_are_shown_discarded_and_replayed() {
     assert!(server.logged("events were parked").contains(r#"group="workers""#));
     let shown = server.answer("group show workers");
     assert!(shown.contains("parked         3\n") && shown.contains(" ago: no stock\n"), "{shown}");
+    let group: Value = serde_json::from_str(&server.answer("group show workers --json")).unwrap();
+    assert_keys(&group, GROUP_KEYS);
+    assert_keys(&group["settings"], SETTINGS_KEYS);
+    assert_keys(&group["consumers"][0], CONSUMER_KEYS);
 
     assert_eq!(server.answer("group truncate workers --limit 1"), "workers: discarded 1 parked event");
     assert_eq!(server.answer("group replay workers --limit 1"), "workers: replaying 1 parked event");
@@ -135,6 +158,9 @@ async fn follower_reports_the_groups_of_the_leader() {
         assert_eq!(insist(node, "group replay workers", ""), "workers: no events are parked");
         let summary = &get_json(&node.port, "/subscriptions")[0];
         assert_eq!((&summary["status"], &summary["lag"]), (&"Behind".into(), &listed["groups"][0]["lag"]));
-        assert_eq!(get_json(&node.port, "/subscriptions/orders/workers/info")["config"]["startFrom"], 0);
+        let details = get_json(&node.port, "/subscriptions/orders/workers/info");
+        assert_eq!(details["config"]["startFrom"], 0);
+        assert_keys(&details, HTTP_GROUP_KEYS);
+        assert_keys(&details["config"], HTTP_CONFIG_KEYS);
     }
 }

@@ -103,7 +103,11 @@ async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
         assert!(past.contains("first") && !past.contains("user-2"), "{past}");
         node.answer("projection snapshot names");
         assert!(node.answer("verify").contains("no damage"));
-        assert!(node.answer("read $scavenges").contains(&format!(r#""erasedEvents":{}"#, 20 * megabytes)));
+        let record = node.answer("read $scavenges");
+        assert!(record.contains(&format!(r#""erasedEvents":{}"#, 20 * megabytes)));
+        for key in ["time", "redactedEvents", "freedBytes"] {
+            assert!(record.contains(&format!(r#""{key}":"#)), "{record}");
+        }
     }
     let mut consumer = connect_to_leader(&nodes, "$ce-user").await;
     assert_eq!(consumer.next().await.unwrap().1, r#"{"name":"last"}"#);
