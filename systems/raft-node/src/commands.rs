@@ -99,8 +99,7 @@ impl Command {
 impl Status {
     fn run(&self, login: Option<&BasicLogin>) -> Result<ExitCode, Box<dyn std::error::Error>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let status =
-            runtime.block_on(ClusterStatus::query_as(&self.endpoints, self.certificates.tls(), login));
+        let status = runtime.block_on(ClusterStatus::query(&self.endpoints, self.certificates.tls(), login));
         let status = status.map_err(|error| {
             if error.is_denied() {
                 format!("{error}; log in with --user and --password-file")

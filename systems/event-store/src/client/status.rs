@@ -22,7 +22,7 @@ impl Status {
     /// Prints the status itself, because it is also needed if the command fails.
     pub(super) async fn run(self) -> Result<String, Failure> {
         let login = self.node.login().map(|login| BasicLogin::new(&login.user, &login.password.0));
-        let status = ClusterStatus::query_as(self.node.addresses(), self.node.tls(), login.as_ref()).await;
+        let status = ClusterStatus::query(self.node.addresses(), self.node.tls(), login.as_ref()).await;
         let status = status.map_err(|error| {
             let hint = if error.is_denied() {
                 "check --user and --password-file"

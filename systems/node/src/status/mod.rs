@@ -44,18 +44,11 @@ impl StatusError {
 
 impl ClusterStatus {
     /// Queries the cluster that these nodes belong to. One reachable node is enough.
+    /// Sends `login` to each member of the cluster.
     ///
     /// # Panics
     /// `nodes` is empty.
-    pub async fn query(nodes: &[Uri], tls: Option<&Tls>) -> Result<ClusterStatus, StatusError> {
-        ClusterStatus::query_as(nodes, tls, None).await
-    }
-
-    /// Queries a cluster like [`ClusterStatus::query`], and sends these credentials to each of its members.
-    ///
-    /// # Panics
-    /// `nodes` is empty.
-    pub async fn query_as(
+    pub async fn query(
         nodes: &[Uri],
         tls: Option<&Tls>,
         login: Option<&BasicLogin>,
