@@ -116,6 +116,7 @@ impl Outgoing {
                 self.size += bytes.len();
                 self.batches.push_back((batch.number, bytes));
             }
+            _ => unreachable!("nodes send only batches and acknowledgements"),
         }
     }
 

@@ -27,6 +27,7 @@ pub struct Hello {
 
 /// A message after the handshake.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Frame {
     /// What one pass of the sender's event loop did.
     Batch(Parcel),

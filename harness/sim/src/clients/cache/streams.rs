@@ -34,6 +34,7 @@ impl fmt::Display for Said {
                 write!(f, "{kind} {number} map={map} confirmed={confirmed}")?;
                 parts.iter().try_for_each(|part| part_of(part, f))
             }
+            Said::Message(other) => write!(f, "{other:?}"),
         }
     }
 }
