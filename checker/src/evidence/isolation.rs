@@ -14,7 +14,7 @@ use crate::verdict::{By, Witness, WitnessOp};
 #[non_exhaustive]
 pub struct IsolationAnomaly {
     /// The name that Adya and Elle use, such as `G-single`.
-    pub label: String,
+    pub(crate) label: String,
     /// The isolation level that was checked, such as `serializable`.
     pub level: Option<String>,
     /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
@@ -36,14 +36,13 @@ impl IsolationAnomaly {
 
 /// An edge of a cycle: one transaction must come before another.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub struct Dependency {
     /// The index of the line that invokes the earlier transaction.
-    pub from: u64,
+    pub(crate) from: u64,
     /// The index of the line that invokes the later transaction.
-    pub to: u64,
+    pub(crate) to: u64,
     /// The reason for this order.
-    pub kind: DependencyKind,
+    pub(crate) kind: DependencyKind,
 }
 
 impl Dependency {

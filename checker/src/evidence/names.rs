@@ -35,7 +35,7 @@ impl Names {
     }
 
     /// Names the clients in a sentence about this witness. Checkers only know process numbers, and write `process 21`.
-    pub fn with_clients(&self, sentence: &str, witness: &Witness) -> String {
+    pub(crate) fn with_clients(&self, sentence: &str, witness: &Witness) -> String {
         let mut parts = sentence.split("process ");
         let mut renamed = parts.next().unwrap_or_default().to_owned();
         for part in parts {

@@ -46,7 +46,7 @@ use std::io;
 pub use bit_flip::Flip;
 pub use cause::Cause;
 pub use disk::{Counts, Disk, Guard, Settings};
-pub use mirror::{Mirror, RealName};
+pub use mirror::Mirror;
 pub use mount::{HELPER, check_machine, helper};
 pub use trap::{Call, Trap};
 

@@ -44,7 +44,7 @@ pub struct ReportedFinding {
     /// Decides which figure the report draws.
     pub kind: FindingKind,
     /// The headline and the explanation.
-    pub synopsis: Synopsis,
+    pub(crate) synopsis: Synopsis,
     /// When the problem showed, on the clock of the history.
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.

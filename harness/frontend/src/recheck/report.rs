@@ -75,7 +75,7 @@ impl Recheck {
     }
 
     /// *Valid* if the finding is fixed, and *invalid* if any bug has appeared.
-    pub fn verdict(&self) -> Verdict {
+    pub(super) fn verdict(&self) -> Verdict {
         match self.ending {
             Ending::SameBug | Ending::OtherBug => Verdict::Invalid,
             Ending::Completed if self.required.is_some() && self.suspicious == 0 => Verdict::Valid,
@@ -99,7 +99,7 @@ impl Recheck {
     }
 
     /// Explains the result in a headline and a few sentences.
-    pub fn synopsis(&self) -> Synopsis {
+    fn synopsis(&self) -> Synopsis {
         if let Some(finding) = self.finding() {
             let mut synopsis = finding.synopsis();
             // A headline may end with a message of the system.

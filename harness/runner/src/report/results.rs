@@ -60,9 +60,9 @@ pub struct Results {
     /// The notes of the report that say what the run has not tested.
     pub coverage_notes: Vec<String>,
     /// The time that it took to start the nodes, and to create what clients need.
-    pub startup: Duration,
+    pub(super) startup: Duration,
     /// The time from the last heal until all nodes were ready. None if there was no fault, or a node didn't recover.
-    pub recovery: Option<Duration>,
+    pub(super) recovery: Option<Duration>,
     /// True if a fault stopped or isolated the leader. This is not part of the JSON.
     pub has_hit_leader: bool,
 }

@@ -38,7 +38,7 @@ const STORE_INTERVAL: Duration = Duration::from_secs(5);
 const CHUNK: u64 = 1 << 18;
 
 /// A name in a real directory, which is identified by its inode number.
-pub type RealName<'a> = (u64, &'a OsStr);
+type RealName<'a> = (u64, &'a OsStr);
 
 /// Tracks which changes to a directory are durable. Its methods identify files by their real inode numbers, and ignore
 /// the files that are not in the directory.
