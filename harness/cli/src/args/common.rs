@@ -25,8 +25,8 @@ pub(crate) struct Common {
     #[arg(long, value_name = "SYSTEM")]
     pub(crate) system: Option<String>,
 
-    /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: register;
-    /// event-store: events]
+    /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: depends on
+    /// the system; raft: register]
     #[arg(short, long, value_name = "WORKLOAD")]
     pub(crate) workload: Option<String>,
 
@@ -51,8 +51,8 @@ pub(crate) struct Common {
     #[arg(long, value_name = "N|Nn", allow_hyphen_values = true)]
     pub(crate) concurrency: Option<String>,
 
-    /// Total operations per second across all clients; 0 is unlimited [default: 0 for real processes, 30 in
-    /// the simulator]
+    /// Total operations per second across all clients; 0 is unlimited [default: 0 for real processes, 100 for
+    /// an external cluster, 50 in virtual time, 30 in the simulator; a system file can set its own]
     #[arg(long, value_name = "OPS_PER_S", allow_negative_numbers = true)]
     pub(crate) rate: Option<f64>,
 

@@ -118,7 +118,7 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "NETWORK", value_parser = network())]
     pub(crate) network: Option<Network>,
 
-    /// Run nodes and clients under a tracer, so that a seed reproduces a run exactly; the default rate is then 50
+    /// Run nodes and clients under a tracer, so that a seed reproduces a run exactly
     #[arg(long)]
     pub(crate) virtual_time: bool,
 
