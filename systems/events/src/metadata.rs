@@ -64,7 +64,7 @@ impl Rules {
         let number = |name: &str| -> Result<Option<u64>, String> {
             let Some(value) = all.get(name) else { return Ok(None) };
             serde_json::from_str(value.get())
-                .map_err(|_| format!("has {name}: {value}, which is not a count"))
+                .map_err(|_| format!("has {name}: {value}, which is not a non-negative integer"))
         };
         let acl = match all.get("$acl") {
             None => StreamAcl::Missing,
@@ -141,8 +141,8 @@ mod tests {
         for (text, why) in [
             ("", "is not a JSON object"),
             ("[1]", "is not a JSON object"),
-            (r#"{"$maxCount": -1}"#, "has $maxCount: -1, which is not a count"),
-            (r#"{"$maxAge": "1h"}"#, r#"has $maxAge: "1h", which is not a count"#),
+            (r#"{"$maxCount": -1}"#, "has $maxCount: -1, which is not a non-negative integer"),
+            (r#"{"$maxAge": "1h"}"#, r#"has $maxAge: "1h", which is not a non-negative integer"#),
         ] {
             let found = Rules::parse(&Bytes::from(text)).unwrap_err();
             assert!(found.starts_with(why), "{text}: {found}");

@@ -1,4 +1,4 @@
-//! Compares all stored data with what the events make: event files, streams, the states of projections, and their output.
+//! Compares all stored data with a replay of the events: event files, streams, projection states and their output.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -14,7 +14,7 @@ use crate::state_file::{self, Digest};
 use crate::storage::{self, Storage};
 use crate::version::{Id, Version};
 
-/// A state to compare with the one that the events make.
+/// A state to compare with the result of the replay.
 enum Known {
     /// The state file at this position.
     Stored(u64),
@@ -47,8 +47,8 @@ impl Known {
                 let ((name, version), position) = (fold.version().id(), self.position());
                 format!(
                     "cannot be used: {why}. The events are intact: delete \
-                     `projections/{name}/{version}/{position:020}.state` in the data directory, and it is \
-                     computed again"
+                     `projections/{name}/{version}/{position:020}.state` in the data directory, and the node \
+                     will recompute the state"
                 )
             }
         };
@@ -188,7 +188,7 @@ pub fn check_with(
     }
     let mut report = vec![match number {
         0 => "event files   none yet".to_owned(),
-        _ => format!("event files   {number}, with {} MiB: as every node wrote them", bytes >> 20),
+        _ => format!("event files   {number} ({} MiB); all hashes match", bytes >> 20),
     }];
     registry.update(audit.view(), archive).map_err(|why| Fault::unread(1, &why))?;
     let replay = |version: &Version| Replay::new(version, files, live.get(&version.id()));
@@ -209,7 +209,8 @@ pub fn check_with(
     let last = audit.view().position();
     let count = audit.view().event_count();
     report.push(format!(
-        "events        {count}, in {streams} streams: in order, and consistent with the state"
+        "events        {count}; positions and revisions are in order\n\
+         streams       {streams}; all match their events"
     ));
     report.extend(projections.iter().map(Replay::report));
     report.push(format!("no damage up to position {last}"));

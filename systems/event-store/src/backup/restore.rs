@@ -59,7 +59,7 @@ impl Restore {
         let target = self.data_dir.clone().unwrap_or_else(|| format!("{}.events", self.name).into());
         if fs::read_dir(&target).map_or(target.exists(), |mut entries| entries.next().is_some()) {
             return Err(Failure::wrong(format!(
-                "--data-dir {}: this directory is not empty",
+                "--data-dir {}: this directory is not empty\n  hint: choose a new or empty directory",
                 target.display()
             )));
         }

@@ -102,7 +102,8 @@ impl Backup {
         sync(&folder.join(".."))?;
         let (position, files) = (store.position(), store.files());
         Ok(format!(
-            "{}: complete up to position {position}; copied {copied} of {files} event files",
+            "{}: complete up to position {position}; saved the state and recent events\n\
+             files of older events: {copied} copied, {files} in total",
             folder.display()
         ))
     }
