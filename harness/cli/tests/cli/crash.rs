@@ -377,7 +377,7 @@ fn sample_says_so_and_shrinks_to_one_sector() {
     let flags = ["--setup", setup, "--sector", "512", "--max-states", "1"];
     let report = report("invalid", &flags, check, script);
     assert_eq!(report["states"], json!({ "checked": 1, "failed": 1, "complete": false }));
-    assert_eq!(of_failures(&report, "lost"), json!([["bytes 32256 to 32766 of file"]]));
+    assert_eq!(of_failures(&report, "lost"), json!([["bytes 32256 to 32766 of `file`"]]));
     assert_contains(&report["coverage"]["left_out"], "outside the sample");
     assert_eq!(report["coverage"]["facts"]["crash_state"], report["states"]["checked"]);
 }

@@ -224,7 +224,7 @@ impl LostData {
 }
 
 impl fmt::Display for LostData {
-    /// `bytes 4096 to 8191 of log`, or `the truncation of log to 0 bytes`.
+    /// For example, "bytes 4096 to 8191 of `log`", or "the truncation of `log` to 0 bytes".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let LostData { path, ranges, former_len, len } = self;
         let mut parts: Vec<String> = ranges
@@ -237,9 +237,11 @@ impl fmt::Display for LostData {
         }
         let ranges = parts.join(", ");
         match (parts.is_empty(), len > former_len) {
-            (true, _) => write!(f, "the truncation of {path} to {former_len} bytes"),
-            (false, true) => write!(f, "bytes {ranges} of {path}, and its truncation to {former_len} bytes"),
-            (false, false) => write!(f, "bytes {ranges} of {path}"),
+            (true, _) => write!(f, "the truncation of `{path}` to {former_len} bytes"),
+            (false, true) => {
+                write!(f, "bytes {ranges} of `{path}`, and its truncation to {former_len} bytes")
+            }
+            (false, false) => write!(f, "bytes {ranges} of `{path}`"),
         }
     }
 }

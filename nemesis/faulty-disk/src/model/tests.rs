@@ -432,7 +432,7 @@ fn outcome_says_what_was_lost() {
     let Outcome { lost_ops, lost_names, lost_data, .. } = disk.outcomes().swap_remove(0);
     assert_eq!(lost_ops, [4, 5].into());
     assert_eq!(lost_names, ["rename log to old"]);
-    assert_eq!((lost_data[0].to_string(), lost_data[0].bytes()), ("bytes 3 to 5 of old".to_owned(), 3));
+    assert_eq!((lost_data[0].to_string(), lost_data[0].bytes()), ("bytes 3 to 5 of `old`".to_owned(), 3));
 }
 
 /// The oracle keeps a plain copy of the file after each op, and knows nothing of how the model stores it.

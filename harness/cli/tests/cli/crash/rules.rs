@@ -34,7 +34,7 @@ fn store_can_reach_the_disk_before_another_file() {
     );
     let report =
         report("invalid", &SETUP, "! grep -q new {data}/file || grep -q new {data}/other", &python(&script));
-    assert_eq!(of_failures(&report, "lost"), json!([["bytes 0 to 2 of other"]]));
+    assert_eq!(of_failures(&report, "lost"), json!([["bytes 0 to 2 of `other`"]]));
     assert_contains(&report["failures"][0]["remedy"], "make the next stores into mappings only after that");
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct PowerLoss {
     pub(crate) node: NodeId,
     /// Counts the power failures of this node, from 1.
     pub(crate) number: u32,
-    /// The greatest losses, such as `bytes 0 to 1113 of nodes.conf`.
+    /// The greatest losses, such as "bytes 0 to 1113 of `nodes.conf`".
     pub(crate) lost: String,
 }
 
