@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
+use tonic_prost_build::{Builder, configure};
 
 mod schema;
 
@@ -43,15 +44,18 @@ fn main() -> Result<ExitCode> {
 
 /// What the .proto files say today, by file name.
 fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
-    let mut files = compile(proto, &SOURCES)?;
+    let mut files = compile(configure(), proto, &SOURCES)?;
     files.insert("schema.rs".to_owned(), schema::of(proto)?);
 
     // This file has the same package as `persistent_subscriptions.proto`, so it is compiled apart.
-    let groups = compile(proto, &["kurrent/groups.proto"])?.remove("event_store.client.persistent_subscriptions.rs");
+    let groups = compile(configure(), proto, &["kurrent/groups.proto"])?
+        .remove("event_store.client.persistent_subscriptions.rs");
     files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
 
     // etcd's clients call this service in the package `etcdserverpb`, which already has a released `Auth` service.
-    let auth = compile(proto, &["auth.proto"])?.remove("authpb.rs").context("auth.proto has that package")?;
+    let server_only = configure().build_client(false);
+    let mut auth_files = compile(server_only, proto, &["auth.proto"])?;
+    let auth = auth_files.remove("authpb.rs").context("auth.proto has that package")?;
     files.insert("authpb.rs".to_owned(), auth.replace(schema::DECLARED_AUTH, schema::SERVED_AUTH));
 
     let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
@@ -60,10 +64,10 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
 }
 
 /// The code for these .proto files and their imports, by file name.
-fn compile(proto: &Path, sources: &[&str]) -> Result<BTreeMap<String, String>> {
+fn compile(builder: Builder, proto: &Path, sources: &[&str]) -> Result<BTreeMap<String, String>> {
     let descriptors = protox::compile(sources, [proto]).context("the .proto files do not compile")?;
     let scratch = tempfile::tempdir()?;
-    tonic_prost_build::configure().bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
+    builder.bytes(".").out_dir(scratch.path()).compile_fds(descriptors)?;
     read(scratch.path())
 }
 
