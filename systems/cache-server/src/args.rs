@@ -27,7 +27,8 @@ pub(crate) const DEFAULT_PORT: u16 = 6379;
 /// An in-memory cache that speaks the Redis protocol.
 ///
 /// Without --initial-cluster, it runs as a single node and writes no files. The most common directives of Redis are
-/// also accepted as flags, such as --save "" and --appendonly no.
+/// also accepted as flags, such as --save "", --appendonly no and --notify-keyspace-events KEA. Use
+/// --pubsub-buffer-limit SIZE to limit the unsent messages of each subscriber.
 #[derive(Parser, Clone, Debug)]
 #[command(
     name = "cache-server",

@@ -131,6 +131,7 @@ impl Replay {
         let (name, version) = self.fold.version().id();
         let mut parts = vec![match self.compared {
             0 => "no state to compare yet".to_owned(),
+            1 => "1 state matches the events".to_owned(),
             compared => format!("{compared} stored and live states match the events"),
         }];
         let unchecked = self.fold.version().emits.first_revision;

@@ -194,7 +194,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     }
     server.answer("projection resume totals");
     assert_eq!(server.answer("query totals --key a01"), r#"{"latest":101,"total":153}"#);
-    assert!(server.answer("verify").contains("1 stored and live states"));
+    assert!(server.answer("verify").contains("1 state matches the events"));
 
     let mut client = server.client().await;
     for stream in ["$projections", "$$$projections"] {
