@@ -126,11 +126,7 @@ impl Faults {
         }
         if can_steer && let Some(limit) = failover {
             steps = comebacks::isolate_frozen_leaders(steps, limit, rng);
-            // On a slow system, these checks would leave little time for the other faults.
-            if self.style.is_fast() {
-                steps = recoveries::check_recoveries(steps, limit, rng);
-            }
-            steps = recoveries::crash_returning_nodes(steps, &crashes, rng);
+            steps = recoveries::test_recoveries(steps, &crashes, self.style, limit, rng);
         }
         steps.into()
     }

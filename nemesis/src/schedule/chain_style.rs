@@ -52,9 +52,9 @@ impl ChainStyle {
             .saturating_add(for_steering)
     }
 
-    /// True if the system recovers quickly, and fails over well within the default wait.
-    pub(super) fn is_fast(&self) -> bool {
-        self.recovery.is_none() && self.failover_wait() == MIN_FAILOVER_WAIT
+    /// True if the system fails over well within the default wait.
+    pub(super) fn fails_over_quickly(&self) -> bool {
+        self.failover_wait() == MIN_FAILOVER_WAIT
     }
 
     /// Stretches a duration that suits a fast system in proportion to this system's failover time.

@@ -17,16 +17,42 @@ use crate::fault::kind::Kind;
 use crate::fault::{Harm, Sever};
 use crate::schedule::Start;
 use crate::schedule::any::AnyStep;
+use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::moment::Moment;
 use crate::span::Span;
 
-/// After a step that takes a node away, adds a step that hits the returning node with one of the `crashes`.
-pub(super) fn crash_returning_nodes(
-    steps: Vec<AnyStep>,
+/// Adds these patterns to a chain. A slow system gets fewer of them, so that there is time for the chain's own faults.
+pub(super) fn test_recoveries<R: Rng>(
+    mut steps: Vec<AnyStep>,
     crashes: &[Harm],
-    rng: &mut impl Rng,
+    style: ChainStyle,
+    failover_wait: Duration,
+    rng: &mut R,
 ) -> Vec<AnyStep> {
+    if style.recovery.is_some() {
+        return crash_returning_nodes(steps, crashes, rng);
+    }
+
+    // A cluster has only recovered if it can also fail over again.
+    let recovers_at_end = wait_for_all_nodes(&mut steps);
+    if style.fails_over_quickly() {
+        steps = insert_between_recoveries(steps, rng, |rng| brief_failover(failover_wait, rng));
+    }
+    if recovers_at_end {
+        steps.push(brief_failover(failover_wait, rng));
+    }
+
+    // The interruptions are added last, because a crash right after one would erase its effect.
+    steps = crash_returning_nodes(steps, crashes, rng);
+    if style.fails_over_quickly() {
+        steps = insert_between_recoveries(steps, rng, |rng| interrupted_election(style, rng));
+    }
+    steps
+}
+
+/// After a step that takes a node away, adds a step that hits the returning node with one of the `crashes`.
+fn crash_returning_nodes(steps: Vec<AnyStep>, crashes: &[Harm], rng: &mut impl Rng) -> Vec<AnyStep> {
     let mut extended = Vec::new();
     let mut steps = steps.into_iter().peekable();
     while let Some(step) = steps.next() {
@@ -57,48 +83,55 @@ fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
     step
 }
 
-/// Checks that the cluster has fully recovered wherever the chain waits for a successful write, and at its end. First all
-/// nodes must serve, so that the next fault can't revive a stuck node. Often, the cluster must then fail over too.
-pub(super) fn check_recoveries(
-    steps: Vec<AnyStep>,
-    failover_wait: Duration,
-    rng: &mut impl Rng,
-) -> Vec<AnyStep> {
-    let mut extended = Vec::new();
-    let mut can_recover = true;
-    for mut step in steps {
-        if can_recover
-            && let Some(cue) = &mut step.start_cue
+/// Makes the steps that wait for a successful write also wait for every node, so that they can't revive a stuck node.
+/// Returns true if all nodes should be able to serve at the end of the chain too.
+fn wait_for_all_nodes(steps: &mut [AnyStep]) -> bool {
+    for step in steps {
+        if let Some(cue) = &mut step.start_cue
             && cue.trigger == Trigger::Serving
         {
             cue.trigger = Trigger::Recovered;
-            if rng.random_ratio(2, 3) {
-                extended.push(brief_failover(failover_wait, rng));
-            }
         }
-        can_recover &= !may_need_repair(&step);
-        extended.push(step);
+        if may_need_repair(step) {
+            return false;
+        }
     }
-    if can_recover {
-        extended.push(brief_failover(failover_wait, rng));
+    true
+}
+
+/// Inserts an `extra` step before most steps that wait for a recovered cluster.
+fn insert_between_recoveries<R: Rng>(
+    steps: Vec<AnyStep>,
+    rng: &mut R,
+    extra: impl Fn(&mut R) -> AnyStep,
+) -> Vec<AnyStep> {
+    let mut extended = Vec::new();
+    for step in steps {
+        let awaits_recovery = step.start_cue.is_some_and(|cue| cue.trigger == Trigger::Recovered);
+        if awaits_recovery && rng.random_ratio(3, 4) {
+            extended.push(extra(rng));
+        }
+        extended.push(step);
     }
     extended
 }
 
-/// Isolates the leader of a recovered cluster, just until it has a successor.
+/// Isolates the leader just until it has a successor.
 fn brief_failover(failover_wait: Duration, rng: &mut impl Rng) -> AnyStep {
+    let cue = HealCue { reaction: Reaction::LeaderChanged, linger: Span::millis(magnitude(1, 30, rng)) };
+    AnyStep { heal_cue: Some(cue), ..isolate_leader(failover_wait, rng) }
+}
+
+/// Isolates the leader for less than a typical failover, so that it may return in the middle of an election.
+fn interrupted_election(style: ChainStyle, rng: &mut impl Rng) -> AnyStep {
+    let duration = Duration::from_millis(magnitude(100, 600, rng));
+    isolate_leader(style.stretch(duration), rng)
+}
+
+fn isolate_leader(duration: Duration, rng: &mut impl Rng) -> AnyStep {
     let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold };
-    AnyStep {
-        start_cue: Some(StartCue {
-            trigger: Trigger::Recovered,
-            delay: Span::millis(magnitude(50, 400, rng)),
-        }),
-        heal_cue: Some(HealCue {
-            reaction: Reaction::LeaderChanged,
-            linger: Span::millis(magnitude(1, 30, rng)),
-        }),
-        ..AnyStep::once(Start::After(0), lasting_for(failover_wait), aim)
-    }
+    let cue = StartCue { trigger: Trigger::Recovered, delay: Span::millis(magnitude(50, 200, rng)) };
+    AnyStep { start_cue: Some(cue), ..AnyStep::once(Start::After(0), lasting_for(duration), aim) }
 }
 
 /// True if a correct node may stay out of service after this step, until the end of the run repairs it.
