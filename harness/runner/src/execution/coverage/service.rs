@@ -151,13 +151,10 @@ impl Requirement<'_> {
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
         // The clients of a slow node can lose every race for a key, and no built-in workload requires fairness.
         let is_built_in = !self.is_application && !self.has_plain_refusals;
-        let has_contention = record.groups.iter().any(|(group, service)| {
-            matches!(group, Group::Node { is_write: true, .. }) && service.has_contention
-        });
         let may_be_outraced = cause == Cause::Rejections
             && matches!(group, Group::Node { is_write: true, .. })
             && is_built_in
-            && has_contention;
+            && record.has_contention;
         let has_failed_often = attempts >= ENOUGH_FAILURES && !may_be_outraced;
         let is_decisive = group == Group::Writes || has_failed_often || was_requested;
 

@@ -32,6 +32,8 @@ pub(super) struct ServiceRecord {
     pub(super) groups: BTreeMap<Group, Service>,
     /// True once an op has met a fault, or a fault was healed.
     has_had_fault: bool,
+    /// True if a node has rejected a write and then accepted one since the latest heal, as when clients compete for a key.
+    pub(super) has_contention: bool,
 }
 
 /// The state of one group.
@@ -50,8 +52,6 @@ pub(super) struct Service {
     pub(super) last_failed: Option<LoggedOp>,
     /// True if ops were already being rejected before any fault could have caused that.
     pub(super) is_exhausted: bool,
-    /// True if an op has succeeded after a rejection since the latest heal, as when clients compete for a key.
-    pub(super) has_contention: bool,
     /// True if a fault was active at or after the latest success. Rejections then say nothing about the data.
     has_fault_since_success: bool,
     /// Whether each of the latest served ops succeeded, oldest first.
@@ -62,6 +62,8 @@ impl ServiceRecord {
     pub(super) fn observe(&mut self, op: &LoggedOp, is_served: bool) {
         self.has_had_fault |= op.phase != Phase::Calm;
         let of_node = Group::Node { node: op.node, is_write: op.is_write };
+        let follows_rejection = self.groups.get(&of_node).is_some_and(|service| service.rejections > 0);
+        self.has_contention |= op.is_write && op.answer == Answer::Success && follows_rejection;
         for group in op.is_write.then_some(Group::Writes).into_iter().chain([Group::Name(op.name), of_node]) {
             let service = self.groups.entry(group).or_default();
             service.was_served_before_faults |= is_served && !self.has_had_fault;
@@ -71,10 +73,10 @@ impl ServiceRecord {
 
     pub(super) fn note_heal(&mut self) {
         self.has_had_fault = true;
+        self.has_contention = false;
         for service in self.groups.values_mut() {
             service.errors = 0;
             service.rejections = 0;
-            service.has_contention = false;
             service.has_fault_since_success = true;
         }
     }
@@ -85,7 +87,6 @@ impl Service {
         let is_success = op.answer == Answer::Success;
         if is_success {
             self.last_success = self.last_success.max(Some(op.began));
-            self.has_contention |= self.rejections > 0;
             self.rejections = 0;
             self.has_fault_since_success = false;
         } else {
