@@ -355,7 +355,7 @@ fn returning_node_gets_only_a_requested_crash() {
     };
     assert_eq!(crashes("partition,power"), [Kind::Power]);
     assert_eq!(crashes("partition,kill"), [Kind::Kill]);
-    assert_eq!(crashes("partition,kill:n1"), []);
+    assert_eq!(crashes("partition,kill:node.leader"), []);
     assert_eq!(crashes("partition,pause"), []);
 }
 
