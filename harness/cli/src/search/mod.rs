@@ -122,7 +122,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
 
     let mut attempts = real_time::Attempts::new();
     if ended.is_ok() && mix.settings().place.has_own_clock() {
-        ended = real_time::try_findings(series.totals(), &launcher).map(|found| attempts = found);
+        ended = real_time::try_findings(series.totals(), &mix.plain_case(), &launcher)
+            .map(|found| attempts = found);
     }
 
     // If the search ended in an error, still print the summary of any findings. If there are no findings, report only

@@ -40,10 +40,16 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Runs the smallest case of each finding in real time, until the finding occurs.
-pub(super) fn try_findings(totals: &Totals, launcher: &Launcher) -> Result<Attempts, Refusal> {
+/// Runs the smallest case of each finding in real time, until the finding occurs. The search began with `original`.
+pub(super) fn try_findings(
+    totals: &Totals,
+    original: &Case,
+    launcher: &Launcher,
+) -> Result<Attempts, Refusal> {
     let board = Board::new();
     let mut attempts = Attempts::new();
+    // A bug report doesn't contain the secrets from the command line.
+    let secrets = RunFlags { settings: original.unsaved_settings(), ..RunFlags::default() };
     for (signature, group) in &totals.failures {
         let Some(folder) = &group.smallest.folder else { continue };
         let mut case = Case::read(folder)?;
@@ -51,7 +57,7 @@ pub(super) fn try_findings(totals: &Totals, launcher: &Launcher) -> Result<Attem
             continue;
         }
         board.phase("trying in real time");
-        case.apply(&RunFlags::default())?;
+        case.apply(&secrets)?;
 
         let mut attempt = Attempt { runs: 0, reproduced: false };
         for _ in 0..MAX_RUNS {

@@ -251,7 +251,8 @@ fn json_keys_of_a_finding_stay() {
     let flags = "--virtual-time --system system.toml --workload set --nemesis kill --interval 1,1 --time-limit 4 \
                  --rate 10 --concurrency 2 --seeds 1..2 --out .";
     let runs = harness(&format!("run {flags}"));
-    let search = harness(&format!("search {flags} --reduce-for 1ms"));
+    // The bug report omits this secret, but the run in real time needs it.
+    let search = harness(&format!("search {flags} --reduce-for 1ms --set masterauth=made-up"));
     let reduce = harness("reduce latest --for 1ms");
     assert_keys_of_a_finding(&runs, &search, &reduce);
     assert!(search["findings"][0]["real_time"]["runs"].as_u64() > Some(0), "{search}");
