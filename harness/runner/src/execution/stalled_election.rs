@@ -128,7 +128,7 @@ impl ElectionWatch {
         }
         let sentence = format!(
             "no node replaced {leader} as leader during {} s of `{fault}`, although the other nodes were a connected \
-             majority; if elections may take longer, raise --start-timeout",
+             majority; if elections may take longer, raise both --start-timeout and --time-limit",
             lasted.as_secs()
         );
         self.stalled.get_or_insert((before.time.after(timeout), sentence));
