@@ -21,6 +21,8 @@ use crate::settings::Settings;
 const MIN_NODES: usize = 3;
 /// A fault outlasts the timeout by this much, because injecting it takes some of its time.
 const MARGIN: Duration = Duration::from_secs(2);
+/// A fault that ends before the timeout gets a note if it lasted this long. Shorter faults often end during an election.
+const SUSPICIOUS_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns how long an election may take, or `None` if this system doesn't promise one that a run can see.
 pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Option<Duration> {
@@ -80,6 +82,8 @@ pub(crate) struct ElectionWatch {
     absent_leader: Option<(NodeId, Observation)>,
     /// When the first stalled election timed out, and a sentence about it.
     pub(crate) stalled: Option<(Time, String)>,
+    /// A note about the first long election whose fault ended before the timeout, for example at the time limit.
+    pub(crate) unfinished: Option<String>,
 }
 
 impl ElectionWatch {
@@ -122,16 +126,24 @@ impl ElectionWatch {
         // The old leader may have committed the writes that were in flight. Any further write shows that there is a
         // leader, even if the probes have missed it.
         let has_new_writes = now.successful_writes > before.successful_writes + before.open_ops;
-        let lasted = now.time.since(before.time);
-        if lasted < timeout || has_new_writes || now.leader_changes > before.leader_changes {
+        if has_new_writes || now.leader_changes > before.leader_changes {
             return;
         }
-        let sentence = format!(
-            "no node replaced {leader} as leader during {} s of `{fault}`, although the other nodes were a connected \
-             majority; if elections may take longer, raise both --start-timeout and --time-limit",
-            lasted.as_secs()
-        );
-        self.stalled.get_or_insert((before.time.after(timeout), sentence));
+
+        let lasted = now.time.since(before.time);
+        let fact = format!("no node replaced {leader} as leader during {} s of `{fault}`", lasted.as_secs());
+        if lasted >= timeout {
+            let sentence = format!(
+                "{fact}, although the other nodes were a connected majority; if elections may take longer, raise both \
+                 --start-timeout and --time-limit"
+            );
+            self.stalled.get_or_insert((before.time.after(timeout), sentence));
+        } else if lasted >= SUSPICIOUS_WAIT {
+            self.unfinished.get_or_insert(format!(
+                "not tested: whether an election had stalled; {fact}, but the fault ended before the limit of {} s",
+                timeout.as_secs()
+            ));
+        }
     }
 }
 
@@ -178,6 +190,24 @@ mod tests {
         assert_eq!(stall(watch(), 2, at(32)), None, "the fault hit a follower");
         assert_eq!(stall(watch(), 1, Observation { leader_changes: 1, ..at(32) }), None);
         assert_eq!(stall(watch(), 1, Observation { successful_writes: 6, ..at(32) }), None);
+    }
+
+    #[test]
+    fn long_election_that_is_cut_short_gets_a_note() {
+        let note = |end| {
+            let mut watch = ElectionWatch { is_healthy: true, ..watch() };
+            watch.after_injection(&on(1, Harm::Kill), LEADER, at(1));
+            watch.before_heal(&on(1, Harm::Kill), end);
+            watch.unfinished
+        };
+        assert_eq!(
+            note(at(21)).unwrap(),
+            "not tested: whether an election had stalled; no node replaced n1 as leader during 20 s of `kill n1`, \
+             but the fault ended before the limit of 30 s"
+        );
+        assert_eq!(note(at(5)), None, "the fault was short");
+        assert_eq!(note(at(32)), None, "this is a finding");
+        assert_eq!(note(Observation { leader_changes: 1, ..at(21) }), None);
     }
 
     #[test]
