@@ -25,7 +25,7 @@ pub(crate) struct Common {
     #[arg(long, value_name = "SYSTEM")]
     pub(crate) system: Option<String>,
 
-    /// What the clients do, and which guarantee is checked [see: harness list workloads] [default: depends on
+    /// Operations to execute, and the guarantee to check [see: harness list workloads] [default: depends on
     /// the system; raft: register]
     #[arg(short, long, value_name = "WORKLOAD")]
     pub(crate) workload: Option<String>,

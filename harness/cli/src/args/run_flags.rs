@@ -48,7 +48,7 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) long_fault: Option<f64>,
 
-    /// In a chain, use partitions to bring old leaders back before they have caught up
+    /// In a chain, time faults to disrupt elections and the recovery after them
     #[arg(long)]
     pub(crate) steer_elections: bool,
 

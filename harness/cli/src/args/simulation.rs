@@ -22,6 +22,12 @@ Example:   harness sim --workload cas-register --nemesis all --seeds 0..1000"
 #[command(
     mut_arg("system", |arg| arg.help("System to simulate: raft, event-store or cache [default: raft]")),
     mut_arg("node_counts", |arg| arg.value_name("N").help("Number of nodes [default: 3]")),
+    mut_arg("concurrency", |arg| arg.help("Number of concurrent clients, or a multiple of the number of nodes [default: 2n]")),
+    mut_arg("rate", |arg| arg.help("Total operations per simulated second across all clients; 0 is unlimited [default: 30]")),
+    mut_arg("time_limit", |arg| arg.help(
+        "Simulated time in which clients run and faults are injected [default: 30; with --schedule, until the last \
+         fault is healed]"
+    )),
     mut_arg("nemesis", |arg| arg.help("Comma-separated faults to inject, or `all` [see: harness list faults] [default: none]"))
 )]
 pub(crate) struct SimArgs {
