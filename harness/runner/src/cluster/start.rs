@@ -27,7 +27,7 @@ use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
 use crate::cluster::failures::Incarnation;
-use crate::cluster::interface::system::{Commands, Stage, System};
+use crate::cluster::interface::system::{Commands, Readiness, Stage, System};
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::places::Capabilities;
 use crate::cluster::probe::Probes;
@@ -41,15 +41,6 @@ use crate::settings::plan::Plan;
 
 /// The interval of checks that run a command of the system file.
 const SETTLE_POLL: Duration = Duration::from_millis(500);
-
-/// How far a node has started.
-#[derive(Clone, Copy)]
-enum Readiness {
-    /// It accepts connections.
-    Listening,
-    /// It serves clients.
-    Serving,
-}
 
 impl Member {
     /// A member whose process has not been started yet.
@@ -204,7 +195,7 @@ impl Cluster {
 
     /// Starts the nodes of one role, and waits until they serve.
     async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
-        let Stage { nodes, prepare, setup, serves_before_setup } = &stage;
+        let Stage { nodes, prepare, setup, before_setup } = &stage;
         for node in nodes {
             // Not every program creates its data folder.
             let data = self.members[node].endpoints.data();
@@ -220,11 +211,10 @@ impl Cluster {
             member.start(*node, &*self.place, &mut self.mounted)?;
         }
         if setup.is_some() {
-            let readiness = if *serves_before_setup { Readiness::Serving } else { Readiness::Listening };
-            self.await_start(nodes, readiness).await?;
+            self.await_start(nodes, before_setup).await?;
             self.set_up(&stage, folder).await?;
         }
-        self.await_start(nodes, Readiness::Serving).await
+        self.await_start(nodes, &Readiness::Serving).await
     }
 
     /// Runs the command `setup` of a stage, if it has one.
@@ -297,9 +287,13 @@ impl Cluster {
     }
 
     /// The nodes among these that are not that far.
-    async fn behind(&self, nodes: &Nodes, readiness: Readiness) -> Vec<NodeId> {
+    async fn behind(&self, nodes: &Nodes, readiness: &Readiness) -> Vec<NodeId> {
         match readiness {
             Readiness::Serving => self.probes.only(nodes).missing().await,
+            Readiness::ServingClient(client) => {
+                let probes = self.probes.only(nodes);
+                probes.map(|node, _| client.probe(node, &self.members[&node].endpoints)).missing().await
+            }
             Readiness::Listening => {
                 let mut silent = Vec::new();
                 for node in nodes.difference(&self.layout.without_port) {
@@ -355,7 +349,7 @@ impl Cluster {
         Err(Error::Start { node, status, stderr: log.to_owned(), output })
     }
 
-    async fn await_start(&mut self, nodes: &Nodes, readiness: Readiness) -> Result<(), Error> {
+    async fn await_start(&mut self, nodes: &Nodes, readiness: &Readiness) -> Result<(), Error> {
         let limit = self.layout.timeouts.for_start();
         let began = Instant::now();
         loop {

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -264,10 +265,32 @@ pub(crate) struct Stage {
     pub(crate) nodes: Nodes,
     /// The command to run on each node before its first start.
     pub(crate) prepare: BTreeMap<NodeId, Launch>,
-    /// A command to run on the first node, after all nodes of the stage have started accepting connections.
+    /// A command to run on the first node.
     pub(crate) setup: Option<Launch>,
-    /// True if `setup` also waits until the nodes serve. A database accepts connections before it has started up.
-    pub(crate) serves_before_setup: bool,
+    /// The state of the nodes that `setup` waits for. A database accepts connections before it has started up.
+    pub(crate) before_setup: Readiness,
+}
+
+/// How far a node has started.
+#[derive(Default)]
+pub(crate) enum Readiness {
+    /// It accepts connections.
+    #[default]
+    Listening,
+    /// It serves this client, whose login may differ from the login of the workload.
+    ServingClient(Box<dyn Protocol>),
+    /// It serves the clients of the workload.
+    Serving,
+}
+
+impl fmt::Debug for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Readiness::Listening => "Listening",
+            Readiness::ServingClient(_) => "ServingClient",
+            Readiness::Serving => "Serving",
+        })
+    }
 }
 
 impl Plan {

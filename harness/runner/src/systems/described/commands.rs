@@ -11,7 +11,7 @@ use system_file::{CommandLine, FaultSpec, Files, Placeholders};
 use super::launcher::{Launcher, config_folder, own_values};
 use super::roster::{Role, Roster, Settings};
 use crate::cluster::addresses::ClusterMap;
-use crate::cluster::interface::system::Stage;
+use crate::cluster::interface::system::{Readiness, Stage};
 use crate::cluster::own_faults::OwnFault;
 use crate::error::Error;
 use crate::systems::catalogue;
@@ -48,13 +48,21 @@ pub(super) fn write_files(
     Ok(())
 }
 
+fn readiness_before_setup(role: &Role) -> Readiness {
+    let Some(login) = &role.login_before_setup else { return Readiness::Listening };
+    match role.spec.protocol {
+        // `setup` may create the user or the database of the workload, so the check can't use them yet.
+        Some(name) if role.spec.ready.is_none() && role.system.is_none() => {
+            Readiness::ServingClient((super::client(name).create)(login.clone().into()))
+        }
+        _ => Readiness::Serving,
+    }
+}
+
 /// The steps that start the nodes of a role.
 pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stage {
-    let mut stage = Stage {
-        nodes: role.nodes.clone(),
-        serves_before_setup: role.serves_before_setup,
-        ..Stage::default()
-    };
+    let mut stage =
+        Stage { nodes: role.nodes.clone(), before_setup: readiness_before_setup(role), ..Stage::default() };
     if let Some(prepare) = &role.spec.prepare {
         stage.prepare =
             role.nodes.iter().map(|node| (*node, on_node(prepare, role, &launchers[node]))).collect();

@@ -59,8 +59,8 @@ pub(super) struct Role {
     pub(super) nodes: Nodes,
     /// The system that starts its nodes, if they run one of our servers.
     pub(super) system: Option<Arc<dyn System>>,
-    /// True if its nodes don't need `setup` in order to serve, so that `setup` can wait for them.
-    pub(super) serves_before_setup: bool,
+    /// The login that its nodes accept before `setup` has run. `None` if they may need `setup` in order to serve.
+    pub(super) login_before_setup: Option<Account>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
     /// The login of the file that it was taken from, or of its Compose services.
@@ -248,10 +248,13 @@ impl Roster {
         self.timeouts = self.timeouts.or(inner.timeouts);
 
         // The role that its clients use gets the name and the keys of `outer`.
-        let Role { spec, aliases, login, serves_before_setup, .. } = &mut inner.roles[inner.client_role];
+        let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
         // The included system serves on its own, unless `outer` changes how it starts.
-        *serves_before_setup |= spec.setup.is_none();
-        *serves_before_setup &= outer.ready.is_none() && outer.set.is_empty();
+        if outer.ready.is_some() || !outer.set.is_empty() {
+            *login_before_setup = None;
+        } else if spec.setup.is_none() && login_before_setup.is_none() {
+            *login_before_setup = Some(file.login.clone().unwrap_or_default());
+        }
         login.clone_from(&file.login);
         let inner_name = std::mem::replace(&mut spec.name, outer.name);
         if !spec.is_implicit && inner_name != spec.name {
@@ -289,7 +292,7 @@ impl Roster {
             aliases: Vec::new(),
             nodes: Nodes::new(),
             system,
-            serves_before_setup: false,
+            login_before_setup: None,
             program: None,
         });
         Ok(())
