@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use frontend::bugs::{self, KnownBug};
 use frontend::exit::{Exit, Refusal};
 use frontend::render;
+use itertools::Itertools as _;
 use nemesis::Kind;
 use rayon::prelude::*;
 use runner::system::catalogue;
@@ -205,7 +206,11 @@ fn overview() -> String {
         let rows = topic.rows();
         let words = match topic {
             Topic::Options => vec![format!("{} system options, for --set", rows.len())],
-            Topic::Bugs => vec![format!("{} known bugs in the built-in servers, for --bug", rows.len())],
+            Topic::Bugs => {
+                // A bug in shared code has a row for each server.
+                let count = rows.iter().map(|(name, _)| name).unique().count();
+                vec![format!("{count} known bugs in the built-in servers, for --bug")]
+            }
             _ => rows.into_iter().map(|(name, _)| name).collect(),
         };
         let mut line = format!("{:10}", topic.name());
