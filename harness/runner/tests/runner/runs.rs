@@ -186,7 +186,7 @@ async fn lost_data_after_a_restart_is_invalid() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
-async fn restart_of_a_node_that_must_be_killed_has_no_effect() {
+async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let out = tempfile::tempdir().unwrap();
     let script = out.path().join("deaf");
     write_script(&script, &format!("#!/bin/sh\ntrap '' TERM\nexec '{}' \"$@\"\n", forgetful().display()));
@@ -197,8 +197,9 @@ async fn restart_of_a_node_that_must_be_killed_has_no_effect() {
     let plan = Plan { bin: Some(script), schedule: Some(schedule), time_limit, ..plan(&out) };
     let report = go(plan).await.unwrap();
     let fault = &report.faults[0];
-    assert!(!fault.took_effect, "{fault}");
-    assert!(fault.because == "no process stopped when it was asked to" || fault.ops == 0, "{fault}");
+    // This server loses its data, which the clients usually notice.
+    assert_eq!(fault.took_effect, report.verdict == "invalid", "{fault}");
+    assert!(fault.because.ends_with("no process stopped when it was asked to") || fault.ops == 0, "{fault}");
     let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 9"), &Value::from(false)));
 }

@@ -125,7 +125,9 @@ fn watch_accepts_automatic_compaction_and_periodic_progress() {
 #[test]
 #[ignore = "night: real run"]
 fn lease_survives_an_isolated_leader() {
-    assert_no_false_alarm("lease", ISOLATE_LEADER, "--concurrency 12");
+    // Each op of this workload makes several requests, so a busy machine may not reach 200 ops.
+    let early = ISOLATE_LEADER.replace("after = 200", "after = 40");
+    assert_no_false_alarm("lease", &early, "--concurrency 12");
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn system() -> TempDir {
     folder(&[("system.toml", SYSTEM), ("node.sh", NODE)])
 }
 
-fn harness(folder: &TempDir, words: &str) -> Run {
+pub(super) fn harness(folder: &TempDir, words: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     Run::of(harness.args(words.split_whitespace()).arg("--json").current_dir(folder).stdin(Stdio::null()))
 }
@@ -105,14 +105,6 @@ fn reduced_run_has_only_what_it_needs_and_no_local_path() {
     let report = fs::read_to_string(folder.path().join("latest/reduced/README.md")).unwrap();
     assert!(report.contains("--set mode=brittle") && report.contains("is missing in ./log"), "{report}");
     assert!(!report.contains("hunter2") && !report.contains(folder.path().to_str().unwrap()), "{report}");
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn search_finds_and_reduces_a_stale_read() {
-    let search = harness(&folder(&[]), "search --bug skip-read-quorum --for 3m --fail-fast --out .");
-    search.assert_verdict("invalid");
-    assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
 }
 
 /// Searches a primary whose standby takes over after `takeover` seconds. `keys` are added to its system file.

@@ -6,6 +6,7 @@
 
 use super::manual::{Example, assert_examples};
 use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
+use super::search::harness;
 use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, survives};
 
 /// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The rate is
@@ -185,4 +186,12 @@ fn galera_recovers_from_a_kill_of_all() {
 #[ignore = "night: needs luck"]
 fn runs_of_the_manual_find_what_it_says() {
     assert_examples(Example::is_real_detection);
+}
+
+#[test]
+#[ignore = "night: needs luck"]
+fn search_finds_and_reduces_a_stale_read() {
+    let search = harness(&folder(&[]), "search --bug skip-read-quorum --for 3m --fail-fast --out .");
+    search.assert_verdict("invalid");
+    assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
 }
