@@ -64,3 +64,16 @@ pub(crate) fn has_containers() -> bool {
     }
     is_enabled
 }
+
+/// True if the container engine has this image, or can pull it.
+pub(super) fn has_image(name: &str) -> bool {
+    let succeeds = |verb| {
+        let output = Command::new("docker").args(["image", verb, name]).output();
+        output.is_ok_and(|output| output.status.success())
+    };
+    let has = succeeds("inspect") || succeeds("pull");
+    if !has {
+        println!("skipped: the image {name} cannot be installed here");
+    }
+    has
+}

@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-use super::super::machine::{PYTHON_PATH, has_containers, has_fuse, has_namespaces};
+use super::super::machine::{PYTHON_PATH, has_containers, has_fuse, has_image, has_namespaces};
 use super::super::{Run, is_installed};
 use super::output::compare;
 use super::page::{Step, root, steps};
@@ -113,7 +113,7 @@ fn your_application() {
 #[test]
 #[ignore = "night: real runs, with images from a registry"]
 fn compose() {
-    if has_containers() {
+    if has_containers() && has_image("postgres:15") && has_image("python:3.11-slim") {
         follow("compose");
     }
 }
