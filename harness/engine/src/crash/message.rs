@@ -3,6 +3,7 @@
 use super::lines::{Level, Line};
 
 const MAX_WORDS: usize = 10;
+const MAX_HEADLINE_CHARS: usize = 160;
 
 /// How runtimes and allocators start the message that they print before they abort.
 const ABORT_MESSAGES: [&str; 12] = [
@@ -33,8 +34,7 @@ pub(super) fn level(line: &Line) -> Option<Level> {
 
 /// Returns the first words of a message, without quoted values, numbers, paths and keys.
 pub(super) fn stable_words(text: &str) -> String {
-    let message = field(text, "msg").or_else(|| field(text, "message")).unwrap_or(text);
-    let message = strip_values(message);
+    let message = strip_values(message_in(text));
     let mut words = Vec::new();
     let mut previous = "";
     for word in message.split_whitespace() {
@@ -47,6 +47,42 @@ pub(super) fn stable_words(text: &str) -> String {
     }
     words.truncate(MAX_WORDS);
     words.join(" ")
+}
+
+/// Returns the first words of a message, with each long path reduced to its last part.
+pub(super) fn shortened(text: &str) -> String {
+    let mut words = Vec::new();
+    let mut length = 0;
+    for word in message_in(text).split_whitespace() {
+        let word = without_directories(word.chars().map(printable).collect());
+        length += word.chars().count() + 1;
+        if length > MAX_HEADLINE_CHARS {
+            words.push("…".to_owned());
+            break;
+        }
+        words.push(word);
+    }
+    words.join(" ")
+}
+
+/// Turns `'/a/b/c/log':` into `'…/log':`. Short paths such as `/dev/fuse`, and words such as `I/O`, stay as they are.
+fn without_directories(word: String) -> String {
+    match word.split('/').collect::<Vec<_>>()[..] {
+        [opening, _, _, _, .., name] if !opening.contains(char::is_alphanumeric) => {
+            format!("{opening}…/{name}")
+        }
+        _ => word,
+    }
+}
+
+/// Replaces a character that could confuse a terminal.
+pub(super) fn printable(c: char) -> char {
+    if c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric() { c } else { '?' }
+}
+
+/// Returns the message of a JSON or logfmt line, or else the whole line.
+fn message_in(text: &str) -> &str {
+    field(text, "msg").or_else(|| field(text, "message")).unwrap_or(text)
 }
 
 /// True for an ID that happens to have no digit, such as `deadbeef`.

@@ -41,6 +41,8 @@ pub struct Crash {
     signature: String,
     trace: String,
     is_signal_or_panic: bool,
+    /// The exit status and the line with the error message, if the signature comes from these.
+    message: Option<(String, String)>,
 }
 
 impl Crash {
@@ -66,7 +68,8 @@ impl Crash {
         };
         let words = message::stable_words(lines[0].text());
         let name = if words.is_empty() { exit.to_string() } else { format!("{exit}: {words}") };
-        Crash::new(&name, lines, exit.is_fatal_signal())
+        let message = Some((exit.to_string(), lines[0].text().to_owned()));
+        Crash { message, ..Crash::new(&name, lines, exit.is_fatal_signal()) }
     }
 
     /// Finds every stack trace in the output of a process that may still be running.
@@ -80,6 +83,15 @@ impl Crash {
     /// are `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
     pub fn signature(&self) -> String {
         self.signature.clone()
+    }
+
+    /// Describes the crash for a headline. Unlike the signature, this keeps the values in an error message, which is
+    /// hard to read without them. `redact` gets the message before it is shortened, so that it sees whole secrets.
+    pub fn description(&self, redact: impl Fn(&str) -> String) -> String {
+        match &self.message {
+            Some((exit, line)) => format!("{exit}: {}", message::shortened(&redact(line))),
+            None => redact(&self.signature),
+        }
     }
 
     /// Returns the lines of the output that show the crash. Long traces are shortened.
@@ -98,15 +110,19 @@ impl Crash {
     }
 
     fn new(name: &str, lines: &[Line], is_signal_or_panic: bool) -> Crash {
-        Crash { signature: to_signature(name), trace: lines::excerpt(lines), is_signal_or_panic }
+        Crash {
+            signature: to_signature(name),
+            trace: lines::excerpt(lines),
+            is_signal_or_panic,
+            message: None,
+        }
     }
 }
 
 /// Makes a name safe to print and limits its length. A shortened name ends with a hash of the full name, so that
 /// names with the same prefix stay distinct.
 fn to_signature(name: &str) -> String {
-    let is_safe = |c: char| c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
-    let safe = name.chars().map(|c| if is_safe(c) { c } else { '?' });
+    let safe = name.chars().map(message::printable);
     if name.chars().count() <= MAX_SIGNATURE_CHARS {
         return safe.collect();
     }

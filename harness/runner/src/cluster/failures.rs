@@ -31,7 +31,7 @@ pub(crate) struct NodeFailure {
     pub(crate) finding: Finding,
     /// The state of the node when the failure was noticed, such as `had exited unexpectedly (exit 3)`.
     pub(crate) state: String,
-    /// The name of the failure, such as `panic at log.rs:40:9`, if the process has exited.
+    /// The description of the failure, such as `panic at log.rs:40:9`, if the process has exited.
     pub(crate) cause: Option<String>,
     /// When the process started.
     pub(crate) started: Instant,
@@ -163,7 +163,7 @@ impl Cluster {
         let how = if is_restart { "during its restart" } else { "unexpectedly" };
         let state = format!("had exited {how} ({})", describe(status));
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
-        failure.cause = Some(self.layout.secrets.concealed(&crash.signature()));
+        failure.cause = Some(crash.description(|text| self.layout.secrets.concealed(text)));
 
         // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();

@@ -26,7 +26,8 @@ impl Error {
                 *text = layout.secrets.concealed(text);
             }
             let mut synopsis = finding.synopsis();
-            synopsis.headline = format!("{node} crashed: {}", layout.secrets.concealed(&crash.signature()));
+            let cause = crash.description(|text| layout.secrets.concealed(text));
+            synopsis.headline = format!("{node} crashed: {cause}");
             synopsis.sentences =
                 vec![format!("{node} crashed during its first startup, before any fault or operation.")];
             finding.synopsis = Some(synopsis);
