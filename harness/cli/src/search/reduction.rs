@@ -20,7 +20,7 @@ const SHORTER: f64 = 0.9;
 /// The result of reducing a run.
 pub(super) struct Reduction {
     pub(super) before: Size,
-    /// None if the run did not fail again.
+    /// None if the finding did not appear again.
     pub(super) after: Option<Reduced>,
     pub(super) repeat: String,
     pub(super) ending: Ending,
@@ -117,7 +117,7 @@ impl Reduction {
         let Some(after) = &self.after else {
             return match self.ending {
                 Ending::Interrupted => "Not reduced, because it was interrupted.".to_owned(),
-                _ => "Not reduced, because the run did not fail again.".to_owned(),
+                _ => "Not reduced, because this finding did not appear again.".to_owned(),
             };
         };
         let size = after.size.compared_to(self.before);
@@ -149,7 +149,10 @@ impl Reduction {
             if self.ending == Ending::Interrupted {
                 summary.section(Verdict::Unknown, "interrupted before the run had failed again");
             } else {
-                summary.section(Verdict::Unknown, "the run did not fail again, so it can't be reduced");
+                summary.section(
+                    Verdict::Unknown,
+                    "the finding did not appear again, so the run can't be reduced",
+                );
                 summary.field(
                     "hint",
                     "the failure may depend on timing; try again, or reduce another run that has it",
