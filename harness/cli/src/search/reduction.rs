@@ -147,7 +147,7 @@ impl Reduction {
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else {
             let mut summary = TerminalSummary::new(Verdict::Unknown);
             if self.ending == Ending::Interrupted {
-                summary.section(Verdict::Unknown, "interrupted before the run had failed again");
+                summary.section(Verdict::Unknown, "interrupted before the finding had appeared again");
             } else {
                 summary.section(
                     Verdict::Unknown,

@@ -65,10 +65,10 @@ pub(super) fn shortened(text: &str) -> String {
     words.join(" ")
 }
 
-/// Turns `'/a/b/c/log':` into `'…/log':`. Short paths such as `/dev/fuse`, and words such as `I/O`, stay as they are.
+/// Turns `'/a/b/c/log':` into `'…/log':`. Short paths such as `/dev/fuse`, URLs and relative paths stay as they are.
 fn without_directories(word: String) -> String {
-    match word.split('/').collect::<Vec<_>>()[..] {
-        [opening, _, _, _, .., name] if !opening.contains(char::is_alphanumeric) => {
+    match word.trim_end_matches('/').split('/').collect::<Vec<_>>()[..] {
+        [opening, _, _, _, .., name] if !opening.ends_with(|c: char| c.is_alphanumeric() || c == ':') => {
             format!("{opening}…/{name}")
         }
         _ => word,

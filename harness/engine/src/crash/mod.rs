@@ -41,8 +41,14 @@ pub struct Crash {
     signature: String,
     trace: String,
     is_signal_or_panic: bool,
-    /// The exit status and the line with the error message, if the signature comes from these.
-    message: Option<(String, String)>,
+    message: Option<ErrorMessage>,
+}
+
+/// The error message that names a crash without a stack trace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct ErrorMessage {
+    exit: String,
+    line: String,
 }
 
 impl Crash {
@@ -67,8 +73,11 @@ impl Crash {
             return Crash::new(&exit.to_string(), last_lines, exit.is_fatal_signal());
         };
         let words = message::stable_words(lines[0].text());
-        let name = if words.is_empty() { exit.to_string() } else { format!("{exit}: {words}") };
-        let message = Some((exit.to_string(), lines[0].text().to_owned()));
+        if words.is_empty() {
+            return Crash::new(&exit.to_string(), lines, exit.is_fatal_signal());
+        }
+        let name = format!("{exit}: {words}");
+        let message = Some(ErrorMessage { exit: exit.to_string(), line: lines[0].text().to_owned() });
         Crash { message, ..Crash::new(&name, lines, exit.is_fatal_signal()) }
     }
 
@@ -89,7 +98,7 @@ impl Crash {
     /// hard to read without them. `redact` gets the message before it is shortened, so that it sees whole secrets.
     pub fn description(&self, redact: impl Fn(&str) -> String) -> String {
         match &self.message {
-            Some((exit, line)) => format!("{exit}: {}", message::shortened(&redact(line))),
+            Some(ErrorMessage { exit, line }) => format!("{exit}: {}", message::shortened(&redact(line))),
             None => redact(&self.signature),
         }
     }

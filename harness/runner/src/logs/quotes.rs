@@ -30,7 +30,12 @@ pub(crate) struct LastWords {
 impl LastWords {
     /// The last fatal line or panic in these files, or else the last line of the first file that has one.
     pub(crate) fn of(files: &[&Path]) -> Option<LastWords> {
-        let ends: Vec<String> = files.iter().map(|path| end_of(path).0).collect();
+        LastWords::redacted(files, str::to_owned)
+    }
+
+    /// Like [`LastWords::of`], but passes the output through `redact` before any line is shortened.
+    pub(crate) fn redacted(files: &[&Path], redact: impl Fn(&str) -> String) -> Option<LastWords> {
+        let ends: Vec<String> = files.iter().map(|path| redact(&end_of(path).0)).collect();
         let last_line = |end: &str| {
             end.lines()
                 .map(str::trim_end)
@@ -130,6 +135,15 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), output).unwrap();
         (LastWords::of(&[file.path()]).unwrap_or_default().to_string(), excerpt(file.path()))
+    }
+
+    #[test]
+    fn secret_is_redacted_before_its_line_is_shortened() {
+        let secret = "s".repeat(2 * MAX_QUOTE);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), format!("wrong password {secret}\n")).unwrap();
+        let words = LastWords::redacted(&[file.path()], |text| text.replace(&secret, "SECRET")).unwrap();
+        assert_eq!(words.line, "wrong password SECRET");
     }
 
     #[test]

@@ -120,7 +120,10 @@ impl Readme<'_> {
             1 => format!("with the fault {}", saved.faults[0]),
             _ => format!("with the faults {}", and_list(saved.faults.clone())),
         };
-        let title = format!("{}: {}, {faults}", self.program(&started), synopsis.headline);
+        // The headline of an exit quotes a shortened message, in which a part of a secret would not be recognized.
+        let is_exit = matches!(finding.kind, Kind::Crash | Kind::Restart);
+        let problem = if is_exit { &finding.signature } else { &synopsis.headline };
+        let title = format!("{}: {problem}, {faults}", self.program(&started));
         out.text = format!("# {}\n", out.escaped(&title));
         out.paragraph(&format!("An automated test with concurrent clients found this. {}", self.frequency()));
 
