@@ -211,7 +211,12 @@ impl Cluster {
             member.start(*node, &*self.place, &mut self.mounted)?;
         }
         if setup.is_some() {
-            self.await_start(nodes, before_setup).await?;
+            self.await_start(nodes, &Readiness::Listening).await?;
+            match self.await_start(nodes, before_setup).await {
+                // With some settings, the nodes can't serve until `setup` has run. The wait after it decides.
+                Ok(()) | Err(Error::NotReady { .. }) => {}
+                Err(error) => return Err(error),
+            }
             self.set_up(&stage, folder).await?;
         }
         self.await_start(nodes, &Readiness::Serving).await

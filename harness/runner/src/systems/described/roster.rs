@@ -249,10 +249,12 @@ impl Roster {
 
         // The role that its clients use gets the name and the keys of `outer`.
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
-        // The included system serves on its own, unless `outer` changes how it starts.
+        // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need the
+        // `setup` of `outer`, for example to form a cluster.
+        let is_built_in = !matches!(file.files, Files::Folder(_));
         if outer.ready.is_some() || !outer.set.is_empty() {
             *login_before_setup = None;
-        } else if spec.setup.is_none() && login_before_setup.is_none() {
+        } else if is_built_in && spec.setup.is_none() && login_before_setup.is_none() {
             *login_before_setup = Some(file.login.clone().unwrap_or_default());
         }
         login.clone_from(&file.login);
