@@ -140,7 +140,7 @@ impl ElectionWatch {
             self.stalled.get_or_insert((before.time.after(timeout), sentence));
         } else if lasted >= SUSPICIOUS_WAIT {
             self.unfinished.get_or_insert(format!(
-                "not tested: whether an election had stalled; {fact}, but the fault ended before the limit of {} s",
+                "not tested: whether an election had stalled; {fact}, but an election may take {} s",
                 timeout.as_secs()
             ));
         }
@@ -203,7 +203,7 @@ mod tests {
         assert_eq!(
             note(at(21)).unwrap(),
             "not tested: whether an election had stalled; no node replaced n1 as leader during 20 s of `kill n1`, \
-             but the fault ended before the limit of 30 s"
+             but an election may take 30 s"
         );
         assert_eq!(note(at(5)), None, "the fault was short");
         assert_eq!(note(at(32)), None, "this is a finding");

@@ -78,7 +78,10 @@ pub(crate) fn conclude(
     };
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&report, layout, &played));
-    coverage_notes.extend(played.elections.unfinished.clone());
+    // A finding, such as a crash or a stalled election, says more than this note.
+    if findings.is_empty() {
+        coverage_notes.extend(played.elections.unfinished.clone());
+    }
     coverage_notes.extend(ending.shortage);
     let durability_note = note_on_durability(layout, &played);
 
