@@ -1,7 +1,7 @@
 //! What this machine offers. A test that lacks something says so and is skipped, which the gate counts as a failure.
 #![expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::{env, fs};
 
@@ -68,7 +68,7 @@ pub(crate) fn has_containers() -> bool {
 /// True if the container engine has this image, or can pull it.
 pub(super) fn has_image(name: &str) -> bool {
     let succeeds = |verb| {
-        let output = Command::new("docker").args(["image", verb, name]).output();
+        let output = Command::new("docker").args(["image", verb, name]).stderr(Stdio::inherit()).output();
         output.is_ok_and(|output| output.status.success())
     };
     let has = succeeds("inspect") || succeeds("pull");
