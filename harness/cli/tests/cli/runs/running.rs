@@ -106,8 +106,10 @@ impl Server {
 
     /// Asserts that each workload that a SQL client serves, other than transactions, is valid.
     fn assert_sql_workloads(&self, url: &str) {
+        // On a busy machine, a login can outlast the default timeout, and the client would then start over.
+        let limits = "--op-timeout 10 --time-limit 2 --rate 100";
         for workload in ["cas-register", "set", "counter", "unique-ids", "bank", "lock"] {
-            self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} --time-limit 2 --rate 100"))
+            self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} {limits}"))
                 .assert_verdict("valid");
         }
     }
