@@ -87,7 +87,7 @@ async fn start(
     let is_in_machine = Capabilities::of(&settings.overrides).has_own_machine();
     let folder =
         if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
-    let cleanup = Cleanup::new(folder.clone(), registry::client);
+    let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&settings.layout.secrets));
     // The machine's caller saves the case, because nothing in the machine may depend on how the case was written.
     if !is_in_machine {
         if let Some(case) = &settings.overrides.case_file {

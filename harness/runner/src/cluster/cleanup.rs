@@ -25,6 +25,7 @@ use crate::cluster::programs::Programs;
 use crate::containers::{Engine, removal};
 use crate::error::Error;
 use crate::folder::Folder;
+use crate::settings::secrets::Secrets;
 
 const FILE: &str = "cleanup.json";
 const FORMAT: u32 = 1;
@@ -93,12 +94,9 @@ impl Item {
     }
 
     /// Returns what was undone, or else what is left and why.
-    async fn undo(
-        &self,
-        run_folder: &Path,
-        clients: FindClient,
-        retry_for: Duration,
-    ) -> Result<String, Left> {
+    async fn undo(&self, cleanup: &Cleanup, retry_for: Duration) -> Result<String, Left> {
+        let Cleanup { folder, clients, secrets, .. } = cleanup;
+        let run_folder = folder.path();
         match self {
             Item::Fault { name, command, folder, environment, timeout } => {
                 let output = run_folder.join("heal");
@@ -115,7 +113,7 @@ impl Item {
                     ..Launch::default()
                 };
                 let what = format!("the fault `{name}`");
-                match Programs::default().run_for_user(&launch, *timeout).await {
+                match Programs::default().run_for_user(&launch, *timeout, secrets).await {
                     Ok(_) => Ok(format!("healed {what}")),
                     Err(why) => Err(Left::Because { what, why }),
                 }
@@ -167,6 +165,8 @@ pub(crate) struct Cleanup {
     folder: Folder,
     /// An item names its client only by the scheme of its URL.
     clients: FindClient,
+    /// The secrets to redact from errors. Only the run itself knows them, and `harness heal` doesn't.
+    secrets: Arc<Secrets>,
     state: Arc<Mutex<State>>,
 }
 
@@ -182,8 +182,8 @@ struct State {
 }
 
 impl Cleanup {
-    pub(crate) fn new(folder: Folder, clients: FindClient) -> Cleanup {
-        Cleanup { folder, clients, state: Arc::default() }
+    pub(crate) fn new(folder: Folder, clients: FindClient, secrets: Arc<Secrets>) -> Cleanup {
+        Cleanup { folder, clients, secrets, state: Arc::default() }
     }
 
     /// The list that an earlier run has left in its folder. That run must have ended.
@@ -192,7 +192,7 @@ impl Cleanup {
         let items = read_items(&folder.file(FILE))?;
         let had_fault = items.iter().any(|item| matches!(item, Item::Fault { .. }));
         let state = State { items, had_fault, _lock: lock, left: None };
-        Ok(Cleanup { folder, clients, state: Arc::new(Mutex::new(state)) })
+        Ok(Cleanup { folder, clients, secrets: Arc::default(), state: Arc::new(Mutex::new(state)) })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -216,7 +216,7 @@ impl Cleanup {
     pub(crate) async fn add_data(&self, data: &ForeignData) -> Result<(), Error> {
         let password = Some(data.remote.login.password.clone());
         let item = Item::Data { url: data.remote.url.to_string(), prefix: data.prefix.clone(), password };
-        let tried = item.undo(self.folder.path(), self.clients, Duration::ZERO).await;
+        let tried = item.undo(self, Duration::ZERO).await;
         tried.map_err(|what| {
             Error::Plan(format!(
                 "the run would not be able to remove {}",
@@ -267,10 +267,10 @@ impl Cleanup {
         let items = self.state().items.clone();
         let mut left = Vec::new();
         for item in items.iter().rev() {
-            let mut undone = item.undo(self.folder.path(), self.clients, retry_for).await;
+            let mut undone = item.undo(self, retry_for).await;
             if undone.is_ok() && matches!(item, Item::Data { .. }) && self.state().had_fault {
                 tokio::time::sleep(LATE_WRITES).await;
-                undone = item.undo(self.folder.path(), self.clients, retry_for).await;
+                undone = item.undo(self, retry_for).await;
             }
             match undone {
                 Ok(done) => {

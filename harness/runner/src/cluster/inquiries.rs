@@ -39,10 +39,12 @@ impl Cluster {
             return Err(format!("it did not finish within {limit:?}"));
         };
         let status = status.map_err(|error| error.to_string())?;
+        let redact = |text: &str| self.layout.secrets.concealed(text);
         if status.success() {
-            return Ok(String::from_utf8_lossy(&fs::read(&launch.stdout).unwrap_or_default()).into_owned());
+            let output = fs::read(&launch.stdout).unwrap_or_default();
+            return Ok(redact(&String::from_utf8_lossy(&output)));
         }
-        match LastWords::of(&[&launch.stdout]) {
+        match LastWords::redacted(&[&launch.stdout], redact) {
             Some(words) => Err(format!("{}: {}", describe(status), words.line)),
             None => Err(describe(status)),
         }

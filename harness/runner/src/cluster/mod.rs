@@ -255,6 +255,11 @@ impl Cluster {
         self.members.get(&node).and_then(of).unwrap_or_default()
     }
 
+    /// Returns the first and last lines of an output file, without secrets.
+    fn excerpt(&self, path: &Path) -> String {
+        excerpt(path, |text| self.layout.secrets.concealed(text))
+    }
+
     /// Probes of all nodes.
     pub fn probes(&self) -> Probes {
         self.probes.clone()

@@ -79,10 +79,11 @@ impl Cluster {
         command: fn(&FaultCommands<Launch>) -> Option<&Launch>,
     ) -> BTreeMap<NodeId, Result<Option<String>, String>> {
         let limit = self.layout.timeouts.for_setup();
+        let secrets = &self.layout.secrets;
         let launches =
             nodes.iter().filter_map(|node| Some((*node, command(&self.own_faults[name].commands[node])?)));
-        let runs =
-            launches.map(async |(node, launch)| (node, self.programs.run_for_user(launch, limit).await));
+        let runs = launches
+            .map(async |(node, launch)| (node, self.programs.run_for_user(launch, limit, secrets).await));
         self.wait_for(join_all(runs)).into_iter().collect()
     }
 }

@@ -10,6 +10,7 @@ use nemesis_net::process::{LaunchError, describe};
 use nemesis_net::{Launch, Process, Supervisor};
 
 use super::inquiries::last_line;
+use crate::settings::secrets::Secrets;
 
 /// The interval of checks whether a program has ended.
 const POLL: Duration = Duration::from_millis(5);
@@ -41,6 +42,7 @@ impl Programs {
         &self,
         launch: &Launch,
         limit: Duration,
+        secrets: &Secrets,
     ) -> Result<Option<String>, String> {
         // Only the output of this attempt counts. If the disk is full, the command must still run.
         drop(fs::write(&launch.stdout, ""));
@@ -53,16 +55,19 @@ impl Programs {
                 tokio::time::sleep(POLL).await;
             }
         };
+        let output = || last_line(&launch.stdout).map(|line| secrets.concealed(&line));
         let how = match tokio::time::timeout(limit, ended).await {
-            Ok(Ok(status)) if status.success() => return Ok(last_line(&launch.stdout)),
+            Ok(Ok(status)) if status.success() => return Ok(output()),
             Ok(Ok(status)) => format!("ended with {}", describe(status)),
             Ok(Err(error)) => format!("did not run: {error}"),
             Err(_elapsed) => format!("did not finish within {limit:?}"),
         };
         let words =
             [launch.program.as_os_str()].into_iter().chain(launch.arguments.iter().map(AsRef::as_ref));
-        let command = itertools::join(words.map(|word| quote(&word.to_string_lossy())), " ");
-        let said = last_line(&launch.stdout).map_or_else(String::new, |line| format!(": {line:.300}"));
+        // Redact first, because quoting can change how a secret is spelled.
+        let words = words.map(|word| secrets.concealed(&word.to_string_lossy()));
+        let command = itertools::join(words.map(|word| quote(&word)), " ");
+        let said = output().map_or_else(String::new, |line| format!(": {line:.300}"));
         Err(format!("`{command}` {how}{said}"))
     }
 }

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::{Cluster, Member, POLL, excerpt, places};
+use super::{Cluster, Member, POLL, places};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::Clocks;
@@ -228,7 +228,7 @@ impl Cluster {
         let first = *stage.nodes.first().expect("a stage has a node");
         let output = folder.file("setup");
         match self.run_on(first, setup, &output).await? {
-            Some(how) => Err(Error::Setup { how, output: excerpt(&output) }),
+            Some(how) => Err(Error::Setup { how, output: self.excerpt(&output) }),
             None => Ok(()),
         }
     }
@@ -238,7 +238,7 @@ impl Cluster {
         match self.run_on(node, launch, &output).await? {
             Some(how) => Err(Error::Plan(format!(
                 "`prepare` failed on {node} ({how}); its output:\n{}",
-                excerpt(&output)
+                self.excerpt(&output)
             ))),
             None => Ok(()),
         }
@@ -287,7 +287,7 @@ impl Cluster {
 
     /// The last output of a node's check `ready` or `leader`, in parentheses; empty if there is none.
     pub(super) fn last_answer(&self, node: NodeId, check: &str) -> String {
-        let output = excerpt(&self.members[&node].endpoints.folder.join(check));
+        let output = self.excerpt(&self.members[&node].endpoints.folder.join(check));
         output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))
     }
 
@@ -347,7 +347,7 @@ impl Cluster {
         self.place.pending_startup()?;
         let Some((node, status)) = ended.into_iter().next() else { return Ok(()) };
         let log = self.members[&node].log();
-        let output = Some(excerpt(log)).filter(|output| !output.is_empty());
+        let output = Some(self.excerpt(log)).filter(|output| !output.is_empty());
         let output =
             output.map_or_else(|| "(no output)".to_owned(), |output| self.place.explain(node, &output));
         let output = output + &self.place.startup_hint(node);

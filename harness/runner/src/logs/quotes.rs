@@ -68,15 +68,18 @@ impl fmt::Display for LastWords {
 
 /// The first and the last lines of a file, and a fatal line between them. Programs print the reason why they end before a
 /// stack trace or a usage text, or after everything else.
-pub(crate) fn excerpt(path: &Path) -> String {
+///
+/// The output passes through `redact` before any line is shortened, so that it sees whole secrets.
+pub(crate) fn excerpt(path: &Path, redact: impl Fn(&str) -> String) -> String {
     let (end, is_whole) = end_of(path);
+    let end = redact(&end);
     let lines: Vec<&str> = end.lines().collect();
     let quote = |line: &str| shortened(line, MAX_QUOTE);
     let (mut quoted, rest): (Vec<String>, _) = if is_whole {
         let (first, rest) = lines.split_at(lines.len().min(FIRST_LINES));
         (first.iter().copied().map(quote).collect(), rest)
     } else {
-        (read(path, 0, START).lines().take(FIRST_LINES).map(quote).collect(), &lines[..])
+        (redact(&read(path, 0, START)).lines().take(FIRST_LINES).map(quote).collect(), &lines[..])
     };
     let (middle, last) = rest.split_at(rest.len().saturating_sub(LAST_LINES));
     if !middle.is_empty() || !is_whole {
@@ -134,7 +137,7 @@ mod tests {
     fn quoted(output: &str) -> (String, String) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), output).unwrap();
-        (LastWords::of(&[file.path()]).unwrap_or_default().to_string(), excerpt(file.path()))
+        (LastWords::of(&[file.path()]).unwrap_or_default().to_string(), excerpt(file.path(), str::to_owned))
     }
 
     #[test]
@@ -142,8 +145,9 @@ mod tests {
         let secret = "s".repeat(2 * MAX_QUOTE);
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), format!("wrong password {secret}\n")).unwrap();
-        let words = LastWords::redacted(&[file.path()], |text| text.replace(&secret, "SECRET")).unwrap();
-        assert_eq!(words.line, "wrong password SECRET");
+        let redact = |text: &str| text.replace(&secret, "SECRET");
+        assert_eq!(LastWords::redacted(&[file.path()], redact).unwrap().line, "wrong password SECRET");
+        assert_eq!(excerpt(file.path(), redact), "wrong password SECRET");
     }
 
     #[test]

@@ -184,6 +184,35 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     assert_eq!(super::record(&folder, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
+#[test]
+#[ignore = "night: real runs"]
+fn errors_that_quote_a_command_contain_no_secret() {
+    const SYSTEM: &str = r#"
+        protocol = "http"
+        nodes = 1
+        secrets = ["password"]
+        options.password.default = "hush's-password"
+        op.total.request = "GET /total"
+    "#;
+    const START: &str = "start = ['python3', 'server.py', '{host}', '{port}', 'off']";
+    const FAILS: &str = r#"['sh', '-c', 'echo "wrong password $0"; exit 1', '{password}']"#;
+
+    let fault = format!("fault.jam = {{ nodes = 'one', begin = {FAILS}, heal = ['true'] }}");
+    for (keys, flags) in [
+        (format!("start = {FAILS}"), ""),
+        (format!("{START}\nprepare = {FAILS}"), ""),
+        (format!("{START}\nsetup = {FAILS}"), ""),
+        (format!("{START}\nready = {FAILS}"), "--start-timeout 5"),
+        (format!("{START}\nagree = {FAILS}"), "--start-timeout 5"),
+        (format!("{START}\n{fault}"), "--nemesis jam"),
+    ] {
+        let folder = folder(&[("server.py", SERVER), ("system.toml", &format!("{SYSTEM}{keys}"))]);
+        let output = run(&folder, &format!("--system system.toml --time-limit 10 {flags}")).to_string();
+        assert!(output.contains("wrong password secret-"), "{keys}: {output}");
+        assert!(!output.contains("hush"), "{keys}: {output}");
+    }
+}
+
 /// The worker ends after each step of its work, and the last step comes only when the invariant has been asked.
 #[test]
 fn supervised_worker_without_a_port_finishes_in_time() {

@@ -16,8 +16,8 @@ use nemesis_net::process::describe;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::mounted::NodeDisk;
+use crate::cluster::Cluster;
 use crate::cluster::failures::NodeFailure;
-use crate::cluster::{Cluster, excerpt};
 
 /// The interval of checks whether a node serves again. A check may start a program.
 const POLL: Duration = Duration::from_millis(250);
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     fn end_of_output(&self, node: NodeId) -> Vec<String> {
-        let output = excerpt(self.members[&node].log());
+        let output = self.excerpt(self.members[&node].log());
         let earlier = output.lines().count().saturating_sub(LAST_LINES);
         output.lines().skip(earlier).map(|line| format!("output of {node}: {line}")).collect()
     }

@@ -171,7 +171,8 @@ impl Container {
         let failure = match (ended, state.phase) {
             (Err(error), _) => Some(format!("cannot run the service {name}: {error}")),
             (Ok(_), Phase::Exited(status)) if self.service().is_one_shot => {
-                let output = self.output.files().map(|file| excerpt(&file)).join("\n");
+                // The output was redacted when it was written.
+                let output = self.output.files().map(|file| excerpt(&file, str::to_owned)).join("\n");
                 Some(format!(
                     "the one-shot service {name} failed ({}); its output:\n{}",
                     describe(status),
