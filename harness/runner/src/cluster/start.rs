@@ -213,8 +213,12 @@ impl Cluster {
         if setup.is_some() {
             self.await_start(nodes, &Readiness::Listening).await?;
             match self.await_start(nodes, before_setup).await {
+                Ok(()) => {}
                 // With some settings, the nodes can't serve until `setup` has run. The wait after it decides.
-                Ok(()) | Err(Error::NotReady { .. }) => {}
+                Err(Error::NotReady { seconds, .. }) => self.closing_notes.push(format!(
+                    "`setup` was delayed by {seconds} s, because the harness waited for its nodes to serve; \
+                     if they need `setup` first, give the role a `ready` check"
+                )),
                 Err(error) => return Err(error),
             }
             self.set_up(&stage, folder).await?;

@@ -62,6 +62,24 @@ fn errors_that_come_anyway_are_no_effect_of_a_fault() {
 
 #[test]
 #[ignore = "night: real run"]
+fn setup_that_creates_the_user_is_not_delayed() {
+    const SYSTEM: &str = r#"
+        protocol = "postgres"
+        user = "clerk"
+        op.open.sql = "SELECT 1"
+        [role.db]
+        system = "postgres"
+        setup = ["psql", "-h", "{host}", "-p", "{port}", "-U", "postgres", "-c", "CREATE USER clerk"]
+    "#;
+    if has_postgres() {
+        let run = run(&folder(&[("system.toml", SYSTEM)]), SHORT_RUN);
+        assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "{run}");
+        assert!(!run.report["notes"].to_string().contains("`setup` was delayed"), "{run}");
+    }
+}
+
+#[test]
+#[ignore = "night: real run"]
 fn invariant_that_a_policy_would_blind_is_refused() {
     const GUARDED: &str = r#"
         protocol = "postgres"
