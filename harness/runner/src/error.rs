@@ -159,6 +159,21 @@ impl Error {
         if self.is_users() { WRONG } else { 255 }
     }
 
+    /// Applies `redact` to each part of the message that can quote a server or a user's program.
+    pub(crate) fn redacted(mut self, redact: &dyn Fn(&str) -> String) -> Error {
+        match self {
+            Error::OwnSystem(error) => return Error::OwnSystem(Box::new(error.redacted(redact))),
+            Error::Plan(ref mut text)
+            | Error::Client(ref mut text)
+            | Error::NotReady { missing: ref mut text, .. } => {
+                *text = redact(text);
+            }
+            // The output in `Start`, `Setup` and `Fault` is redacted when it is read.
+            _ => {}
+        }
+        self
+    }
+
     /// For `map_err`: an error about this file.
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();

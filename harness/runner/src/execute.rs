@@ -100,6 +100,8 @@ async fn start(
     let whole = async {
         let follower = follow_output(&settings, &folder)?;
         let outcome = Box::pin(run.carry_out()).await;
+        let outcome =
+            outcome.map_err(|error| error.redacted(&|text| settings.layout.secrets.concealed_message(text)));
         let output = follower.finish();
         let (outcome, folder) = if is_in_machine {
             let (outcome, lasting) = leave_machine(outcome, &folder, create_folder)?;

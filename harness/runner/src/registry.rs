@@ -22,6 +22,7 @@ use crate::cluster::interface::system::System;
 use crate::cluster::places::NETWORKS;
 pub use crate::cluster::places::PlaceEntry;
 use crate::cluster::programs::Programs;
+use crate::settings::secrets::Secrets;
 
 static CLIENTS: &[ClientEntry] = &[etcd::CLIENT, redis::CLIENT, kurrent::CLIENT, sql::POSTGRES, sql::MYSQL];
 
@@ -46,11 +47,12 @@ pub(crate) fn http_client(service: HttpService, primary: NodeId, options: Option
 pub(crate) fn program_client(
     launch: LaunchClient,
     programs: Programs,
+    secrets: Arc<Secrets>,
     primary: NodeId,
     start_timeout: Duration,
     has_own_ops: bool,
 ) -> Box<dyn Protocol> {
-    Box::new(Command::new(launch, programs, primary, start_timeout, has_own_ops))
+    Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_own_ops))
 }
 
 /// Returns the built-in servers. Third-party systems are in the [catalog](crate::system::catalogue).

@@ -95,11 +95,11 @@ impl Crash {
     }
 
     /// Describes the crash for a headline. Unlike the signature, this keeps the values in an error message, which is
-    /// hard to read without them. `redact` gets the message before it is shortened, so that it sees whole secrets.
-    pub fn description(&self, redact: impl Fn(&str) -> String) -> String {
+    /// hard to read without them.
+    pub fn description(&self) -> String {
         match &self.message {
-            Some(ErrorMessage { exit, line }) => format!("{exit}: {}", message::shortened(&redact(line))),
-            None => redact(&self.signature),
+            Some(ErrorMessage { exit, line }) => format!("{exit}: {}", message::shortened(line)),
+            None => self.signature.clone(),
         }
     }
 

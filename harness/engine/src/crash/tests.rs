@@ -346,16 +346,13 @@ fn truncated_output_does_not_panic() {
 }
 
 #[test]
-fn description_keeps_the_values_of_a_message_but_no_secret() {
-    let describe = |output: &str| {
-        Crash::identify(&[output], code(3)).description(|text| text.replace("/a/b/c/hunter2", "SECRET"))
-    };
+fn description_keeps_the_values_of_a_message() {
+    let describe = |output: &str| Crash::identify(&[output], code(3)).description();
     assert_eq!(
         describe("db: '/srv/runs/7/n3/data': I/O failed at byte 0 of /dev/sda\n"),
         "exit 3: db: '…/data': I/O failed at byte 0 of /dev/sda"
     );
     assert_eq!(describe(r#"{"level":"fatal","msg":"entry 7 is missing"}"#), "exit 3: entry 7 is missing");
-    assert_eq!(describe("wrong key /a/b/c/hunter2 \u{202e}\n"), "exit 3: wrong key SECRET ?");
     assert_eq!(describe(&format!("bad value {}\n", "x".repeat(200))), "exit 3: bad value …");
     assert_eq!(describe("no dir=/a/b/c/d/ for http://a/b/c\n"), "exit 3: no dir=…/d for http://a/b/c");
     assert_eq!(describe(""), "exit 3");

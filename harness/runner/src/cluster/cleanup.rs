@@ -165,7 +165,7 @@ pub(crate) struct Cleanup {
     folder: Folder,
     /// An item names its client only by the scheme of its URL.
     clients: FindClient,
-    /// The secrets to redact from errors. Only the run itself knows them, and `harness heal` doesn't.
+    /// The secrets to redact from errors. Empty in `harness heal`, which doesn't know the run's secrets.
     secrets: Arc<Secrets>,
     state: Arc<Mutex<State>>,
 }

@@ -157,13 +157,14 @@ impl Cluster {
     ) -> NodeFailure {
         let member = &self.members[&node];
         let [stderr_offset, stdout_offset] = member.incarnation.output_offsets;
-        let stderr = output_since(&member.launch.stderr, stderr_offset);
-        let stdout = output_since(&member.launch.stdout, stdout_offset);
+        // Redact first: a signature drops punctuation, and a secret wouldn't be recognized without it.
+        let stderr = self.layout.secrets.concealed(&output_since(&member.launch.stderr, stderr_offset));
+        let stdout = self.layout.secrets.concealed(&output_since(&member.launch.stdout, stdout_offset));
         let crash = Crash::identify(&[&stderr, &stdout], status);
         let how = if is_restart { "during its restart" } else { "unexpectedly" };
         let state = format!("had exited {how} ({})", describe(status));
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
-        failure.cause = Some(crash.description(|text| self.layout.secrets.concealed(text)));
+        failure.cause = Some(crash.description());
 
         // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
@@ -177,10 +178,6 @@ impl Cluster {
     }
 
     fn failure_of(&self, node: NodeId, mut finding: Finding, state: String) -> NodeFailure {
-        // A stack trace can quote arguments, and so can the line that names a crash without one.
-        for text in [&mut finding.signature, &mut finding.evidence] {
-            *text = self.layout.secrets.concealed(text);
-        }
         finding.nodes.push(node.to_string());
         let started = self.members[&node].incarnation.started;
         NodeFailure { finding, state, cause: None, started, noticed: Instant::now() }

@@ -44,7 +44,7 @@ impl Cluster {
             let output = fs::read(&launch.stdout).unwrap_or_default();
             return Ok(redact(&String::from_utf8_lossy(&output)));
         }
-        match LastWords::redacted(&[&launch.stdout], redact) {
+        match LastWords::read(&[&launch.stdout], redact) {
             Some(words) => Err(format!("{}: {}", describe(status), words.line)),
             None => Err(describe(status)),
         }

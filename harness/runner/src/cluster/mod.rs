@@ -250,8 +250,7 @@ impl Cluster {
     /// A fatal line of a node's output, or its last line.
     fn last_words(&self, node: NodeId) -> LastWords {
         let redact = |text: &str| self.layout.secrets.concealed(text);
-        let of =
-            |member: &Member| LastWords::redacted(&[&member.launch.stderr, &member.launch.stdout], redact);
+        let of = |member: &Member| LastWords::read(&[&member.launch.stderr, &member.launch.stdout], redact);
         self.members.get(&node).and_then(of).unwrap_or_default()
     }
 

@@ -55,7 +55,7 @@ impl Programs {
                 tokio::time::sleep(POLL).await;
             }
         };
-        let output = || last_line(&launch.stdout).map(|line| secrets.concealed(&line));
+        let output = || last_line(&launch.stdout).map(|line| secrets.concealed_output(&line));
         let how = match tokio::time::timeout(limit, ended).await {
             Ok(Ok(status)) if status.success() => return Ok(output()),
             Ok(Ok(status)) => format!("ended with {}", describe(status)),
@@ -65,7 +65,7 @@ impl Programs {
         let words =
             [launch.program.as_os_str()].into_iter().chain(launch.arguments.iter().map(AsRef::as_ref));
         // Redact first, because quoting can change how a secret is spelled.
-        let words = words.map(|word| secrets.concealed(&word.to_string_lossy()));
+        let words = words.map(|word| secrets.concealed_output(&word.to_string_lossy()));
         let command = itertools::join(words.map(|word| quote(&word)), " ");
         let said = output().map_or_else(String::new, |line| format!(": {line:.300}"));
         Err(format!("`{command}` {how}{said}"))
@@ -79,5 +79,35 @@ pub(crate) async fn exit_status(mut process: Process) -> io::Result<ExitStatus> 
             return Ok(status);
         }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn command_and_output_of_a_fault_are_redacted() {
+        for (password, exit_code) in [("hush's-password", 0), ("hush's-password", 1), ("hush1", 1)] {
+            let secrets = Secrets::default();
+            secrets.stand_in(&password.into());
+            let output = tempfile::NamedTempFile::new().unwrap();
+            let launch = Launch {
+                program: "sh".into(),
+                arguments: vec![
+                    "-c".into(),
+                    format!("echo got $0; exit {exit_code}").into(),
+                    password.into(),
+                ],
+                stdout: output.path().to_owned(),
+                stderr: output.path().to_owned(),
+                ..Launch::default()
+            };
+
+            let result = Programs::default().run_for_user(&launch, Duration::from_mins(1), &secrets).await;
+
+            let text = format!("{result:?}");
+            assert!(text.contains("got secret-") && !text.contains("hush"), "{text}");
+        }
     }
 }

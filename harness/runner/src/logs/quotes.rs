@@ -29,12 +29,9 @@ pub(crate) struct LastWords {
 
 impl LastWords {
     /// The last fatal line or panic in these files, or else the last line of the first file that has one.
-    pub(crate) fn of(files: &[&Path]) -> Option<LastWords> {
-        LastWords::redacted(files, str::to_owned)
-    }
-
-    /// Like [`LastWords::of`], but passes the output through `redact` before any line is shortened.
-    pub(crate) fn redacted(files: &[&Path], redact: impl Fn(&str) -> String) -> Option<LastWords> {
+    ///
+    /// The output passes through `redact` before any line is shortened.
+    pub(crate) fn read(files: &[&Path], redact: impl Fn(&str) -> String) -> Option<LastWords> {
         let ends: Vec<String> = files.iter().map(|path| redact(&end_of(path).0)).collect();
         let last_line = |end: &str| {
             end.lines()
@@ -137,7 +134,10 @@ mod tests {
     fn quoted(output: &str) -> (String, String) {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), output).unwrap();
-        (LastWords::of(&[file.path()]).unwrap_or_default().to_string(), excerpt(file.path(), str::to_owned))
+        (
+            LastWords::read(&[file.path()], str::to_owned).unwrap_or_default().to_string(),
+            excerpt(file.path(), str::to_owned),
+        )
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), format!("wrong password {secret}\n")).unwrap();
         let redact = |text: &str| text.replace(&secret, "SECRET");
-        assert_eq!(LastWords::redacted(&[file.path()], redact).unwrap().line, "wrong password SECRET");
+        assert_eq!(LastWords::read(&[file.path()], redact).unwrap().line, "wrong password SECRET");
         assert_eq!(excerpt(file.path(), redact), "wrong password SECRET");
     }
 

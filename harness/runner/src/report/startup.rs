@@ -9,6 +9,7 @@ use crate::cluster::failures::finding_of;
 use crate::error::Error;
 use crate::logs::quotes::output_since;
 use crate::settings::layout::Layout;
+use crate::settings::secrets::Secrets;
 
 impl Error {
     /// Returns the finding, if this error is a bug of the system that showed during its first startup.
@@ -18,16 +19,12 @@ impl Error {
     ///
     /// The finding has none of the secrets that the `layout` of the run knows.
     pub fn finding(&self, layout: &Layout) -> Option<Finding> {
-        if let Some((node, crash)) = self.startup_exit() {
+        if let Some((node, crash)) = self.startup_exit(&layout.secrets) {
             let mut finding = finding_of(&crash, false, format!("{node} crashed during the first startup"));
             finding.former_signatures.push("a node ended during the start".to_owned());
             finding.nodes.push(node.to_string());
-            for text in [&mut finding.signature, &mut finding.evidence] {
-                *text = layout.secrets.concealed(text);
-            }
             let mut synopsis = finding.synopsis();
-            let cause = crash.description(|text| layout.secrets.concealed(text));
-            synopsis.headline = format!("{node} crashed: {cause}");
+            synopsis.headline = format!("{node} crashed: {}", crash.description());
             synopsis.sentences =
                 vec![format!("{node} crashed during its first startup, before any fault or operation.")];
             finding.synopsis = Some(synopsis);
@@ -40,7 +37,7 @@ impl Error {
 
     /// True if a node exited during the first startup, and did not crash.
     pub fn is_rejected_setting(&self) -> bool {
-        self.startup_exit().is_some_and(|(_, exit)| !exit.is_signal_or_panic())
+        self.startup_exit(&Secrets::default()).is_some_and(|(_, exit)| !exit.is_signal_or_panic())
     }
 
     /// Returns the directory of the run, if a node exited during the first startup.
@@ -54,16 +51,16 @@ impl Error {
     }
 
     pub(crate) fn is_crash_at_startup(&self) -> bool {
-        self.startup_exit().is_some_and(|(_, exit)| exit.is_signal_or_panic())
+        self.startup_exit(&Secrets::default()).is_some_and(|(_, exit)| exit.is_signal_or_panic())
     }
 
-    fn startup_exit(&self) -> Option<(NodeId, Crash)> {
+    fn startup_exit(&self, secrets: &Secrets) -> Option<(NodeId, Crash)> {
         match self {
-            Error::OwnSystem(error) => error.startup_exit(),
+            Error::OwnSystem(error) => error.startup_exit(secrets),
             // The error names one of the node's two output files, and the trace may be in either.
             Error::Start { node, status, stderr, .. } => {
-                let [stderr, stdout] =
-                    ["stderr", "stdout"].map(|name| output_since(&stderr.with_file_name(name), 0));
+                let [stderr, stdout] = ["stderr", "stdout"]
+                    .map(|name| secrets.concealed(&output_since(&stderr.with_file_name(name), 0)));
                 Some((*node, Crash::identify(&[&stderr, &stdout], *status)))
             }
             _ => None,

@@ -188,25 +188,31 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
 #[ignore = "night: real runs"]
 fn errors_that_quote_a_command_contain_no_secret() {
     const SYSTEM: &str = r#"
-        protocol = "http"
         nodes = 1
         secrets = ["password"]
-        options.password.default = "hush's-password"
-        op.total.request = "GET /total"
+        options.password.default = "hush's-password!"
     "#;
+    const HTTP: &str = "protocol = 'http'\nop.total.request = 'GET /total'";
+    const PROGRAM: &str = "protocol = 'command'\nop.login.arguments.password.one-of = ['hush']";
     const START: &str = "start = ['python3', 'server.py', '{host}', '{port}', 'off']";
     const FAILS: &str = r#"['sh', '-c', 'echo "wrong password $0"; exit 1', '{password}']"#;
 
     let fault = format!("fault.jam = {{ nodes = 'one', begin = {FAILS}, heal = ['true'] }}");
-    for (keys, flags) in [
-        (format!("start = {FAILS}"), ""),
-        (format!("{START}\nprepare = {FAILS}"), ""),
-        (format!("{START}\nsetup = {FAILS}"), ""),
-        (format!("{START}\nready = {FAILS}"), "--start-timeout 5"),
-        (format!("{START}\nagree = {FAILS}"), "--start-timeout 5"),
-        (format!("{START}\n{fault}"), "--nemesis jam"),
+    let crashes = FAILS.replace("echo", "timeout 5 python3 server.py {host} {port} off; echo fatal:");
+    let responds_with_text = FAILS.replace("echo", "read op; echo");
+    for (protocol, keys, flags) in [
+        (HTTP, format!("start = {FAILS}"), ""),
+        (HTTP, format!("start = {crashes}"), ""),
+        (HTTP, format!("{START}\nprepare = {FAILS}"), ""),
+        (HTTP, format!("{START}\nsetup = {FAILS}"), ""),
+        (HTTP, format!("{START}\nready = {FAILS}"), "--start-timeout 5"),
+        (HTTP, format!("{START}\nagree = {FAILS}"), "--start-timeout 5"),
+        (HTTP, format!("{START}\n{fault}"), "--nemesis jam"),
+        (PROGRAM, format!("{START}\nclient = {responds_with_text}"), ""),
+        (PROGRAM, format!("{START}\nclient = {}", FAILS.replace("echo", "echo >&2")), ""),
     ] {
-        let folder = folder(&[("server.py", SERVER), ("system.toml", &format!("{SYSTEM}{keys}"))]);
+        let folder =
+            folder(&[("server.py", SERVER), ("system.toml", &format!("{SYSTEM}{protocol}\n{keys}"))]);
         let output = run(&folder, &format!("--system system.toml --time-limit 10 {flags}")).to_string();
         assert!(output.contains("wrong password secret-"), "{keys}: {output}");
         assert!(!output.contains("hush"), "{keys}: {output}");

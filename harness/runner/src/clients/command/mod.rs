@@ -43,6 +43,7 @@ use crate::cluster::probe::Listening;
 use crate::cluster::programs::Programs;
 use crate::logs::quotes::LastWords;
 use crate::settings::plan::Reads;
+use crate::settings::secrets::Secrets;
 
 /// How many bytes of the standard error of clients are kept. What is older is dropped.
 const MOST_OUTPUT: u64 = 64 << 20;
@@ -66,6 +67,8 @@ pub struct Command {
 /// The data that all clients share.
 struct Program {
     programs: Programs,
+    /// The program sees the real values, so everything that is quoted from its input or output is redacted.
+    secrets: Arc<Secrets>,
     /// How long a program may take to start and to connect.
     start_timeout: Duration,
     /// The shortest time in which a program has answered its first op, after reading it. None until any has answered; if
@@ -94,11 +97,12 @@ impl Command {
     pub(crate) fn new(
         launch: LaunchClient,
         programs: Programs,
+        secrets: Arc<Secrets>,
         primary: NodeId,
         start_timeout: Duration,
         has_own_ops: bool,
     ) -> Command {
-        let program = Program { programs, start_timeout, fastest_first_answer: Mutex::default() };
+        let program = Program { programs, secrets, start_timeout, fastest_first_answer: Mutex::default() };
         Command { launch, program: Arc::new(program), primary, has_own_ops }
     }
 }
@@ -207,6 +211,7 @@ impl protocol::Client for Client {
 
 impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
+        let secrets = &self.program.secrets;
         let (key, asked) = pending.asked();
         let sent = line(key, &asked);
         limit_output(&self.launch.stderr);
@@ -222,7 +227,8 @@ impl Client {
         }
         if let Some(line) = running.unasked() {
             return Err(ClientError::Program(format!(
-                "it printed `{line}` without being sent an op; it must print one line for each op"
+                "it printed `{:.200}` without being sent an op; it must print one line for each op",
+                secrets.concealed_body(&line)
             )));
         }
 
@@ -238,15 +244,17 @@ impl Client {
             Some(Ok(answer)) if answer.ends_with(b"\n") => {
                 running.answered = true;
                 self.running = Some(running);
-                return take_in(pending, &sent, &String::from_utf8_lossy(&answer), asked.value.is_null());
+                let answer = String::from_utf8_lossy(&answer);
+                return take_in(pending, &sent, &answer, asked.value.is_null(), secrets);
             }
             Some(Ok(answer)) if answer.len() as u64 == LONGEST => {
                 return Err(ClientError::Program(format!(
-                    "it responded to {sent} with a line of more than {} MiB",
+                    "it responded to {} with a line of more than {} MiB",
+                    secrets.concealed_body(&sent),
                     LONGEST >> 20
                 )));
             }
-            Some(_) => running.last_words(&self.launch).await,
+            Some(_) => running.last_words(&self.launch, Arc::clone(secrets)).await,
             // A busy machine may be the reason, even if no program has answered so far.
             None => {
                 let hint = match self.program.fastest_first_answer() {
@@ -299,16 +307,18 @@ fn take_in(
     sent: &str,
     answer: &str,
     value_is_asked_for: bool,
+    secrets: &Secrets,
 ) -> Result<(), ClientError> {
     let strange = |why: &dyn std::fmt::Display| {
-        let answer: String = answer.trim_end().chars().take(200).collect();
-        ClientError::Program(format!("it responded to {sent} with `{answer}`: {why}"))
+        let sent = secrets.concealed_body(sent);
+        let answer = secrets.concealed_body(answer.trim_end());
+        ClientError::Program(format!("it responded to {sent} with `{answer:.200}`: {why}"))
     };
     let line: Line = serde_json::from_str(answer)
         .map_err(|error| strange(&format!("expected a JSON line such as {{\"type\":\"ok\"}} ({error})")))?;
     let error = || match &line.error {
-        Some(Value::String(text)) => text.clone(),
-        Some(other) => other.to_string(),
+        Some(Value::String(text)) => secrets.concealed(text),
+        Some(other) => secrets.concealed(&other.to_string()),
         None => "the client program gave no reason".to_owned(),
     };
     match line.verdict {
@@ -397,23 +407,24 @@ impl Running {
     fn unasked(&mut self) -> Option<String> {
         let mut said = self.output.buffer().to_vec();
         if said.is_empty() {
-            let mut bytes = [0; 200];
+            let mut bytes = [0; 4096];
             let length = self.output.get_ref().try_read(&mut bytes).unwrap_or(0); // mostly: nothing is there
             said = bytes[..length].to_vec();
         }
         let text = String::from_utf8_lossy(&said);
-        text.lines().next().map(|line| line.chars().take(200).collect())
+        text.lines().next().map(str::to_owned)
     }
 
     /// How a program ended that has closed its output, with a fatal line of its standard error, or the last one.
-    async fn last_words(mut self, launch: &Launch) -> String {
+    async fn last_words(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
         // It has closed its output, so it has ended or will soon.
         let stop = move || process.stop(PATIENCE);
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
         let stderr = launch.stderr.clone();
-        let said = tokio::task::spawn_blocking(move || LastWords::of(&[&stderr])).await;
+        let read = move || LastWords::read(&[&stderr], |text| secrets.concealed(text));
+        let said = tokio::task::spawn_blocking(read).await;
         match said.expect("reading a file does not panic") {
             Some(words) => format!("it exited ({how}); {words}"),
             None => format!("it exited ({how})"),

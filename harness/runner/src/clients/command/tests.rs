@@ -26,8 +26,14 @@ impl Clients {
             folder: Some(folder.path().to_owned()),
             ..Launch::default()
         };
-        let protocol =
-            Command::new(Box::new(move |_, _| launch.clone()), Programs::default(), NodeId(1), START, false);
+        let protocol = Command::new(
+            Box::new(move |_, _| launch.clone()),
+            Programs::default(),
+            Arc::default(),
+            NodeId(1),
+            START,
+            false,
+        );
         Clients { folder, protocol }
     }
 

@@ -75,6 +75,14 @@ impl Secrets {
         self.lock().matcher.add(secret);
     }
 
+    /// Learns a secret and each of its long lines. Logs are redacted line by line, and a PEM key has several.
+    pub(crate) fn learn_with_lines(&self, secret: &str) {
+        self.learn(secret);
+        for line in secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH) {
+            self.learn(line);
+        }
+    }
+
     /// Learns the password in the credentials of HTTP Basic authentication.
     pub(crate) fn learn_basic_password(&self, credentials: &str) {
         let decoded = encodings::decode_base64(credentials.as_bytes());
@@ -158,6 +166,14 @@ impl Secrets {
     /// Returns the text with all known secrets replaced.
     pub(crate) fn concealed(&self, text: &str) -> String {
         let found = self.lock().matcher.find(text);
+        self.replace(text, found)
+    }
+
+    /// Redacts one of our own messages, which may have shortened a quote in the middle of a secret.
+    pub(crate) fn concealed_message(&self, text: &str) -> String {
+        let known = self.lock();
+        let found = [known.matcher.find(text), known.matcher.find_truncated(text)].concat();
+        drop(known);
         self.replace(text, found)
     }
 

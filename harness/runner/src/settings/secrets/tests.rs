@@ -98,3 +98,11 @@ fn tokens_are_told_from_error_messages() {
         ["ab12cd34", "/welcome/0123456789abcdef0123", "0123456789abcdef0123", "QwErTyUiOpAsDfGhJkLz"]
     );
 }
+
+#[test]
+fn parts_of_a_long_secret_are_redacted() {
+    let secrets = Secrets::default();
+    secrets.learn_with_lines("the-first-line-of-a-key\r\nthe-second-line-of-a-key\r\n}");
+    assert_eq!(masked(secrets.concealed("n1 | the-second-line-of-a-key }")), "n1 | # }");
+    assert_eq!(masked(secrets.concealed_message("the response `the-first-line`")), "the response `#`");
+}

@@ -136,6 +136,7 @@ impl Described {
         let secrets = Arc::new(Secrets::new(file.application.secrets.clone()));
         for secret in services.iter().flat_map(|services| services.project.secrets()) {
             secrets.stand_in(&secret.as_str().into());
+            secrets.learn_with_lines(secret.as_str());
         }
         let latest_pages = LatestPages::default();
         let protocol =
@@ -568,6 +569,7 @@ fn protocol_of(
             return registry::program_client(
                 Box::new(launch),
                 programs.clone(),
+                Arc::clone(secrets),
                 file.primary,
                 start_timeout,
                 has_own_ops,

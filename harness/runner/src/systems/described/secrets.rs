@@ -27,21 +27,21 @@ pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets
         let value = env::var(variable).map_err(|_| {
             Error::Plan(format!("{}: the environment variable {variable} is not set", file.name))
         })?;
-        secrets.learn(&value);
+        secrets.learn_with_lines(&value);
         Ok::<_, Error>(value)
     };
     for variable in file.application.http.variables() {
         read(variable)?;
     }
     for (_, option) in file.options.iter().filter(|(name, _)| is_secret_option(file, name)) {
-        secrets.learn(&option.default);
+        secrets.learn_with_lines(&option.default);
     }
 
     let mut settings = settings.clone();
     for (_, value) in settings.iter_mut().filter(|(name, _)| is_secret_option(file, name)) {
         match value.strip_prefix(FROM_ENVIRONMENT) {
             Some(variable) => *value = read(variable)?,
-            None => secrets.learn(value),
+            None => secrets.learn_with_lines(value),
         }
     }
     Ok(settings)
