@@ -90,7 +90,7 @@ pub struct Cluster {
     place: Box<dyn Place>,
     /// The links of clients that are cut. Probes use them, too.
     cut_from_clients: BTreeSet<Link>,
-    /// Notes for the report, from starting and stopping the cluster.
+    /// Notes from the network and the disks, collected when the cluster stops.
     pub(crate) closing_notes: Vec<String>,
     probes: Probes,
     /// The nodes that had exited unexpectedly before a fault killed, stopped or restarted them.
@@ -306,7 +306,7 @@ impl Cluster {
                 });
             }
         });
-        self.closing_notes.extend(self.place.close());
+        self.closing_notes = self.place.close();
         if let Err(error) = self.mounted.write_back() {
             self.closing_notes
                 .push(format!("the data of the nodes could not be written to the run directory: {error}"));

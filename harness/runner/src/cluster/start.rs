@@ -215,10 +215,11 @@ impl Cluster {
             match self.await_start(nodes, before_setup).await {
                 Ok(()) => {}
                 // With some settings, the nodes can't serve until `setup` has run. The wait after it decides.
-                Err(Error::NotReady { seconds, .. }) => self.closing_notes.push(format!(
-                    "`setup` was delayed by {seconds} s, because the harness waited for its nodes to serve; \
-                     if they need `setup` first, give the role a `ready` check"
-                )),
+                Err(Error::NotReady { seconds, .. }) => tracing::warn!(
+                    "{} did not serve within {seconds} s, so `setup` runs anyway; \
+                     to skip this wait, give the role a `ready` check",
+                    nodes.iter().join(" ")
+                ),
                 Err(error) => return Err(error),
             }
             self.set_up(&stage, folder).await?;
