@@ -130,7 +130,7 @@ fn list(
     // If there are too many, those that ended last are listed.
     others.drain(..count.saturating_sub(MAX_LISTED));
     let before = contradiction.since.map_or_else(String::new, |line| {
-        format!(", whatever the state was at index {line} and whatever was asked before")
+        format!(", regardless of the state at index {line} and of earlier requests")
     });
     let listed: Vec<String> = others.iter().map(|&op| statement(op)).collect();
     let sentence = match &listed[..] {
@@ -138,13 +138,13 @@ fn list(
         [other] => format!("{last_answer}, but {other}, and no order explains both{before}"),
         _ => {
             let (others_text, only_last) = if count == listed.len() {
-                (format!("these {count}"), String::new())
+                (format!("these {count} ops"), String::new())
             } else {
-                (format!("{count} others"), format!("the last {MAX_LISTED} of them: "))
+                (format!("{count} other ops"), format!("the last {MAX_LISTED} are: "))
             };
             let listed = listed.join("; ");
             format!(
-                "{last_answer}, but no order of that and {others_text} explains it{before}: {only_last}{listed}"
+                "{last_answer}, but no order explains this together with {others_text}{before}: {only_last}{listed}"
             )
         }
     };
