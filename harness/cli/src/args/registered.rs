@@ -173,7 +173,8 @@ pub(super) fn network() -> impl TypedValueParser<Value = Network> {
 /// The values of `--model`.
 pub(super) fn models() -> PossibleValuesParser {
     let models = Model::value_variants().iter().filter_map(Model::to_possible_value);
-    let workloads =
-        workloads_without_model().map(|entry| PossibleValue::new(entry.name()).help(entry.description()));
+    let workloads = workloads_without_model().map(|entry| {
+        PossibleValue::new(entry.name()).help(format!("Histories of `--workload {}`", entry.name()))
+    });
     PossibleValuesParser::new(models.chain(workloads))
 }
