@@ -25,8 +25,11 @@ fn installed_wheel_reaches_a_verdict() {
     let (folder, program) = (folder.path(), folder.path().join("harness"));
     output(Command::new("strip").arg(ours("HARNESS", "harness")).arg("-o").arg(&program));
     output(Command::new(scripts.join("package")).arg("--program").arg(program).arg("--out").arg(folder));
-    let printed =
-        output(Command::new(scripts.join("try-packages")).arg(folder).args(["--time-limit=8", "--rate=100"]));
+    let printed = output(Command::new(scripts.join("try-packages")).arg(folder).args([
+        "--time-limit=8",
+        "--rate=100",
+        "--verbose",
+    ]));
     assert!(printed.contains("environment/bin/harness)") && printed.contains("verdict: valid"), "{printed}");
     match printed.lines().find(|line| line.starts_with("skipped: ")) {
         Some(skipped) => println!("{skipped}"),
