@@ -353,6 +353,7 @@ fn description_keeps_the_values_of_a_message() {
         "exit 3: db: '…/data': I/O failed at byte 0 of /dev/sda"
     );
     assert_eq!(describe(r#"{"level":"fatal","msg":"entry 7 is missing"}"#), "exit 3: entry 7 is missing");
+    assert_eq!(describe("wrong key \u{202e}\n"), "exit 3: wrong key ?");
     assert_eq!(describe(&format!("bad value {}\n", "x".repeat(200))), "exit 3: bad value …");
     assert_eq!(describe("no dir=/a/b/c/d/ for http://a/b/c\n"), "exit 3: no dir=…/d for http://a/b/c");
     assert_eq!(describe(""), "exit 3");
