@@ -441,7 +441,11 @@ fn random_crashes_leave_only_versions_since_the_last_sync() {
     const SECTOR: usize = 512;
     const MAX_LEN: usize = 12_000;
     let sector = |version: &[u8], start: usize, len: usize| -> Vec<u8> {
-        (start..len.min(start + SECTOR)).map(|at| version.get(at).copied().unwrap_or(0)).collect()
+        let mut bytes = vec![0; SECTOR.min(len - start)];
+        let rest = version.get(start..).unwrap_or_default();
+        let present = rest.len().min(bytes.len());
+        bytes[..present].copy_from_slice(&rest[..present]);
+        bytes
     };
     let seeds = if std::env::var_os("HARNESS_NIGHT").is_some() { 300 } else { 40 };
     for seed in 0..seeds {

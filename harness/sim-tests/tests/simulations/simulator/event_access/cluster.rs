@@ -129,6 +129,8 @@ impl Cluster {
         // With a short log, a restarted or isolated node gets its users from a snapshot.
         config.snapshots.entries = 20;
         config.tail = raft::Tail { usual: 2, most: 5 };
+        // `MemoryDisk` has no sparse files, so it would spend most of the test zeroing full-size segments.
+        config.log.segment_size = 64 << 10;
         let mut effects = Effects::default();
         let replica =
             Replica::open(config, AuthStore::from(Store::new()), disk.clone(), self.now, &mut effects);
