@@ -43,6 +43,11 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
             put_at_last(&cluster.nodes[0], "away", "2").await;
         }
     }
+    // The leader may still have those entries in its send queue, and the node could catch up from them instead.
+    for node in &mut cluster.nodes[..2] {
+        node.kill().await;
+        node.start();
+    }
     cluster.nodes[2].start();
     let back = || async { value(&cluster.nodes[2], "meanwhile").await };
     let writes = async {
