@@ -216,8 +216,8 @@ impl Cluster {
                 Ok(()) => {}
                 // With some settings, the nodes can't serve until `setup` has run. The wait after it decides.
                 Err(Error::NotReady { seconds, .. }) => tracing::warn!(
-                    "{} did not serve within {seconds} s, so `setup` runs anyway; \
-                     to skip this wait, give the role a `ready` check",
+                    "a node did not serve within {seconds} s, so `setup` runs anyway; \
+                     to skip this wait, give the role of {} a `ready` check",
                     nodes.iter().join(" ")
                 ),
                 Err(error) => return Err(error),
