@@ -39,12 +39,13 @@ impl Cluster {
             return Err(format!("it did not finish within {limit:?}"));
         };
         let status = status.map_err(|error| error.to_string())?;
-        let redact = |text: &str| self.layout.secrets.concealed(text);
+        let secrets = &self.layout.secrets;
         if status.success() {
             let output = fs::read(&launch.stdout).unwrap_or_default();
-            return Ok(redact(&String::from_utf8_lossy(&output)));
+            // Short secrets stay, because one of them could match a part of a version number.
+            return Ok(secrets.concealed(&String::from_utf8_lossy(&output)));
         }
-        match LastWords::read(&[&launch.stdout], redact) {
+        match LastWords::read(&[&launch.stdout], |text| secrets.concealed_output(text)) {
             Some(words) => Err(format!("{}: {}", describe(status), words.line)),
             None => Err(describe(status)),
         }

@@ -256,7 +256,7 @@ impl Cluster {
 
     /// Returns the first and last lines of an output file, without secrets.
     fn excerpt(&self, path: &Path) -> String {
-        excerpt(path, |text| self.layout.secrets.concealed(text))
+        excerpt(path, |text| self.layout.secrets.concealed_output(text))
     }
 
     /// Probes of all nodes.
