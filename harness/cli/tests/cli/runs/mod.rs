@@ -49,6 +49,7 @@ mod recovery;
 mod running;
 mod search;
 mod searches;
+mod setup;
 mod sql;
 mod sql_deployments;
 mod system_files;
