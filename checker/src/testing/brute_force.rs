@@ -363,24 +363,23 @@ fn named_ops_contradict_each_other_with_unique_writes() {
     assert!(refuted.get() > cases(2_000), "{} invalid histories", refuted.get());
 }
 
-/// After how many histories a broken checker is noticed; `None` if it is not.
-fn noticed_after(engine: Choice, mutant: Mutant) -> Option<u32> {
-    let tried = std::cell::Cell::new(0);
+/// Returns true if a broken checker disagrees with brute force on some history.
+fn is_noticed(engine: Choice, mutant: Mutant) -> bool {
     let setup = Setup { engine, mutant, ..Setup::default() };
     // Some bugs show in very few histories, so these are the same at night.
-    let config = Config { cases: 12_000, failure_persistence: None, ..Config::default() };
+    let config =
+        Config { cases: 12_000, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
     let outcome = runner.run(&histories(Values::Few), |history| {
-        tried.set(tried.get() + 1);
         let verdict = register().with(setup).check(&history, &Budget::default());
         prop_assert_eq!(verdict.word() == "valid", is_explainable(&history));
         Ok(())
     });
-    outcome.is_err().then(|| tried.get())
+    outcome.is_err()
 }
 
 fn are_noticed(engine: Choice, mutants: &[Mutant]) {
-    let unnoticed = mutants.iter().filter(|&&mutant| noticed_after(engine, mutant).is_none());
+    let unnoticed = mutants.iter().filter(|&&mutant| !is_noticed(engine, mutant));
     assert_eq!(unnoticed.collect::<Vec<_>>(), <[&Mutant; 0]>::default());
 }
 

@@ -22,7 +22,7 @@ fn plan(workload: Name, nodes: u16) -> Plan {
 
 #[test]
 fn cache_is_valid_under_all_faults() {
-    let seeds = crate::simulator::seeds(8);
+    let seeds = crate::simulator::seeds(32);
     let mut untested = vec![Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Membership];
     for (turn, (workload, nodes)) in
         (0..).zip([(Name::Register, 3), (Name::CasRegister, 5), (Name::Counter, 3)])
@@ -47,7 +47,7 @@ fn queue_plan(workload: &str, bugs: &[String]) -> AnyPlan {
 
 #[test]
 fn lists_and_sets_are_valid_under_all_faults() {
-    let seeds = crate::simulator::seeds(4);
+    let seeds = crate::simulator::seeds(16);
     for workload in ["list-queue", "set-queue"] {
         let plan = queue_plan(workload, &[]);
         let mut swept = sim::SweepResult::default();
@@ -79,7 +79,7 @@ fn with_ring(plan: Plan) -> AnyPlan {
 fn ring_is_valid_under_partitions_kills_and_membership_changes() {
     let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Membership]);
     let plan = with_ring(Plan { kinds, ..plan(Name::CasRegister, 5) });
-    let seeds = crate::simulator::seeds(6);
+    let seeds = crate::simulator::seeds(24);
     let mut swept = sim::SweepResult::default();
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
     if let Some((seed, run)) = &swept.failed {

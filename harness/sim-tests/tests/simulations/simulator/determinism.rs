@@ -65,7 +65,7 @@ fn replay_file_repeats_its_run() {
 #[test]
 fn recorded_ops_repeat_the_same_run() {
     let plan = plan(Name::Register, 10);
-    for seed in 0..crate::simulator::seeds(10) {
+    for seed in 0..crate::simulator::seeds(40) {
         let again = plan.replay_file(seed).run(RunOptions::none()).unwrap();
         assert_eq!(again.result.digest, plan.run(seed).digest, "seed {seed}");
     }

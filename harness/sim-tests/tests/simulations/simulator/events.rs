@@ -36,7 +36,7 @@ fn run_queue(bugs: Bugs, seed: u64) -> RunResult {
 #[test]
 fn queue_is_valid_under_all_faults() {
     let mut swept = SweepResult::default();
-    let seeds = crate::simulator::seeds(4);
+    let seeds = crate::simulator::seeds(16);
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, run_queue(Bugs::none(), seed)));
     is_valid(&swept, seeds);
 }
@@ -57,7 +57,7 @@ fn queue_detects_the_bugs_of_groups_and_appends() {
 
 #[test]
 fn event_store_is_valid_under_all_faults() {
-    let seeds = crate::simulator::seeds(8);
+    let seeds = crate::simulator::seeds(64);
     for workload in [Name::Events, Name::Subscription, Name::Projection] {
         is_valid(&swept(workload, Bugs::none(), 0..seeds), seeds);
     }

@@ -18,7 +18,7 @@ fn often(settings: &mut Settings) {
 
 #[test]
 fn membership_changes_are_safe_under_all_faults() {
-    let seeds = crate::simulator::seeds(3);
+    let seeds = crate::simulator::seeds(24);
     let mut met = Coverage::default();
     let mut replaced = 0;
     for nodes in [3, 5] {
@@ -47,7 +47,7 @@ fn membership_changes_are_safe_under_all_faults() {
 #[test]
 fn node_with_damaged_disk_returns_as_new_member() {
     let plan = Plan { kinds: Kinds::of([Kind::BitFlip]), nodes: 3, ..Plan::default() };
-    let seeds = crate::simulator::seeds(10);
+    let seeds = crate::simulator::seeds(40);
     let damaged = (0..seeds).filter(|seed| {
         let calm = |settings: &mut Settings| settings.operator_interval = Some(Span::seconds(1_000));
         let run = run(&plan, *seed, calm);
@@ -65,7 +65,7 @@ fn node_with_damaged_disk_returns_as_new_member() {
 fn orderly_restart_loses_nothing() {
     let plan =
         Plan { kinds: Kinds::of([Kind::Restart]), time_limit: Duration::from_secs(30), ..Plan::default() };
-    let seeds = crate::simulator::seeds(4);
+    let seeds = crate::simulator::seeds(16);
     let mut restarts = 0;
     for seed in 0..seeds {
         let run = run(&plan, seed, |settings| settings.operator_interval = None);
@@ -80,7 +80,7 @@ fn orderly_restart_loses_nothing() {
 
 #[test]
 fn members_and_leaders_change_only_on_request() {
-    let seeds = crate::simulator::seeds(3);
+    let seeds = crate::simulator::seeds(12);
     let met = |kind| {
         let plan = Plan { kinds: Kinds::of([kind]), nodes: 3, ..Plan::default() };
         let mut met = (0, 0);

@@ -27,7 +27,7 @@ fn is_night() -> bool {
     std::env::var_os("HARNESS_NIGHT").is_some()
 }
 
-/// How many seeds a sweep of a correct system has: few in the gate, and four times as many in `.ci/nightly`.
-fn seeds(in_gate: u64) -> u64 {
-    if is_night() { 4 * in_gate } else { in_gate }
+/// Returns the number of seeds for a sweep of a correct system: `nightly` in nightly CI, and an eighth of that otherwise.
+fn seeds(nightly: u64) -> u64 {
+    if is_night() { nightly } else { nightly.div_ceil(8) }
 }

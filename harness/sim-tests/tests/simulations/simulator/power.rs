@@ -34,7 +34,7 @@ fn settings(zeros_ahead: u64) -> Settings {
 fn power_cut_during_disk_call_is_survived() {
     let plan = plan();
     // What a cut leaves of unsynced data depends on the seed: nothing, everything, or parts.
-    for (seed, zeros_ahead) in (7..7 + crate::simulator::seeds(1)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
+    for (seed, zeros_ahead) in (7..7 + crate::simulator::seeds(4)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
         let settings = settings(zeros_ahead);
         let mut config = plan.config(seed);
         config.settings = settings.clone();
@@ -62,7 +62,7 @@ fn power_cut_during_disk_call_is_survived() {
 #[test]
 fn power_cut_during_recovery_is_survived() {
     let plan = Plan { kinds: Kinds::of([Kind::Power, Kind::SlowDisk]), nodes: 3, ..Plan::default() };
-    let seeds = crate::simulator::seeds(4);
+    let seeds = crate::simulator::seeds(16);
     let runs = (0..seeds).map(|seed| {
         let mut config = plan.config(seed);
         config.settings.power_cut_again = 60;

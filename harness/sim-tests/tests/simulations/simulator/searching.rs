@@ -19,7 +19,7 @@ fn seed_of_a_search_repeats_its_failure() {
 
 #[test]
 fn control_has_no_false_alarm() {
-    let budget = Duration::from_mins(crate::simulator::seeds(3));
+    let budget = Duration::from_mins(if crate::simulator::is_night() { 12 } else { 3 });
     let control = control(Visibility::WhiteBox, budget, &mut |_| {}, &AtomicBool::new(false));
     let alarm = false_alarm(&control, Visibility::WhiteBox);
     assert!(alarm.is_none(), "{alarm:?}");

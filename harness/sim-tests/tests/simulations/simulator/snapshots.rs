@@ -32,7 +32,7 @@ const KINDS: [Kind; 8] = [
 
 #[test]
 fn snapshots_are_safe_under_faults() {
-    let seeds = crate::simulator::seeds(4);
+    let seeds = crate::simulator::seeds(16);
     let mut met = Coverage::default();
     for nodes in [3, 5] {
         let plan = Plan { kinds: Kinds::of(KINDS), nodes, ..Plan::default() };

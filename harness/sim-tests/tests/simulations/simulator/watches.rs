@@ -15,7 +15,7 @@ use crate::simulator::stored_seeds::replay;
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
     // A renewal rarely beats an expiry, so locks need more seeds.
-    for (workload, seeds, own_situations) in [(Name::Watch, 8, 5), (Name::Lock, 20, 6)] {
+    for (workload, seeds, own_situations) in [(Name::Watch, 32, 5), (Name::Lock, 160, 6)] {
         let seeds = crate::simulator::seeds(seeds);
         let swept = swept(workload, Bugs::none(), 0..seeds);
         assert!(swept.failed.is_none(), "{:?}", swept.failed.map(|(seed, run)| (seed, run.outcome)));

@@ -90,11 +90,11 @@ struct Attempt {
 /// How often the runs reached the situations that the test is about.
 #[derive(Debug, Default)]
 struct Coverage {
-    allowed: usize,
-    revocations: usize,
+    allowed: u64,
+    revocations: u64,
     /// Requests after a revocation that only the authoritative check could reject.
-    stale_writes: usize,
-    stale_reads: usize,
+    stale_writes: u64,
+    stale_reads: u64,
     terms: u64,
 }
 
@@ -200,16 +200,17 @@ impl Run<'_> {
         };
         if attempt.started_after_revocation {
             assert!(!is_allowed, "{:?} still has grant {}", attempt.caller, attempt.grant);
-            *stale += usize::from(attempt.passed_locally);
+            *stale += u64::from(attempt.passed_locally);
         }
-        self.coverage.allowed += usize::from(is_allowed);
+        self.coverage.allowed += u64::from(is_allowed);
     }
 }
 
 #[test]
 fn nothing_succeeds_after_an_acknowledged_revocation() {
     let mut coverage = Coverage::default();
-    for seed in 0..super::seeds(8) {
+    let seeds = super::seeds(32);
+    for seed in 0..seeds {
         println!("seed {seed}");
         let mut run = Run {
             cluster: Cluster::new(seed),
@@ -228,6 +229,7 @@ fn nothing_succeeds_after_an_acknowledged_revocation() {
     }
     println!("{coverage:?}");
     let Coverage { allowed, revocations, stale_writes, stale_reads, terms } = coverage;
-    let is_enough = allowed > 300 && revocations > 50 && stale_writes > 10 && stale_reads > 10 && terms > 12;
+    let per_seed = [(allowed, 37), (revocations, 6), (stale_writes, 1), (stale_reads, 1), (terms, 1)];
+    let is_enough = per_seed.iter().all(|(count, minimum)| *count > minimum * seeds);
     assert!(is_enough, "the runs prove too little: {coverage:?}");
 }

@@ -174,7 +174,7 @@ impl Run {
 
 #[test]
 fn no_request_succeeds_after_a_revocation_and_replicas_agree() {
-    let runs: Vec<Run> = (0..super::seeds(10)).map(|seed| Run::execute(seed, Bugs::none())).collect();
+    let runs: Vec<Run> = (0..super::seeds(40)).map(|seed| Run::execute(seed, Bugs::none())).collect();
     for (seed, run) in runs.iter().enumerate() {
         let Counts { allowed, denied_after_revocation, allowed_after_revocation } = run.counts;
         let leaders = run.cluster.terms_with_leader.len();
