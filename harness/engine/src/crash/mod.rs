@@ -120,12 +120,29 @@ impl Crash {
 
     fn new(name: &str, lines: &[Line], is_signal_or_panic: bool) -> Crash {
         Crash {
-            signature: to_signature(name),
+            signature: to_signature(&without_secret_hashes(name)),
             trace: lines::excerpt(lines),
             is_signal_or_panic,
             message: None,
         }
     }
+}
+
+/// Shortens each placeholder of a redacted secret to `secret`, because its hash differs between runs. A stack frame has
+/// such a placeholder if, for example, the password is `inventory` and the crash is in `inventory.py`.
+fn without_secret_hashes(name: &str) -> String {
+    const HASH_DIGITS: usize = 16;
+    let is_hash = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
+
+    let mut parts = name.split("secret-");
+    let mut stable = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_at_checked(HASH_DIGITS) {
+            Some((hash, rest)) if is_hash(hash) => stable.extend(["secret", rest]),
+            _ => stable.extend(["secret-", part]),
+        }
+    }
+    stable
 }
 
 /// Makes a name safe to print and limits its length. A shortened name ends with a hash of the full name, so that

@@ -1,3 +1,4 @@
+use engine::Crash;
 use serde_json::json;
 
 use super::*;
@@ -105,4 +106,17 @@ fn parts_of_a_long_secret_are_redacted() {
     secrets.learn_with_lines("the-first-line-of-a-key\r\nthe-second-line-of-a-key\r\n}");
     assert_eq!(masked(secrets.concealed("n1 | the-second-line-of-a-key }")), "n1 | # }");
     assert_eq!(masked(secrets.concealed_message("the response `the-first-line`")), "the response `#`");
+}
+
+#[test]
+fn secret_in_a_stack_frame_leaves_the_crash_signature_stable() {
+    let secrets = Secrets::default();
+    secrets.learn("inventory");
+    let signature = |file: &str| {
+        let trace =
+            format!("Traceback (most recent call last):\n  File \"{file}\", line 7, in take\nKeyError: 3\n");
+        Crash::find_all(&secrets.concealed(&trace))[0].signature()
+    };
+    assert_eq!(signature("inventory.py"), "KeyError in take (secret.py:7)");
+    assert_eq!(signature("secret-santa-assignments.py"), "KeyError in take (secret-santa-assignments.py:7)");
 }
