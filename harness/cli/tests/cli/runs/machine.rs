@@ -46,6 +46,16 @@ pub(crate) fn is_installed(program: &str) -> bool {
     installed
 }
 
+/// Whether Python has the PostgreSQL driver that `.ci/nightly` tries to install.
+pub(super) fn has_psycopg() -> bool {
+    let imported = Command::new("python3").args(["-c", "import psycopg"]).output();
+    let has = imported.is_ok_and(|output| output.status.success());
+    if !has {
+        println!("skipped: psycopg is not installed, or cannot be installed here");
+    }
+    has
+}
+
 /// Whether Debian's PostgreSQL server is installed. Its folder also exists if only the client is.
 pub(super) fn has_postgres() -> bool {
     let mut versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();

@@ -34,6 +34,7 @@ impl Run {
     #[track_caller]
     pub(super) fn assert_verdict(&self, verdict: &str) {
         // `.ci/nightly` lets no quota excuse a message that begins with `false alarm:` or `crash:`.
+        assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");
         assert!(verdict == "invalid" || self.report["verdict"] != "invalid", "false alarm: {self}");
         let code = (0..).zip(["valid", "invalid", "unknown"]).find(|(_, word)| *word == verdict).unwrap().0;
         assert!(self.report["verdict"] == verdict && self.code == Some(code), "expected {verdict}: {self}");

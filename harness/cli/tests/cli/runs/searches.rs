@@ -25,7 +25,9 @@ fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "{run}");
     check_again(&folder, 1);
 
-    super::run(&folder, &flags).assert_verdict("valid");
+    let control = super::run(&folder, &flags);
+    control.assert_harmless();
+    control.assert_verdict("valid");
 }
 
 /// Asserts that a run with a system of others is invalid. Returns `None` if the system is not installed.

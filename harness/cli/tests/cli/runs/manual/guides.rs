@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-use super::super::machine::{PYTHON_PATH, has_containers, has_fuse, has_image, has_namespaces};
+use super::super::machine::{PYTHON_PATH, has_containers, has_fuse, has_image, has_namespaces, has_psycopg};
 use super::super::{Run, is_installed};
 use super::output::compare;
 use super::page::{Step, root, steps};
@@ -105,7 +105,7 @@ fn your_cluster() {
 #[test]
 #[ignore = "night: real runs"]
 fn your_application() {
-    if has_namespaces() {
+    if has_namespaces() && has_psycopg() {
         follow("your-application");
     }
 }
