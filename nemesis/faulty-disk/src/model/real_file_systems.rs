@@ -3,7 +3,8 @@
 //! A random program runs on a loop mount, and its calls also go to the model. The mount's image then holds what a power
 //! failure would leave. A copy of it is mounted, which replays the journal, and must equal an outcome of the model.
 //!
-//! Left out: the loop device has no cache that could reorder or tear writes.
+//! Left out: the loop device has no cache that could reorder or tear writes. The programs also avoid one known state
+//! of XFS that the model lacks: see [`Program::write_back_truncated_page`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -82,10 +83,13 @@ struct Program {
     rng: ChaCha8Rng,
     /// What it has done, for the message of a failure.
     calls: Vec<String>,
+    is_xfs: bool,
+    /// The length to which each file was last shortened.
+    truncations: BTreeMap<Inode, u64>,
 }
 
 impl Program {
-    fn set_up(top: PathBuf, seed: u64) -> Program {
+    fn set_up(top: PathBuf, seed: u64, is_xfs: bool) -> Program {
         fs::create_dir_all(top.join("d")).unwrap();
         for (path, len) in EXISTING {
             fs::write(top.join(path), vec![b'-'; len]).unwrap();
@@ -94,7 +98,8 @@ impl Program {
         }
         nix::unistd::syncfs(File::open(&top).unwrap()).unwrap();
         let model = FileSystem::new(Rules::default(), &Image::load(&top, u64::MAX).unwrap());
-        Program { top, model, rng: ChaCha8Rng::seed_from_u64(seed), calls: Vec::new() }
+        let rng = ChaCha8Rng::seed_from_u64(seed);
+        Program { top, model, rng, calls: Vec::new(), is_xfs, truncations: BTreeMap::new() }
     }
 
     fn run(&mut self) {
@@ -132,6 +137,9 @@ impl Program {
             0..=2 if offset != len => {
                 self.open(path, 0).set_len(offset).unwrap();
                 self.apply(&Op::Resize(inode, offset));
+                if offset < len {
+                    self.truncations.insert(inode, offset);
+                }
             }
             3 => {
                 let [start, size] = [offset, bytes.end - offset].map(|number| number.try_into().unwrap());
@@ -143,18 +151,34 @@ impl Program {
             }
             4 => {
                 let flag = self.pick(&[libc::O_DSYNC, libc::O_SYNC]);
-                self.write(&self.open(path, flag), inode, bytes.clone());
+                self.write(path, flag, inode, bytes.clone());
                 self.apply(&Op::PartialSync { inode, bytes, is_data_only: flag == libc::O_DSYNC });
             }
-            _ => self.write(&self.open(path, 0), inode, bytes),
+            _ => self.write(path, 0, inode, bytes),
         }
     }
 
-    fn write(&mut self, file: &File, inode: Inode, bytes: Range<u64>) {
+    fn write(&mut self, path: &str, flags: i32, inode: Inode, bytes: Range<u64>) {
+        if self.is_xfs {
+            self.write_back_truncated_page(path, inode, bytes.end);
+        }
         let letter = b'A' + u8::try_from(self.calls.len()).unwrap();
         let data = vec![letter; index(bytes.end - bytes.start)];
-        file.write_all_at(&data, bytes.start).unwrap();
+        self.open(path, flags).write_all_at(&data, bytes.start).unwrap();
         self.apply(&Op::Write(inode, bytes.start, data.into()));
+    }
+
+    /// Writes back the page that a truncation has cut, if a write up to `end` would extend the file beyond that page.
+    ///
+    /// XFS zeroes the rest of the page only in memory. If a later page reached the disk first, the truncated bytes
+    /// would reappear after a power failure. docs/testing/disks.md lists this difference from the model.
+    fn write_back_truncated_page(&mut self, path: &str, inode: Inode, end: u64) {
+        let Some(&len) = self.truncations.get(&inode) else { return };
+        let page_end = len.next_multiple_of(PAGE);
+        if len < page_end && page_end < end {
+            self.write_back(path, inode, page_end - PAGE..page_end);
+            self.truncations.remove(&inode);
+        }
     }
 
     fn change_metadata(&mut self, path: &str, inode: Inode) {
@@ -310,7 +334,7 @@ fn model_allows_all_states(file_system: &str, options: &str) {
     let mut ruled_out = Vec::new();
     let first_seed = u64::from(rand::random::<u32>());
     for seed in first_seed..first_seed + 2 * PROGRAMS {
-        let mut program = Program::set_up(original.folder.join(seed.to_string()), seed);
+        let mut program = Program::set_up(original.folder.join(seed.to_string()), seed, file_system == "xfs");
         program.run();
         let Some(copy) = original.copy() else { continue };
         let recovered = Mount::new(copy, options);
