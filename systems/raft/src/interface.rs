@@ -269,7 +269,9 @@ pub enum Diverged {
     },
     /// This node has lost entries that it acknowledged to the current leader. Either its disk was restored from an
     /// older copy, or the disk lost synced data.
-    #[error("{leader} counts on {acknowledged}, which this node acknowledged, but its log ends at {last}")]
+    #[error(
+        "this node lost log entries that it acknowledged: {leader} expects entry {acknowledged}, but the log ends at {last}"
+    )]
     Forgotten {
         /// The leader.
         leader: NodeId,

@@ -252,7 +252,8 @@ fn restored_old_disk_fences_node() {
     heartbeat(&mut cluster, NodeId(1));
     let why = Diverged::Forgotten { leader: NodeId(1), acknowledged: Index(4), last: Index(1) };
     assert_eq!(cluster.halted, Some((NodeId(3), why.clone())));
-    let message = "n1 counts on 4, which this node acknowledged, but its log ends at 1";
+    let message =
+        "this node lost log entries that it acknowledged: n1 expects entry 4, but the log ends at 1";
     assert_eq!(why.to_string(), message);
     cluster.propose(NodeId(1), "fig");
     heartbeat(&mut cluster, NodeId(1));
