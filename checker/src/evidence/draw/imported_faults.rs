@@ -184,13 +184,21 @@ fn actions<'a>(lines: &[&'a NemesisOp]) -> Vec<Action<'a>> {
         let incomplete =
             actions.last_mut().filter(|op| op.first.index == op.last.index && op.first.f == line.f);
         match incomplete {
-            Some(op) if are_paired || is_nil(&op.first.value) || op.first.value == line.value => {
+            Some(op) if are_paired || completes(&line.value, &op.first.value) => {
                 op.last = line;
             }
             _ => actions.push(Action { first: line, last: line, name: Name::parse(&line.f) }),
         }
     }
     actions
+}
+
+/// True if the value of a completion repeats everything in the value of an invocation. It may add results.
+fn completes(completion: &Value, invocation: &Value) -> bool {
+    match invocation {
+        Value::Object(fields) => fields.iter().all(|(name, value)| completion.get(name) == Some(value)),
+        _ => is_nil(invocation) || invocation == completion,
+    }
 }
 
 /// The logs of 2014 have the values of nemesis ops as plain text.
@@ -201,7 +209,7 @@ fn is_nil(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use history::NemesisOp;
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use crate::evidence::draw::bands::faults;
 
@@ -227,6 +235,14 @@ mod tests {
             format!("{} {}..{end}", fault.label.split(' ').next().unwrap(), fault.began)
         });
         described.collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn completion_that_adds_a_result_is_not_another_fault() {
+        let line = |index, value| NemesisOp { index, time: index, f: "kill".to_owned(), value, error: None };
+        let count = |second| faults(&[line(0, json!({ "node": 1 })), line(1, second)]).len();
+        assert_eq!(count(json!({ "node": 1, "pid": 70 })), 1);
+        assert_eq!(count(json!({ "node": 2, "pid": 70 })), 2);
     }
 
     #[test]
