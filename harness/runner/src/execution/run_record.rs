@@ -91,6 +91,9 @@ pub(super) fn table(cluster: &Cluster) -> Value {
             "program": resolved(&launch.program).to_string_lossy(),
             "arguments": arguments,
         });
+        if let Some(name) = &launch.name {
+            row["program_name"] = name.to_string_lossy().into();
+        }
         if let Some(container) = cluster.container_of(node) {
             row["container"] = container;
         }

@@ -53,6 +53,8 @@ struct Started {
 struct Node {
     role: Option<String>,
     program: PathBuf,
+    /// Replaces the file name. A bundled server is the `harness` binary, started under a name such as `raft-node`.
+    program_name: Option<String>,
     arguments: Vec<String>,
     container: Option<Container>,
 }
@@ -287,7 +289,8 @@ impl Readme<'_> {
         // The other nodes of a role differ only in their names and addresses.
         let nodes = started.nodes.iter().flatten().filter(|(_, node)| node.program != Path::new(""));
         for (name, node) in nodes.unique_by(|(_, node)| &node.role) {
-            let program = node.program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let file_name = node.program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let program = node.program_name.clone().unwrap_or(file_name);
             // Quoting must not hide a secret from the redaction.
             let words =
                 [&program].into_iter().chain(&node.arguments).map(|word| quote(&out.redactions.apply(word)));

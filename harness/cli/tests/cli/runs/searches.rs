@@ -193,7 +193,12 @@ fn runs_of_the_manual_find_what_it_says() {
 #[test]
 #[ignore = "night: needs luck"]
 fn search_finds_and_reduces_a_stale_read() {
-    let search = harness(&folder(&[]), "search --bug skip-read-quorum --for 3m --fail-fast --out .");
+    let folder = folder(&[]);
+    let search = harness(&folder, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
     search.assert_verdict("invalid");
     assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
+
+    let path = search.report["findings"][0]["reduction"]["report"].as_str().unwrap();
+    let report = std::fs::read_to_string(folder.path().join(path)).unwrap();
+    assert!(report.contains("\n    raft-node --name n1 "), "{report}");
 }
