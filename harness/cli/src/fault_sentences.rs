@@ -6,8 +6,8 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use nemesis::{
-    Aim, AnyStep, End, Fault, Favorite, Grudge, Harm, HealCue, Nodes, Reaction, Route, Shape, Start,
-    StartCue, Time, Trigger, Who,
+    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, Harm, HealCue, Moment, Nodes, Reaction, Route,
+    Shape, Start, StartCue, Time, Trigger, Who,
 };
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
@@ -43,7 +43,7 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
     };
     if let Some(moment) = &step.moment {
-        let _ = write!(text, ", at {moment}");
+        let _ = write!(text, ", {}", at_moment(moment));
     }
     let _ = write!(text, ", {verb} {object}.");
     if let Some(favorite) = step.favorite {
@@ -87,6 +87,21 @@ pub(crate) fn length(duration: Duration) -> String {
 
 fn seconds(time: Time) -> f64 {
     time.since(Time::default()).as_secs_f64()
+}
+
+/// Such as ``at sync number 3 of `*.wal` on n2``.
+fn at_moment(moment: &Moment) -> String {
+    let Moment { activity, pattern, nth, node, .. } = moment;
+    let which = |noun: &dyn Display| {
+        if *nth == 1 { format!("the next {noun}") } else { format!("{noun} number {nth}") }
+    };
+    let event = match activity {
+        Activity::Output => format!("{} that contains `{pattern}`", which(&"output line")),
+        _ if pattern == "*" => format!("{} of any file", which(activity)),
+        _ => format!("{} of `{pattern}`", which(activity)),
+    };
+    let place = node.map(|node| format!(" on {node}")).unwrap_or_default();
+    format!("at {event}{place}")
 }
 
 fn after_trigger(cue: StartCue) -> String {
@@ -249,6 +264,20 @@ mod tests {
             "At 1.1 s, kill all nodes. Restart them 142 ms later."
         );
         assert_eq!(instruction(&step, None, 3), "At 1.000 s, kill all nodes. Restart them 1.0 s later.");
+    }
+
+    #[test]
+    fn moment_needs_no_knowledge_of_schedules() {
+        let describe = |activity, pattern: &str, nth| {
+            let mut moment = Moment::random(&mut rand::rng());
+            moment.activity = activity;
+            moment.pattern = pattern.to_owned();
+            moment.nth = nth;
+            at_moment(&moment)
+        };
+        assert_eq!(describe(Activity::Sync, "*", 1), "at the next sync of any file");
+        assert_eq!(describe(Activity::Rename, "*.tmp", 3), "at rename number 3 of `*.tmp`");
+        assert_eq!(describe(Activity::Output, "ready", 1), "at the next output line that contains `ready`");
     }
 
     #[test]

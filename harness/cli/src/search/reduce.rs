@@ -227,7 +227,14 @@ fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Vec<
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
         let planned = if let Start::At(at) = step.start { at } else { Time::default() };
-        steps.push((observed.map_or(planned, |(began, _)| began), instruction(step, observed, decimals)));
+        let mut text = instruction(step, observed, decimals);
+        // Readers need this to reproduce the failure, and to see why the logs show the kill later than this step.
+        if step.aim.built_in().is_some_and(|aim| aim.kind() == nemesis::Kind::Power) {
+            text.push_str(
+                " The power failure starts with a short period in which syncs hang, and the kill follows.",
+            );
+        }
+        steps.push((observed.map_or(planned, |(began, _)| began), text));
     }
     steps.extend(ops.iter().map(|op| (Time(op.time), ops::in_words(op, plan.concurrency()))));
     steps.sort_by_key(|(time, _)| *time);
