@@ -20,10 +20,14 @@ const CONTROL: u32 = 5;
 const FIRST: u64 = 1_000_000;
 
 /// Bugs of the cache that this suite cannot find or has not found, and why. Other tests find them.
-const NOT_SIMULATED: [(&str, &str); 8] = [
+const NOT_SIMULATED: [(&str, &str); 9] = [
     ("ignore-since", "it needs a record that arrives after two changes of the primary"),
     ("skip-takeover", "it needs a primary that is replaced and returns before it reads a map"),
     ("reuse-copy", "it needs a new member that becomes the primary right after a failed proposal"),
+    (
+        "require-after-proposal",
+        "it needs a write between the end of a copy and the proposal of the new member",
+    ),
     ("report-again", "it needs a second failover with losses before the first primary has counted its own"),
     ("split-transaction", "it needs transactions, which only real runs of cache-transactions have"),
     ("repeat-script", "it needs scripts, which only real runs of cache-transactions have"),
