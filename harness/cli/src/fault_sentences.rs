@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use nemesis::{
     Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, Harm, HealCue, Moment, Nodes, Reaction, Route,
-    Shape, Start, StartCue, Time, Trigger, Who,
+    Shape, Start, StartCue, Time, Trigger, Wait, Who,
 };
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
@@ -36,16 +36,18 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         _ => None,
     };
     let period = observed.or(planned);
-    let mut text = match (period, step.start_cue, step.start) {
+    // Calls are counted from when the step is due, which is before the observed time.
+    let timed_start = period.filter(|_| step.moment.is_none());
+    let mut text = match (timed_start, step.start_cue, step.start) {
         (Some((at, _)), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
         (None, Some(cue), _) => after_trigger(cue),
         (None, None, Start::After(ops)) => format!("After {ops} operations"),
         (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
     };
-    if let Some(moment) = &step.moment {
-        let _ = write!(text, ", {}", at_moment(moment));
-    }
-    let _ = write!(text, ", {verb} {object}.");
+    let _ = match &step.moment {
+        Some(moment) => write!(text, ", {}, then {verb} {object}.", wait_for(moment)),
+        None => write!(text, ", {verb} {object}."),
+    };
     if let Some(favorite) = step.favorite {
         let node = if favorite == Favorite::Previous { PREVIOUS_NODE } else { "one follower" };
         let _ =
@@ -56,7 +58,8 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
     let when = match (step.heal_cue, period, step.end) {
         (Some(cue), ..) => after_reaction(cue),
         (None, Some((at, until)), _) => format!("{} later", length(until.since(at))),
-        (None, None, End::Lasting(wait)) => format!("{wait} later"),
+        (None, None, End::Lasting(Wait::Exactly(span))) => format!("{} later", length(span.duration())),
+        (None, None, End::Lasting(Wait::About(mean))) => format!("about {} later", length(mean.duration())),
         (None, None, End::Until(until)) => format!("at {:.decimals$} s", seconds(until)),
     };
     format!("{text} {heal} {when}.")
@@ -89,9 +92,9 @@ fn seconds(time: Time) -> f64 {
     time.since(Time::default()).as_secs_f64()
 }
 
-/// Such as ``at sync number 3 of `*.wal` on n2``.
-fn at_moment(moment: &Moment) -> String {
-    let Moment { activity, pattern, nth, node, .. } = moment;
+/// Such as ``wait for sync number 3 of `*.wal` on n2``.
+fn wait_for(moment: &Moment) -> String {
+    let Moment { activity, pattern, nth, node, max_wait, .. } = moment;
     let which = |noun: &dyn Display| {
         if *nth == 1 { format!("the next {noun}") } else { format!("{noun} number {nth}") }
     };
@@ -101,7 +104,8 @@ fn at_moment(moment: &Moment) -> String {
         _ => format!("{} of `{pattern}`", which(activity)),
     };
     let place = node.map(|node| format!(" on {node}")).unwrap_or_default();
-    format!("at {event}{place}")
+    let limit = max_wait.map(|limit| format!(" up to {}", length(limit))).unwrap_or_default();
+    format!("wait{limit} for {event}{place}")
 }
 
 fn after_trigger(cue: StartCue) -> String {
@@ -273,11 +277,31 @@ mod tests {
             moment.activity = activity;
             moment.pattern = pattern.to_owned();
             moment.nth = nth;
-            at_moment(&moment)
+            moment.max_wait = None;
+            wait_for(&moment)
         };
-        assert_eq!(describe(Activity::Sync, "*", 1), "at the next sync of any file");
-        assert_eq!(describe(Activity::Rename, "*.tmp", 3), "at rename number 3 of `*.tmp`");
-        assert_eq!(describe(Activity::Output, "ready", 1), "at the next output line that contains `ready`");
+        assert_eq!(describe(Activity::Sync, "*", 1), "wait for the next sync of any file");
+        assert_eq!(describe(Activity::Rename, "*.tmp", 3), "wait for rename number 3 of `*.tmp`");
+        assert_eq!(
+            describe(Activity::Output, "ready", 1),
+            "wait for the next output line that contains `ready`"
+        );
+    }
+
+    #[test]
+    fn calls_are_counted_from_the_planned_time() {
+        let mut moment = Moment::random(&mut rand::rng());
+        moment.activity = Activity::Sync;
+        moment.nth = 3;
+        let mut step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        step.moment = Some(moment);
+        step.end = End::Lasting("183ms".parse().unwrap());
+
+        let expected = "At 1.0 s, wait up to 1.0 s for sync number 3 of any file, then kill all nodes. \
+                        Restart them 183 ms later.";
+        let observed = (Time(1_400_000_000), Time(1_583_000_000));
+        assert_eq!(instruction(&step, Some(observed), 1), expected);
+        assert_eq!(instruction(&step, None, 1), expected);
     }
 
     #[test]
