@@ -75,6 +75,7 @@ fn watches_survive_faults_of_processes_and_clocks() {
     let record = record(&folder, "run.json");
     let harness = fs::canonicalize(env!("CARGO_BIN_EXE_harness")).unwrap();
     assert_eq!(record["nodes"]["n1"]["program"], harness.to_str().unwrap(), "the file that ran");
+    assert_eq!(record["nodes"]["n1"]["program_name"], "raft-node");
     assert_eq!((&record["disk"], &record["seed"]), (&"real".into(), &7.into()));
     assert!(record["binary"]["crc32c"].is_string());
     assert_eq!(fault_targets(&folder).len(), 4);
