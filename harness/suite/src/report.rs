@@ -42,8 +42,7 @@ pub(super) fn table(outcome: &Outcome) -> String {
     }
     if outcome.search.all {
         for (Mutant { number, name, .. }, why) in &outcome.search.undetectable {
-            let _ =
-                writeln!(out, "{:4} {name:25} not detectable by this method: {why}", number.unwrap_or(""));
+            let _ = writeln!(out, "{:4} {name:25} not searched for, because {why}", number.unwrap_or(""));
         }
     }
     out + &shrunk_summary(outcome)

@@ -210,9 +210,9 @@ fn interrupt_ends_a_long_run_with_a_report() {
 
 #[test]
 #[ignore = "night: a search"]
-fn suite_names_bugs_that_are_not_detectable() {
+fn suite_names_bugs_that_it_leaves_out() {
     let output = harness(&["suite", "bugs-raft", "--budget", "1", "--control", "1"]);
     let text = words(&output);
     let line = text.lines().find(|line| line.contains("skip-quorum-check ")).unwrap();
-    assert!(line.contains("not detectable by this method: it has an effect only during a fault"), "{line}");
+    assert!(line.contains("not searched for, because it has an effect only during a fault"), "{line}");
 }
