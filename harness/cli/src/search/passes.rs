@@ -3,7 +3,11 @@
 //! They change the faults, the time limit, the operations and the flags that the harness generated. They never change
 //! another flag that the user chose: without `--set appendfsync=always`, a lost write is no longer a bug.
 
-use engine::Reducer;
+use std::ops::Range;
+use std::time::Duration;
+
+use engine::{Outcome, Reducer};
+use itertools::Itertools as _;
 use nemesis::{Aim, AnyStep, Who};
 
 use super::candidate::{Candidate, MAX_GAP};
@@ -15,6 +19,8 @@ use crate::plan::{Settings, resolve};
 
 /// In virtual time, any change to a case changes its timing. So each list of operations is tried with this many seeds.
 const SEEDS: u64 = 2;
+/// A finding may have come early by luck, so the first try without faults isn't shortened to less than this.
+const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
 /// Applies all passes that suit the place of the run.
 pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings) {
@@ -37,11 +43,26 @@ pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings)
 /// Tries fewer faults, and less time.
 fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
-    // A run mostly ends at its first violation, so its last faults are the most likely cause.
-    let mut lengths = [1, 2, 4].into_iter().filter(|length| *length < steps.len());
-    lengths.any(|length| reducer.attempt(1, |case| case.set_steps(&steps[steps.len() - length..])));
+    let failed = &reducer.run().failed[0];
+    let signature = &failed.finding.as_ref().expect("it has failed").signature;
+    let earlier_faults = results_of(failed).faults_before(signature).unwrap_or(steps.len());
+    for kept in likely_causes(earlier_faults, steps.len()) {
+        if reducer.attempt(1, |case| case.set_steps(&steps[kept])) {
+            break;
+        }
+    }
+
     let steps = reducer.case().steps.clone();
-    reducer.drop_items(&steps, |_| 1, Candidate::set_steps);
+    // The time limit may be far longer than the finding needs, and a passing run without faults would use all of it.
+    let longest_run = reducer.run().failed.iter().map(|run| results_of(run).duration()).max();
+    let limit_without_faults = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_run.unwrap_or_default());
+    let keep = |case: &mut Candidate, kept: &[AnyStep]| {
+        case.set_steps(kept);
+        if kept.is_empty() {
+            case.time_limit = case.time_limit.min(limit_without_faults);
+        }
+    };
+    reducer.drop_items(&steps, |_| 1, keep);
 
     // Without faults, only the time limit ends a run.
     while reducer.case().steps.is_empty() && reducer.case().time_limit >= 2 * MAX_GAP {
@@ -51,10 +72,23 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     }
 }
 
+/// Returns the ranges of steps to try first: the last few before the finding, and then all before it.
+fn likely_causes(earlier_faults: usize, steps: usize) -> impl Iterator<Item = Range<usize>> {
+    // A step that repeats injects several faults.
+    let end = earlier_faults.min(steps);
+    let ranges = [1, 2, 4, usize::MAX].map(|length| end.saturating_sub(length)..end);
+    ranges.into_iter().dedup().filter(move |range| (1..steps).contains(&range.len()))
+}
+
+/// The passes only take hints from the results, so they can do without a file that is unreadable.
+fn results_of(run: &Outcome) -> RecordedRun {
+    run.folder.as_deref().and_then(|folder| RecordedRun::read(folder).ok()).unwrap_or_default()
+}
+
 /// Replaces the workload's ops by a list, and shortens that.
 fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
-    let folder = reducer.run().failed[0].folder.clone().unwrap_or_default();
-    let lists = ops::suspects(&folder, &RecordedRun::read(&folder).unwrap_or_default());
+    let failed = &reducer.run().failed[0];
+    let lists = ops::suspects(&failed.folder.clone().unwrap_or_default(), &results_of(failed));
     let Some(list) = lists.iter().find(|ops| reducer.attempt(SEEDS, |case| case.set_ops(ops))) else {
         return;
     };
@@ -125,5 +159,34 @@ fn shrink_cluster(reducer: &mut Reducer<'_, Tries<'_>>) {
                 break;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn faults_just_before_the_finding_are_tried_first() {
+        let fault = |second| json!({ "began": format!("{second}s"), "heal_requested": "20s" });
+        let results = json!({
+            "faults": (1..=16).map(fault).collect_vec(),
+            "findings": [
+                { "name": "early", "kind": "history", "at_s": 0.5 },
+                { "name": "middle", "kind": "history", "at_s": 6.5 },
+                { "name": "late", "kind": "history", "at_s": 21 },
+                { "name": "untimed", "kind": "history", "at_s": null },
+            ],
+        });
+        let results: RecordedRun = serde_json::from_value(results).unwrap();
+        let tried = |name, steps| likely_causes(results.faults_before(name).unwrap(), steps).collect_vec();
+
+        assert!(tried("early", 16).is_empty());
+        assert_eq!(tried("middle", 16), [5..6, 4..6, 2..6, 0..6]);
+        assert_eq!(tried("late", 16), [15..16, 14..16, 12..16]);
+        assert_eq!(tried("late", 3), [2..3, 1..3]);
+        assert_eq!(results.faults_before("untimed"), None);
     }
 }

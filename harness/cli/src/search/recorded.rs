@@ -37,6 +37,7 @@ pub(super) struct RecordedRun {
 pub(super) struct RecordedFinding {
     pub(super) name: String,
     pub(super) kind: Kind,
+    at_s: Option<f64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -128,6 +129,18 @@ impl RecordedRun {
         let mut periods: Vec<_> = self.faults.iter().filter_map(period).collect();
         periods.sort_unstable();
         periods
+    }
+
+    /// Returns how many faults began before the finding with this name, if its time is known.
+    pub(super) fn faults_before(&self, name: &str) -> Option<usize> {
+        let finding = self.findings.iter().find(|finding| finding.name == name)?;
+        let found = Time::default().after(Duration::try_from_secs_f64(finding.at_s?).ok()?);
+        Some(self.fault_periods().partition_point(|(began, _)| *began <= found))
+    }
+
+    /// Returns how long clients and faults were active.
+    pub(super) fn duration(&self) -> Duration {
+        Duration::try_from_secs_f64(self.figures.seconds).unwrap_or_default()
     }
 
     /// Returns the times at which another node became the leader.

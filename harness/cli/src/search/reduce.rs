@@ -272,7 +272,7 @@ fn first_candidate(
     };
 
     // A run that has waited for a failover has lasted longer than its time limit.
-    let lasted = Duration::try_from_secs_f64(recorded.figures.seconds).unwrap_or_default();
+    let lasted = recorded.duration();
     let has_overtime = lasted > plan.time_limit + Duration::from_secs(1);
     let time_limit = if has_overtime { lasted } else { plan.time_limit };
 
