@@ -5,14 +5,15 @@
 
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use engine::{Finding, Kind, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 
+use super::admission::{Admission, Ticket};
 use super::candidate::Candidate;
 use super::process::{Ended, Launcher};
 use crate::args::KeepArg;
@@ -42,13 +43,14 @@ pub(super) struct Tries<'a> {
     /// Holds the directories of all tries.
     scratch: &'a Path,
     threads: usize,
+    admission: Admission,
     target: Target,
     /// The signature that the target has turned out to have.
     signature: OnceLock<String>,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
     /// The number of tries so far.
-    started: AtomicU64,
+    started: Mutex<u64>,
     /// Set when the original case has failed again.
     deadline: OnceLock<Instant>,
 }
@@ -67,6 +69,7 @@ impl<'a> Tries<'a> {
             scratch,
             // Runs on an external cluster would disturb each other.
             threads: if settings.layout.has_running_nodes() { 1 } else { threads },
+            admission: Admission::new(0, !settings.layout.has_containers()),
             target,
             signature: OnceLock::new(),
             needed: 1.into(),
@@ -85,6 +88,17 @@ impl<'a> Tries<'a> {
         self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
     }
 
+    /// Waits until the machine has room for another try, and returns its number. A cluster that is starved of CPU time
+    /// rarely fails in the way that it did in the search.
+    fn admit(&self, must_stop: &dyn Fn() -> bool) -> Option<(u64, Ticket<'_>)> {
+        // Admission goes by consecutive numbers, so a try that is canceled while it waits must not use one up.
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let number = *started;
+        let ticket = self.admission.admit(number, must_stop)?;
+        *started += 1;
+        Some((number, ticket))
+    }
+
     /// Runs a candidate up to `tries` times, until `enough` runs have failed or it `must_stop`.
     fn batch(
         &self,
@@ -96,10 +110,8 @@ impl<'a> Tries<'a> {
         let is_decided = AtomicBool::new(false);
         let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
         let run = |_| {
-            if must_stop() {
-                return Ok(Ended::NotStarted);
-            }
-            let out = self.scratch.join(format!("try-{}", self.started.fetch_add(1, Ordering::Relaxed)));
+            let Some((number, _ticket)) = self.admit(&must_stop) else { return Ok(Ended::NotStarted) };
+            let out = self.scratch.join(format!("try-{number}"));
             let job = Job::new(candidate.to_case(), out, KeepArg::Never);
             self.launcher.run(Job { repeats_failures: false, ..job }, &must_stop)
         };

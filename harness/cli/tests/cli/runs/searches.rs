@@ -196,7 +196,8 @@ fn search_finds_and_reduces_a_stale_read() {
     let folder = folder(&[]);
     let search = harness(&folder, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
     search.assert_verdict("invalid");
-    assert!(search.report["findings"][0]["reduction"]["after"]["faults"].as_u64().unwrap() <= 3, "{search}");
+    let faults = search.report["findings"][0]["reduction"]["after"]["faults"].as_u64();
+    assert!(faults.is_some_and(|faults| faults <= 3), "{search}");
 
     let path = search.report["findings"][0]["reduction"]["report"].as_str().unwrap();
     let report = std::fs::read_to_string(folder.path().join(path)).unwrap();
