@@ -36,6 +36,7 @@ impl Bugs {
     }
 
     #[cfg(not(feature = "bugs"))]
+    #[expect(clippy::unused_self, reason = "callers are the same with and without the feature")]
     pub(crate) fn has_added(self, _bug: AddedBug) -> bool {
         false
     }

@@ -26,7 +26,7 @@
 //!   takeover needs a Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an
 //!   operator requests the takeover.
 //! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
-//!   ([`placement`](crate::placement)). To move a shard, its primary copies it to the new home, removes the old
+//!   ([`placement`]). To move a shard, its primary copies it to the new home, removes the old
 //!   member, and hands over the shard if necessary. A primary moves one shard at a time. After each copy, it pauses
 //!   for as long as the copy took, up to one second.
 
