@@ -31,15 +31,8 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         Some(aim) => action(aim),
         None => Action::new("inject", "injected", format!("the fault `{}`", step.aim), Some("Heal it")),
     };
-    let planned = match (step.start_cue, step.start, step.end) {
-        (None, Start::At(at), End::Until(until)) => Some((at, until)),
-        _ => None,
-    };
-    let period = observed.or(planned);
-    // Calls are counted from when the step is due, which is before the observed time.
-    let timed_start = period.filter(|_| step.moment.is_none());
-    let mut text = match (timed_start, step.start_cue, step.start) {
-        (Some((at, _)), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
+    let mut text = match (stated_start(step, observed), step.start_cue, step.start) {
+        (Some(at), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
         (None, Some(cue), _) => after_trigger(cue),
         (None, None, Start::After(ops)) => format!("After {ops} operations"),
         (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
@@ -55,7 +48,12 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
     }
 
     let Some(heal) = heal else { return text };
-    let when = match (step.heal_cue, period, step.end) {
+    // If a step waits for a cue or a call, the plan doesn't say how long the fault lasts.
+    let planned = match (step.start_cue, &step.moment, step.start, step.end) {
+        (None, None, Start::At(at), End::Until(until)) => Some((at, until)),
+        _ => None,
+    };
+    let when = match (step.heal_cue, observed.or(planned), step.end) {
         (Some(cue), ..) => after_reaction(cue),
         (None, Some((at, until)), _) => format!("{} later", length(until.since(at))),
         (None, None, End::Lasting(Wait::Exactly(span))) => format!("{} later", length(span.duration())),
@@ -63,6 +61,16 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         (None, None, End::Until(until)) => format!("at {:.decimals$} s", seconds(until)),
     };
     format!("{text} {heal} {when}.")
+}
+
+/// Returns the time with which the step's [`instruction`] begins, or `None` if it begins with an event.
+pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Option<Time> {
+    match (observed, step.start_cue, step.start) {
+        // Calls are counted from when the step is due, which is before the observed time.
+        (Some((began, _)), ..) if step.moment.is_none() => Some(began),
+        (_, None, Start::At(at)) => Some(at),
+        _ => None,
+    }
 }
 
 /// Returns a fault in the past tense, such as `killed n1 and n2`.
@@ -302,6 +310,15 @@ mod tests {
         let observed = (Time(1_400_000_000), Time(1_583_000_000));
         assert_eq!(instruction(&step, Some(observed), 1), expected);
         assert_eq!(instruction(&step, None, 1), expected);
+    }
+
+    #[test]
+    fn wait_for_a_call_is_not_part_of_the_duration() {
+        let mut step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
+        step.moment = Some(Moment::random(&mut rand::rng()));
+
+        let text = instruction(&step, None, 1);
+        assert!(text.ends_with("Restart them at 2.0 s."), "{text}");
     }
 
     #[test]

@@ -16,7 +16,7 @@ use frontend::recheck::{SavedEngine, SavedFinding};
 use frontend::signals::is_interrupted;
 use frontend::{render, threads};
 use itertools::Itertools as _;
-use nemesis::{Start, Time};
+use nemesis::Time;
 use runner::{Password, Plan};
 use serde_json::json;
 
@@ -30,7 +30,7 @@ use super::variations::RunVariations;
 use super::{ops, passes, progress, use_threads};
 use crate::args::{ReduceArgs, RunFlags, parse_schedule};
 use crate::case::{Case, run_command};
-use crate::fault_sentences::instruction;
+use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
 
 /// The limits of measuring the failure rate of the result. The budget of the reduction applies if it is longer.
@@ -224,9 +224,9 @@ fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Vec<
     }
 
     let mut steps = Vec::new();
+    let mut time = Time::default();
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
-        let planned = if let Start::At(at) = step.start { at } else { Time::default() };
         let mut text = instruction(step, observed, decimals);
         // Readers need this to reproduce the failure, and to see why the logs show the kill later than this step.
         if step.aim.built_in().is_some_and(|aim| aim.kind() == nemesis::Kind::Power) {
@@ -234,7 +234,9 @@ fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Vec<
                 " The power failure starts with a short period in which syncs hang, and the kill follows.",
             );
         }
-        steps.push((observed.map_or(planned, |(began, _)| began), text));
+        // A step without any known time stays after the previous one.
+        time = stated_start(step, observed).or(observed.map(|(began, _)| began)).unwrap_or(time);
+        steps.push((time, text));
     }
     steps.extend(ops.iter().map(|op| (Time(op.time), ops::in_words(op, plan.concurrency()))));
     steps.sort_by_key(|(time, _)| *time);
