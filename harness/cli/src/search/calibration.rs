@@ -77,7 +77,7 @@ pub(super) fn calibrate(
     let directory = tempfile::tempdir().map_err(Refusal::broken)?;
     let job = Job { repeats_failures: false, ..Job::new(case, directory.path().to_owned(), KeepArg::Never) };
     let Ended::Outcome(outcome) = launcher.run(job, &is_interrupted)? else { return Ok(None) };
-    let Some(run) = outcome.folder.and_then(|folder| RecordedRun::read(&folder).ok()) else {
+    let Some(run) = RecordedRun::from_outcome(&outcome) else {
         return Ok(None);
     };
     // The first step is skipped if no leader was ever seen.

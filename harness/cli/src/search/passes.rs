@@ -52,23 +52,30 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
         }
     }
 
-    let steps = reducer.case().steps.clone();
-    // The time limit may be far longer than the finding needs, and a passing run without faults would use all of it.
-    let longest_run = reducer.run().failed.iter().map(|run| results_of(run).duration()).max();
-    let limit_without_faults = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_run.unwrap_or_default());
-    let keep = |case: &mut Candidate, kept: &[AnyStep]| {
-        case.set_steps(kept);
-        if kept.is_empty() {
-            case.time_limit = case.time_limit.min(limit_without_faults);
-        }
-    };
-    reducer.drop_items(&steps, |_| 1, keep);
+    drop_steps(reducer);
 
     // Without faults, only the time limit ends a run.
     while reducer.case().steps.is_empty() && reducer.case().time_limit >= 2 * MAX_GAP {
         if !reducer.attempt(1, |case| case.time_limit /= 2) {
             break;
         }
+    }
+}
+
+/// Tries subsets of the steps, including the empty one.
+fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
+    let steps = reducer.case().steps.clone();
+    let durations = reducer.run().failed.iter().map(|run| results_of(run).duration());
+    let longest_failed_run = durations.max().unwrap_or_default();
+    reducer.drop_items(&steps, |_| 1, |case, kept| keep_steps(case, kept, longest_failed_run));
+}
+
+fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Duration) {
+    case.set_steps(kept);
+    // The time limit may be far longer than the finding needs, and a passing run without faults would use all of it.
+    if kept.is_empty() {
+        let limit = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_failed_run);
+        case.time_limit = case.time_limit.min(limit);
     }
 }
 
@@ -82,7 +89,7 @@ fn likely_causes(earlier_faults: usize, steps: usize) -> impl Iterator<Item = Ra
 
 /// The passes only take hints from the results, so they can do without a file that is unreadable.
 fn results_of(run: &Outcome) -> RecordedRun {
-    run.folder.as_deref().and_then(|folder| RecordedRun::read(folder).ok()).unwrap_or_default()
+    RecordedRun::from_outcome(run).unwrap_or_default()
 }
 
 /// Replaces the workload's ops by a list, and shortens that.
@@ -108,8 +115,7 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>) {
         has_new_aims |= reducer.attempt(1, |case| case.steps[index].aim = general.into());
     }
     if has_new_aims && reducer.case().steps.len() > 1 {
-        let steps = reducer.case().steps.clone();
-        reducer.drop_items(&steps, |_| 1, Candidate::set_steps);
+        drop_steps(reducer);
     }
 }
 
@@ -167,6 +173,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::case::Case;
+
+    #[test]
+    fn try_without_faults_takes_about_twice_as_long_as_the_failure() {
+        let seconds = |time_limit, failed_after| {
+            let time_limit = Duration::from_secs(time_limit);
+            let mut case = Candidate { base: Case::default(), steps: Vec::new(), time_limit };
+            keep_steps(&mut case, &[], Duration::from_secs(failed_after));
+            case.time_limit.as_secs()
+        };
+        assert_eq!(seconds(600, 20), 40);
+        assert_eq!(seconds(600, 1), 10, "an early failure may have been luck");
+        assert_eq!(seconds(5, 4), 5, "the time limit never grows");
+    }
 
     #[test]
     fn faults_just_before_the_finding_are_tried_first() {

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
-use engine::{Folder, Kind, Verdict};
+use engine::{Folder, Kind, Outcome, Verdict};
 use frontend::exit::Refusal;
 use history::Key;
 use nemesis::Time;
@@ -105,6 +105,11 @@ struct Diagnosis {
 }
 
 impl RecordedRun {
+    /// Reads the results of a run. Returns `None` if they are missing or unreadable.
+    pub(super) fn from_outcome(outcome: &Outcome) -> Option<RecordedRun> {
+        RecordedRun::read(outcome.folder.as_deref()?).ok()
+    }
+
     /// Reads the results in a run directory.
     pub(super) fn read(run: &Path) -> Result<RecordedRun, Refusal> {
         let path = run.join(Folder::RESULTS);

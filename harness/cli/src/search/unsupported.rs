@@ -99,7 +99,7 @@ fn symptom(ended: &Ended) -> Option<String> {
             Some(failure.why.clone())
         }
         Ended::Outcome(outcome) if may_be_unsupported(outcome) => {
-            RecordedRun::read(outcome.folder.as_deref()?).ok()?.figures.operation_that_always_fails()
+            RecordedRun::from_outcome(outcome)?.figures.operation_that_always_fails()
         }
         _ => None,
     }

@@ -134,7 +134,7 @@ impl RunVariations {
 /// Counts a power failure as effective even if it has lost nothing, because that is what a fix looks like.
 fn count_power_failures(outcome: &mut Outcome) {
     let power = nemesis::Kind::Power.name();
-    let Some(results) = outcome.folder.as_deref().and_then(|run| RecordedRun::read(run).ok()) else { return };
+    let Some(results) = RecordedRun::from_outcome(outcome) else { return };
     let has_lost_power = results.faults.iter().any(|fault| fault["fault"] == power);
     if !has_lost_power || outcome.coverage.effective(power) > 0 {
         return;
