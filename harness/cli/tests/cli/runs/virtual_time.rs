@@ -374,7 +374,6 @@ fn raft_core_is_valid_and_its_bugs_are_found_from_outside() {
     let folder = folder(&[]);
     let flags = "--concurrency 4n --rate 30 --time-limit 20 --nemesis all";
     raft(&folder, &format!("{flags} --seeds 0..500"), "").assert_verdict("valid");
-    // The last bug needs a lagging node to win an election. Removing ops changes the timing, so more of them remain.
     for (bug, max_ops) in [("ack-before-quorum", 15), ("skip-read-quorum", 15), ("vote-for-any-log", 20)] {
         let found = raft(&folder, &format!("{flags} --seeds 0..200"), &format!("--bug {bug}"));
         found.assert_verdict("invalid");
