@@ -67,10 +67,15 @@ impl Admission {
         Admission { next_seed: first_seed.into(), usage: Mutex::new(usage), knows_cost }
     }
 
+    /// The first seed that hasn't been admitted.
+    pub(super) fn next_seed(&self) -> u64 {
+        self.next_seed.load(Ordering::SeqCst)
+    }
+
     /// Waits until the run of this seed may start. Returns `None` if it `is_too_late` before that.
     pub(super) fn admit(&self, seed: u64, is_too_late: &dyn Fn() -> bool) -> Option<Ticket<'_>> {
         loop {
-            let has_room = self.next_seed.load(Ordering::SeqCst) == seed && self.has_room();
+            let has_room = self.next_seed() == seed && self.has_room();
             if is_too_late() {
                 return None;
             }

@@ -5,15 +5,15 @@
 
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use engine::{Finding, Kind, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 
-use super::admission::{Admission, Ticket};
+use super::admission::Admission;
 use super::candidate::Candidate;
 use super::process::{Ended, Launcher};
 use crate::args::KeepArg;
@@ -49,8 +49,6 @@ pub(super) struct Tries<'a> {
     signature: OnceLock<String>,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
-    /// The number of tries so far.
-    started: Mutex<u64>,
     /// Set when the original case has failed again.
     deadline: OnceLock<Instant>,
 }
@@ -73,7 +71,6 @@ impl<'a> Tries<'a> {
             target,
             signature: OnceLock::new(),
             needed: 1.into(),
-            started: 0.into(),
             deadline: OnceLock::new(),
         }
     }
@@ -88,18 +85,7 @@ impl<'a> Tries<'a> {
         self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
     }
 
-    /// Waits until the machine has room for another try, and returns its number. A cluster that is starved of CPU time
-    /// rarely fails in the way that it did in the search.
-    fn admit(&self, must_stop: &dyn Fn() -> bool) -> Option<(u64, Ticket<'_>)> {
-        // Admission goes by consecutive numbers, so a try that is canceled while it waits must not use one up.
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
-        let number = *started;
-        let ticket = self.admission.admit(number, must_stop)?;
-        *started += 1;
-        Some((number, ticket))
-    }
-
-    /// Runs a candidate up to `tries` times, until `enough` runs have failed or it `must_stop`.
+    /// Runs a candidate up to `tries` times, until it's clear whether `enough` runs fail, or it `must_stop`.
     fn batch(
         &self,
         candidate: &Candidate,
@@ -109,8 +95,14 @@ impl<'a> Tries<'a> {
     ) -> Result<Batch, Refusal> {
         let is_decided = AtomicBool::new(false);
         let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
-        let run = |_| {
-            let Some((number, _ticket)) = self.admit(&must_stop) else { return Ok(Ended::NotStarted) };
+        let is_original = self.deadline.get().is_none();
+        // Tries that the previous batch canceled before they started haven't used up their numbers.
+        let first = self.admission.next_seed();
+        let run = |number| {
+            // A cluster that is starved of CPU time rarely fails in the way that it did in the search.
+            let Some(_ticket) = self.admission.admit(number, &must_stop) else {
+                return Ok(Ended::NotStarted);
+            };
             let out = self.scratch.join(format!("try-{number}"));
             let job = Job::new(candidate.to_case(), out, KeepArg::Never);
             self.launcher.run(Job { repeats_failures: false, ..job }, &must_stop)
@@ -118,7 +110,8 @@ impl<'a> Tries<'a> {
 
         let mut failed = Vec::new();
         let mut errors = Vec::new();
-        let flow = run_seeds(0..tries, self.threads, &run, &mut |_, ended| {
+        let mut remaining = tries;
+        let flow = run_seeds(first..first + tries, self.threads, &run, &mut |_, ended| {
             let result = match ended {
                 Ok(Ended::Outcome(outcome)) => {
                     failed.extend(self.with_target(*outcome));
@@ -135,7 +128,8 @@ impl<'a> Tries<'a> {
                 Ok(Ended::Interrupted | Ended::NotStarted) => Ok(()),
                 Err(error) => Err(error),
             };
-            if result.is_ok() && failed.len() < enough {
+            remaining -= 1;
+            if result.is_ok() && needs_more_runs(failed.len(), remaining, enough, is_original) {
                 return ControlFlow::Continue(());
             }
             is_decided.store(true, Ordering::Relaxed);
@@ -144,7 +138,6 @@ impl<'a> Tries<'a> {
         flow.break_value().transpose()?;
 
         // A smaller case may be impossible, but the original one must start.
-        let is_original = self.deadline.get().is_none();
         if is_original && errors.len() as u64 == tries {
             return Err(errors[0].refusal());
         }
@@ -171,6 +164,13 @@ impl<'a> Tries<'a> {
             }
         }
     }
+}
+
+/// True if the `remaining` runs of a batch can still change its result.
+fn needs_more_runs(failed: usize, remaining: u64, enough: usize, is_original: bool) -> bool {
+    let missing = enough.saturating_sub(failed) as u64;
+    // Even a single failure confirms the original case.
+    missing > 0 && (is_original || missing <= remaining)
 }
 
 impl Reducible for Tries<'_> {
@@ -203,5 +203,20 @@ impl Reducible for Tries<'_> {
 
     fn is_stopped(&self) -> bool {
         is_interrupted() || self.is_out_of_time()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batch_ends_when_its_result_is_clear() {
+        let smaller_case = |failed, remaining| needs_more_runs(failed, remaining, 2, false);
+        assert!(smaller_case(0, 2));
+        assert!(smaller_case(1, 1));
+        assert!(!smaller_case(0, 1), "it can't fail twice anymore");
+        assert!(!smaller_case(2, 2), "it has failed twice");
+        assert!(needs_more_runs(0, 1, 2, true), "the original case gets its last run");
     }
 }
