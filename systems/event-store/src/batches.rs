@@ -119,7 +119,11 @@ impl Call {
         loop {
             let message = collected.share.wait(messages.message()).await?;
             let Some(message) = message.map_err(|why| received(why, writer.most))? else { return Ok(None) };
-            let Some(batch) = collected.add(message)? else { continue };
+            let Some(mut batch) = collected.add(message)? else { continue };
+            // This can wait for the cluster. Do it before reading the next append, which would otherwise overtake this one.
+            if batch.refusal.is_none() {
+                batch.refusal = prepare_metadata(writer, &batch).await.err();
+            }
             // The memory comes last: an append that has it never waits for its client.
             let ready = async {
                 let place = answers.clone().reserve_owned().await.ok()?;
@@ -130,6 +134,24 @@ impl Call {
             return Ok(Some((batch, place, memory)));
         }
     }
+}
+
+/// Enables the features that a batch needs if it writes metadata.
+async fn prepare_metadata(writer: &Writer, batch: &Batch) -> Result<(), Error> {
+    let Some(options) = &batch.options else { return Ok(()) };
+    let stream = options.stream_identifier.as_ref();
+    let Some(subject) = stream.and_then(|stream| stream.stream_name.strip_prefix(b"$$")) else {
+        return Ok(());
+    };
+    let metadata: Vec<_> = batch.sent.iter().map(|event| (subject, &event.data)).collect();
+    let limit = options.deadline.map_or(Duration::MAX, convert::duration);
+    let prepared = Box::pin(timeout(limit, writer.deletion_features.before_metadata(&metadata))).await;
+    prepared.unwrap_or_else(|_| Err(late("the deadline had passed, so nothing was appended")))
+}
+
+/// The error for a missed deadline.
+fn late(why: &str) -> Error {
+    Error::Cluster { why: why.to_owned(), is_unknown: true }
 }
 
 /// Appends the events of a complete batch, and returns the response.
@@ -168,8 +190,7 @@ async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
         for sent in batch.sent {
             events.push(convert::new_event(sent)?);
         }
-        let appended = pin!(writer.append(caller, stream, expected, events));
-        let late = |why: &str| Error::Cluster { why: why.to_owned(), is_unknown: true };
+        let appended = pin!(writer.append_prepared(caller, stream, expected, events));
         match options.deadline.map(convert::duration) {
             Some(Duration::ZERO) => Err(late("the deadline had passed, so nothing was appended")),
             Some(limit) => {

@@ -23,7 +23,7 @@ mod batches;
 mod client;
 mod convert;
 mod deadlines;
-mod deletion_links;
+mod deletion_features;
 mod errors;
 mod extension;
 mod features;

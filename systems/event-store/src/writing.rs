@@ -13,7 +13,6 @@ use events::access::{AuthStore, Caller};
 use events::append::check_name;
 use events::file::{Archive, Damaged, Files};
 use events::group::STREAM_PREFIX;
-use events::links::deletions::deleted_stream;
 use events::{
     Append, Bug, Bugs, Command, Delete, EventId, Expected, Limits, MultiAppend, NewEvent, Refusal, Reply,
     State, View, Write,
@@ -24,7 +23,7 @@ use wire::event_store::client::AllStreamPosition;
 
 use crate::args::LARGEST_APPEND;
 use crate::auth::LocalAccess;
-use crate::deletion_links::DeletionLinks;
+use crate::deletion_features::DeletionFeatures;
 use crate::errors::{Error, answered};
 use crate::figures::{Figures, Metric};
 use crate::file_size::FileSize;
@@ -53,7 +52,7 @@ pub(crate) struct Writer {
     bugs: Bugs,
     /// Streams that clients cannot change.
     pub(crate) outputs: Outputs,
-    deletion_links: DeletionLinks,
+    pub(crate) deletion_features: Arc<DeletionFeatures>,
     access: LocalAccess,
 }
 
@@ -87,7 +86,7 @@ impl Writer {
     ) -> Writer {
         let (room, outputs) = (Arc::new(Semaphore::new(ROOM as usize)), Outputs::default());
         let incomplete = Incomplete::default();
-        let deletion_links = DeletionLinks::default();
+        let deletion_features = Arc::new(DeletionFeatures::new(handle.clone()));
         Writer {
             handle,
             most,
@@ -98,7 +97,7 @@ impl Writer {
             figures,
             bugs,
             outputs,
-            deletion_links,
+            deletion_features,
             access,
         }
     }
@@ -159,11 +158,22 @@ impl Writer {
         expected: Expected,
         events: Vec<NewEvent>,
     ) -> Result<Place, Error> {
-        self.warn_of_ignored_acl(&stream, &events);
-        // A client can also delete a stream by writing its metadata.
-        if events.iter().any(|event| deleted_stream(&stream, event).is_some()) {
-            Box::pin(self.deletion_links.enable(&self.handle)).await?;
+        if let Some(subject) = stream.strip_prefix(b"$$") {
+            let metadata: Vec<_> = events.iter().map(|event| (subject, &event.data)).collect();
+            Box::pin(self.deletion_features.before_metadata(&metadata)).await?;
         }
+        self.append_prepared(caller, stream, expected, events).await
+    }
+
+    /// Like [`append`](Writer::append), after any metadata was passed to [`DeletionFeatures::before_metadata`].
+    pub(crate) async fn append_prepared(
+        &self,
+        caller: &Caller,
+        stream: Bytes,
+        expected: Expected,
+        events: Vec<NewEvent>,
+    ) -> Result<Place, Error> {
+        self.warn_of_ignored_acl(&stream, &events);
         let write = Write { stream, expected, events };
         if expected == Expected::Exists {
             return Box::pin(self.append_to_existing(caller, write)).await;
@@ -197,12 +207,16 @@ impl Writer {
         append: &MultiAppend,
     ) -> Result<Reply, Error> {
         append.check(self.most)?;
+        let mut metadata = Vec::new();
         for (stream, event) in &append.events {
             self.outputs.check_client(stream)?;
             self.warn_of_ignored_acl(stream, slice::from_ref(event));
+            if let Some(subject) = stream.strip_prefix(b"$$") {
+                metadata.push((subject, &event.data));
+            }
         }
-        if append.events.iter().any(|(stream, event)| deleted_stream(stream, event).is_some()) {
-            Box::pin(self.deletion_links.enable(&self.handle)).await?;
+        if !metadata.is_empty() {
+            Box::pin(self.deletion_features.before_metadata(&metadata)).await?;
         }
         let limits = self.new_limits().await?;
         let mut reply = None;
@@ -311,9 +325,7 @@ impl Writer {
             let why = "the stream of a group cannot be tombstoned; delete it to discard the parked events";
             return Err(Error::Request(why.to_owned()));
         }
-        if !stream.starts_with(b"$") {
-            self.deletion_links.enable(&self.handle).await?;
-        }
+        self.deletion_features.before_delete(&stream, is_final).await?;
         let id = EventId(rand::random());
         let delete = Delete { stream: stream.clone(), expected, is_final, id };
         let refusal = match self.propose(caller, self.encode(&Command::Delete(delete)).await?).await? {

@@ -8,7 +8,7 @@
 //! [links to deletions](crate::links::deletions) has level 2.
 //!
 //! Version 4 wraps a command of another version, and starts with its [caller](crate::access::Caller). It has level 3, and
-//! so do changes of users.
+//! so do changes of users. The command that enables the [`delete_guard`] has level 4.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -17,6 +17,7 @@ use crate::append::{Append, Write};
 use crate::codec::{
     Malformed, at_end, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short,
 };
+use crate::delete_guard;
 use crate::event::{EventId, NewEvent};
 use crate::expected::Expected;
 use crate::group;
@@ -60,6 +61,7 @@ pub(crate) enum AnyCommand {
     Group(Box<group::Command>),
     EnableDeletionLinks,
     Access(Box<access::Change>),
+    EnableDeleteGuard,
 }
 
 impl AnyCommand {
@@ -69,6 +71,7 @@ impl AnyCommand {
             AnyCommand::MultiAppend(_) | AnyCommand::Group(_) => 1,
             AnyCommand::EnableDeletionLinks => 2,
             AnyCommand::Access(_) => access::LEVEL,
+            AnyCommand::EnableDeleteGuard => delete_guard::LEVEL,
         }
     }
 }
@@ -86,7 +89,8 @@ pub(crate) struct Logged {
 impl Logged {
     /// The feature level that a node needs to apply the command.
     pub(crate) fn level(&self) -> u32 {
-        if self.caller == Caller::Anonymous { self.command.level() } else { access::LEVEL }
+        let level = self.command.level();
+        if self.caller == Caller::Anonymous { level } else { level.max(access::LEVEL) }
     }
 }
 
@@ -96,6 +100,7 @@ pub(crate) const MULTI_APPEND: u8 = 2;
 pub(crate) const GROUP: u8 = 3;
 pub(crate) const ENABLE_DELETION_LINKS: u8 = 4;
 pub(crate) const ACCESS: u8 = 5;
+pub(crate) const ENABLE_DELETE_GUARD: u8 = 6;
 
 /// Encodes what comes before the kind of a command that has about this size.
 pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
@@ -237,6 +242,7 @@ impl Command {
             MULTI_APPEND => AnyCommand::MultiAppend(MultiAppend::decode(from)?),
             GROUP => AnyCommand::Group(Box::new(group::Command::decode(from)?)),
             ENABLE_DELETION_LINKS => AnyCommand::EnableDeletionLinks,
+            ENABLE_DELETE_GUARD => AnyCommand::EnableDeleteGuard,
             ACCESS => AnyCommand::Access(Box::new(access::Change::decode(from)?)),
             _ => return Err(Malformed::Unknown("kind")),
         };

@@ -26,6 +26,7 @@ pub mod bug;
 mod codec;
 pub mod command;
 pub mod cursor;
+pub mod delete_guard;
 pub mod event;
 pub mod expected;
 pub mod file;

@@ -136,7 +136,7 @@ impl Scavenge {
             return !self.is_last_of_stream(event) && deleted_stream(stream, &event.sent).is_none();
         }
         // The default ACLs apply until their stream is deleted, even if they are truncated or have expired.
-        if stream == SETTINGS && self.old.state(stream) == State::Present(event.revision) {
+        if stream == SETTINGS && access::settings_revision(&self.old) == Some(event.revision) {
             return self.old.is_erased(event);
         }
         !links::is_visible(&self.old, event, self.now)

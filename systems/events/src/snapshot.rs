@@ -27,6 +27,8 @@
 //! Version 6 is written at level 3. It is like 5, and has a piece for access control.
 //!
 //! Version 7 is written if a scavenge has erased events. It is like 6, and has pieces that identify those events.
+//!
+//! Version 8 is written at level 4. It has the same layout as version 7, and means that the delete guard is on.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,6 +40,7 @@ use rustc_hash::FxHashMap;
 
 use crate::access::{self, AccessControl};
 use crate::codec::{Malformed, get_list, get_long, get_short, put_list, put_long, put_numbers, put_short};
+use crate::delete_guard;
 use crate::event::{Event, EventId};
 use crate::file::Stored;
 use crate::gaps::Gap;
@@ -54,6 +57,7 @@ const LEVEL_1: u8 = 4;
 const LEVEL_2: u8 = 5;
 const LEVEL_3: u8 = 6;
 const WITH_ERASED: u8 = 7;
+const LEVEL_4: u8 = 8;
 /// The size after which a piece gets no more items, in bytes.
 const PIECE: usize = 64 << 10;
 
@@ -89,8 +93,9 @@ impl Frozen {
             0 => WITH_ENDS,
             1 => LEVEL_1,
             2 => LEVEL_2,
-            _ if view.erased.is_empty() => LEVEL_3,
-            _ => WITH_ERASED,
+            3 if view.erased.is_empty() => LEVEL_3,
+            3 => WITH_ERASED,
+            _ => LEVEL_4,
         };
         let mut first = vec![version];
         put_numbers([view.limits.bytes, view.limits.events], &mut first);
@@ -193,7 +198,7 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
     let mut first = pieces.next().ok_or(Malformed::Short)?;
     match first.try_get_u8()? {
         1 => thaw_version_1(pieces),
-        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3 | WITH_ERASED) => {
+        version @ (PLAIN | WITH_ENDS | LEVEL_1 | LEVEL_2 | LEVEL_3 | WITH_ERASED | LEVEL_4) => {
             let limits = Limits { bytes: first.try_get_u64_le()?, events: first.try_get_u64_le()? };
             let ends = (version != PLAIN)
                 .then(|| get_list(&mut first, |from| Ok(from.try_get_u64_le()?)))
@@ -217,6 +222,9 @@ pub(crate) fn thaw(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Mal
             }
             if version >= LEVEL_3 {
                 view.level = access::LEVEL;
+            }
+            if version >= LEVEL_4 {
+                view.level = delete_guard::LEVEL;
             }
             for mut piece in pieces {
                 let kind = piece.try_get_u8()?;

@@ -22,6 +22,7 @@ use crate::append::{Append, Write};
 use crate::bug::{Bug, Bugs, Local};
 use crate::codec::Malformed;
 use crate::command::{AnyCommand, Command, Delete, Logged};
+use crate::delete_guard;
 use crate::event::{Event, EventId, NewEvent};
 use crate::expected::{Expected, State};
 use crate::metadata::{DELETED, METADATA_TYPE, Rules, describing};
@@ -103,6 +104,9 @@ impl Store {
         if self.view.level >= access::LEVEL {
             self.view.access.hash(state);
         }
+        if delete_guard::is_enabled(&self.view) {
+            delete_guard::LEVEL.hash(state);
+        }
     }
 
     /// The users and default ACLs. The pointer changes whenever they do.
@@ -165,6 +169,10 @@ impl Store {
             AnyCommand::MultiAppend(append) => self.append_to_several(entry, append),
             AnyCommand::Group(command) => self.change_group(entry, *command),
             AnyCommand::EnableDeletionLinks => Ok(self.enable_deletion_links()),
+            // `prepare` has raised the feature level, which is all that this command does.
+            AnyCommand::EnableDeleteGuard => {
+                Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
+            }
             // Only `AuthStore` knows this kind of command.
             AnyCommand::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
         };
@@ -374,7 +382,7 @@ impl Store {
     fn add_next(&mut self, entry: &Entry, stream: Bytes, sent: NewEvent, is_last: bool) {
         let revision = self.view.streams.get(&stream).map_or(0, |row| row.revision + 1);
         let position = self.view.position() + 1;
-        self.add(&Event { position, revision, stamp: entry.stamp, stream, is_last, sent });
+        self.add_guarded(Event { position, revision, stamp: entry.stamp, stream, is_last, sent });
     }
 
     /// Adds an event at the end of the store. Commands add all of their events through this function.

@@ -1,4 +1,4 @@
-//! Links to deletions in stores and clusters that predate them.
+//! Links to deletions and the delete guard, in stores and clusters that predate them.
 
 use std::path::Path;
 
@@ -81,7 +81,7 @@ async fn deletion_through_metadata_gets_a_link() {
 
 /// A member that has never started has level 0, like an old release.
 #[tokio::test]
-async fn deletion_succeeds_without_a_link_while_a_member_lacks_level_2() {
+async fn deletion_has_no_link_and_cannot_be_undone_while_a_member_is_outdated() {
     let peers = [(); 3].map(|()| Port::reserve().unwrap());
     let [n1, n2, n3] = peers.each_ref().map(Port::address);
     let list = format!("n1=http://{n1},n2=http://{n2},n3=http://{n3}");
@@ -91,4 +91,15 @@ async fn deletion_succeeds_without_a_link_while_a_member_lacks_level_2() {
     tombstone(&mut client, "person-1").await;
     nodes[0].logged("until all members are upgraded");
     assert_eq!(category(&nodes[1]).await, ["0@person-1"]);
+
+    // The delete guard can't be enabled either, so a write that would undo a delete has to wait for the upgrade.
+    append(&mut client, "person-2", vec![event(2, "2")]).await.unwrap();
+    append(&mut client, "$$person-2", vec![event(3, r#"{"$tb":9223372036854775807}"#)]).await.unwrap();
+    let rejected = append(&mut client, "$$person-2", vec![event(4, "{}")]).await.unwrap_err();
+    assert!(rejected.message().contains("needs a later version than member"), "{rejected}");
+    append(&mut client, "$$person-3", vec![event(5, "{}")]).await.unwrap();
+
+    let _upgraded = Running::start_with(&["--name", "n3", "--initial-cluster", &list]);
+    until(|| nodes[0].run("append $$person-2 $metadata {}", ""), |output| output.status.success());
+    assert_eq!(nodes[1].answer("read person-2"), "");
 }

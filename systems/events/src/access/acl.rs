@@ -15,6 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::User;
+use crate::delete_guard;
 use crate::event::Event;
 use crate::expected::State;
 use crate::file::{Archive, Damaged, Files};
@@ -171,8 +172,14 @@ impl StoredSettings {
 }
 
 /// The revision of the event that has the default ACLs. A deleted stream has no such event.
-fn settings_revision(view: &View) -> Option<u64> {
+pub(crate) fn settings_revision(view: &View) -> Option<u64> {
     match view.state(SETTINGS) {
+        // Writing the metadata of a deleted stream makes it present again, but its events stay deleted.
+        State::Present(revision)
+            if delete_guard::is_enabled(view) && revision < view.hidden_by_delete(SETTINGS) =>
+        {
+            None
+        }
         State::Present(revision) => Some(revision),
         _ => None,
     }

@@ -65,8 +65,8 @@ impl View {
     pub(crate) fn authorize_command(&self, caller: &Caller, command: &AnyCommand) -> Result<(), AccessError> {
         match command {
             AnyCommand::Access(change) => change.authorize(&self.access, caller),
-            // Any node proposes this switch before a deletion. It neither reveals nor changes an event.
-            AnyCommand::EnableDeletionLinks => Ok(()),
+            // Any node proposes these switches before a deletion. They neither reveal nor change an event.
+            AnyCommand::EnableDeletionLinks | AnyCommand::EnableDeleteGuard => Ok(()),
             _ if !self.access.is_enabled => Ok(()),
             AnyCommand::Level0(Command::Append(append)) => self.authorize_append(caller, append),
             AnyCommand::Level0(Command::Delete(delete)) => {

@@ -8,6 +8,7 @@ use raft::{Entry, Membership, StateMachine};
 
 use super::{AccessError, LEVEL};
 use crate::command::{AnyCommand, Command};
+use crate::delete_guard;
 use crate::reply::{Refusal, Reply};
 use crate::snapshot::Frozen;
 use crate::store::{Store, required_level};
@@ -48,7 +49,7 @@ impl StateMachine for AuthStore {
     }
 
     fn level(&self) -> u32 {
-        LEVEL
+        delete_guard::LEVEL
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
@@ -56,7 +57,7 @@ impl StateMachine for AuthStore {
             // A member that was just added counts as level 0 until it has caught up. With authentication on, every
             // write has level 3, so adding a member would stop all writes. Waiting wouldn't help either, because an
             // older release already can't read this store.
-            Ok(..=LEVEL) if self.0.view.level >= LEVEL => 0,
+            Ok(level) if self.0.view.level >= level.max(LEVEL) => 0,
             Ok(level) => level,
             Err(_) => u32::MAX,
         }

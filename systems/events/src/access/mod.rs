@@ -25,7 +25,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use serde::{Deserialize, Serialize};
 
 pub use self::acl::StoredSettings;
-pub(crate) use self::acl::{Acl, SETTINGS};
+pub(crate) use self::acl::{Acl, SETTINGS, settings_revision};
 pub use self::change::Change;
 pub use self::error::AccessError;
 pub use self::machine::AuthStore;

@@ -3,6 +3,7 @@
 
 mod access;
 mod bugs;
+mod delete_guard;
 mod deletions;
 mod formats;
 mod gaps;

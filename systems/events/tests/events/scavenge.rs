@@ -61,13 +61,13 @@ fn encode(write: &Write) -> Bytes {
     Command::Append(Append { writes: vec![write.clone()], checks: Vec::new() }).encode()
 }
 
-fn request(source: Source) -> Request {
+pub(crate) fn request(source: Source) -> Request {
     let mut request = Request::new(source, Begin::Start);
     request.most = Some(u64::MAX);
     request
 }
 
-fn stream(name: &str) -> Request {
+pub(crate) fn stream(name: &str) -> Request {
     request(Source::Stream(name.to_owned().into()))
 }
 
@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// The data of the events that a request returns.
-    fn payloads(&self, request: Request) -> Vec<Bytes> {
+    pub(crate) fn payloads(&self, request: Request) -> Vec<Bytes> {
         self.read(request).iter().map(|item| item.event().sent.data.clone()).collect()
     }
 }
@@ -245,7 +245,7 @@ fn only_readable_metadata_keeps_its_custom_keys() {
         "",
     ];
     let mut found = new.payloads(request(Source::All));
-    // Replacing the metadata has undone the soft delete, so the first event is visible again.
+    // Without the delete guard, replacing the metadata has made the first event visible again.
     assert_eq!(found.remove(0), "");
     assert_eq!(found, remaining);
 }

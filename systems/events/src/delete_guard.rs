@@ -1,0 +1,81 @@
+//! Keeps the events of a soft-deleted stream hidden, whatever is later written to its metadata.
+//!
+//! A soft delete hides events by setting `$tb`, and each metadata write replaces all keys. The guard therefore raises the
+//! `$tb` of new metadata until it covers the deleted events. For example, if a stream with two events is deleted, and a
+//! client then writes `{"$maxCount":5}`, the store records `{"$maxCount":5,"$tb":2}`. Readers, links and scavenges already
+//! respect `$tb`, so they need no rule of their own.
+//!
+//! Releases below feature level 4 store metadata unchanged. To replay their logs to the same state, the guard is off until
+//! a log entry of that level enables it. From then on it protects earlier deletions too. It doesn't hide events that had
+//! already become visible again, because an application may rely on them, and the next scavenge would erase them.
+
+use bytes::{BufMut as _, Bytes};
+
+use crate::command::{ENABLE_DELETE_GUARD, begin};
+use crate::event::Event;
+use crate::metadata::{Rules, described};
+use crate::store::{Store, TOMBSTONE};
+use crate::view::View;
+
+/// The guard is on once the store has applied a command of this feature level.
+pub(crate) const LEVEL: u32 = 4;
+
+/// Encodes the command that enables the guard. Applying it again has no effect.
+pub fn enable_command() -> Bytes {
+    let mut out = begin(None, 0);
+    out.put_u8(ENABLE_DELETE_GUARD);
+    out.into()
+}
+
+/// True if the guard is on.
+pub fn is_enabled(view: &View) -> bool {
+    view.level >= LEVEL
+}
+
+/// True if this metadata marks its stream as soft-deleted.
+pub fn is_soft_delete(metadata: &Bytes) -> bool {
+    Rules::of(metadata).is_deleted()
+}
+
+/// True if, without the guard, this metadata would make deleted events of `stream` visible again.
+pub fn would_undelete(view: &View, stream: &[u8], metadata: &Bytes) -> bool {
+    Rules::of(metadata).truncate_before < view.hidden_by_delete(stream)
+}
+
+/// True if an event was deleted, and a metadata write made it visible again while the guard was off.
+pub fn was_undeleted(view: &View, event: &Event) -> bool {
+    event.revision < view.deleted_before(&event.stream)
+        && event.revision >= view.hidden_by_delete(&event.stream)
+}
+
+impl View {
+    /// The first revision after a stream's last soft delete, or 0 if the stream was never deleted.
+    fn deleted_before(&self, stream: &[u8]) -> u64 {
+        self.streams.get(stream).map_or(0, |row| row.since)
+    }
+
+    /// The revision before which a stream's events were deleted and are still hidden.
+    pub(crate) fn hidden_by_delete(&self, stream: &[u8]) -> u64 {
+        let truncate_before = self.rules(stream).map_or(0, |rules| rules.truncate_before);
+        truncate_before.min(self.deleted_before(stream))
+    }
+}
+
+impl Store {
+    /// Adds an event. If the event is metadata that would undo a delete, its `$tb` is raised first.
+    pub(crate) fn add_guarded(&mut self, mut event: Event) {
+        let Some(subject) = described(&event.stream) else { return self.add(&event) };
+        if !is_enabled(&self.view) || !would_undelete(&self.view, subject, &event.sent.data) {
+            return self.add(&event);
+        }
+        let metadata = Rules::of(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
+        if event.sent.kind == TOMBSTONE {
+            // Tombstoning a metadata stream removes the metadata. A tombstone has no data, so only the state keeps `$tb`.
+            self.add(&event);
+            self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&metadata));
+        } else {
+            event.sent.data = metadata;
+            self.add(&event);
+        }
+    }
+}
