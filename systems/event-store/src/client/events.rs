@@ -101,7 +101,7 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Whether a request may have been carried out, or will be if it is repeated.
-fn is_open(status: &Status) -> bool {
+pub(super) fn is_open(status: &Status) -> bool {
     // The node is cut off from the leader.
     if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
         return true;
@@ -109,8 +109,38 @@ fn is_open(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)
 }
 
-fn name(stream: &str) -> StreamIdentifier {
+pub(super) fn name(stream: &str) -> StreamIdentifier {
     StreamIdentifier { stream_name: stream.to_owned().into() }
+}
+
+/// Builds the messages of one append. Each event gets a new ID.
+pub(super) fn append_requests(
+    stream: &str,
+    expected: ExpectedStreamRevision,
+    kind: &str,
+    data: Vec<String>,
+) -> Vec<AppendReq> {
+    let options = append_req::Options {
+        stream_identifier: Some(name(stream)),
+        expected_stream_revision: Some(expected),
+    };
+    let event = |data: String| {
+        let content = if is_json(&data) { "application/json" } else { "application/octet-stream" };
+        let metadata = [("type", kind), ("content-type", content)];
+        append_req::Content::ProposedMessage(ProposedMessage {
+            id: Some(convert::shown(EventId(rand::random()), true)),
+            metadata: metadata
+                .map(|(key, value)| Pair { key: key.into(), value: value.to_owned().into() })
+                .into(),
+            custom_metadata: Bytes::new(),
+            data: data.into(),
+        })
+    };
+    let events = data.into_iter().map(event);
+    std::iter::once(append_req::Content::Options(options))
+        .chain(events)
+        .map(|content| AppendReq { content: Some(content) })
+        .collect()
 }
 
 impl Append {
@@ -180,28 +210,7 @@ impl Append {
     /// Appends some events, and returns the position of the last one.
     async fn append(&self, client: &mut StreamsClient<Channel>, data: Vec<String>) -> Result<u64, Failed> {
         use wire::event_store::client::streams::append_resp::{Result as Done, success::PositionOption};
-        let expected = Some(ExpectedStreamRevision::Any(Empty {}));
-        let options = append_req::Options {
-            stream_identifier: Some(name(&self.stream)),
-            expected_stream_revision: expected,
-        };
-        let event = |data: String| {
-            let content = if is_json(&data) { "application/json" } else { "application/octet-stream" };
-            let metadata = [("type", &self.kind[..]), ("content-type", content)];
-            append_req::Content::ProposedMessage(ProposedMessage {
-                id: Some(convert::shown(EventId(rand::random()), true)),
-                metadata: metadata
-                    .map(|(key, value)| Pair { key: key.into(), value: value.to_owned().into() })
-                    .into(),
-                custom_metadata: Bytes::new(),
-                data: data.into(),
-            })
-        };
-        let events = data.into_iter().map(event);
-        let parts: Vec<AppendReq> = std::iter::once(append_req::Content::Options(options))
-            .chain(events)
-            .map(|content| AppendReq { content: Some(content) })
-            .collect();
+        let parts = append_requests(&self.stream, ExpectedStreamRevision::Any(Empty {}), &self.kind, data);
         // The events keep their ids, so those of an attempt without an answer are not appended again.
         let deadline = Instant::now() + PATIENCE;
         let answer = loop {

@@ -9,6 +9,7 @@ mod query;
 mod rebuild;
 mod snapshots;
 mod status;
+mod stream;
 mod time;
 mod url;
 mod users;
@@ -41,6 +42,12 @@ pub(crate) enum Command {
     Append(events::Append),
     /// Print the events of a stream, one JSON object per line
     Read(events::Read),
+    /// Delete a stream, and keep its ACL and other metadata
+    Delete(stream::Delete),
+    /// Hide the oldest events of a stream, and keep its ACL and other metadata
+    Truncate(stream::Truncate),
+    /// Show or change who may access a stream, and keep its other metadata
+    Acl(stream::Acl),
     /// Inspect consumer groups (persistent subscriptions), and replay their parked events
     #[command(after_help = group::EXAMPLES)]
     Group {
@@ -122,6 +129,9 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
         Command::Status(status) => status.run().await,
         Command::Append(append) => Ok(printable(&append.run().await?).into_owned()),
         Command::Read(read) => Ok(read.run().await?),
+        Command::Delete(delete) => delete.run().await,
+        Command::Truncate(truncate) => truncate.run().await,
+        Command::Acl(acl) => acl.run().await,
         Command::Group { action } => action.run().await,
         Command::Projection { action } => Ok(action.run().await?),
         Command::Query(query) => Ok(query.run().await?),

@@ -12,6 +12,7 @@ mod deletions;
 mod emitted;
 mod groups;
 mod local_cluster;
+mod metadata;
 mod orders;
 #[path = "../../../../nemesis/net/tests/net/own_process.rs"]
 mod own_process;

@@ -1,0 +1,43 @@
+//! `event-store delete`, `truncate` and `acl`, which change one aspect of a stream and keep the rest of its metadata.
+
+mod acl;
+mod delete;
+mod metadata;
+mod truncate;
+
+use tonic::Status;
+use wire::event_store::client::streams::streams_client::StreamsClient;
+
+pub(super) use self::acl::Acl;
+pub(super) use self::delete::Delete;
+pub(super) use self::truncate::Truncate;
+use super::events::is_open;
+use super::{Channel, Failure, Node, told};
+
+type Client = StreamsClient<Channel>;
+
+async fn connect(node: &Node) -> Result<Client, Failure> {
+    Ok(StreamsClient::new(super::connect(node).await?).max_decoding_message_size(64 << 20))
+}
+
+/// Parses the name of a stream. A metadata stream has no metadata of its own, so naming one is a mistake.
+fn stream_name(name: &str) -> Result<String, &'static str> {
+    if name.starts_with("$$") {
+        return Err("this is a metadata stream; name the stream itself, without the `$$`");
+    }
+    Ok(name.to_owned())
+}
+
+fn no_stream(stream: &str) -> Failure {
+    format!("there is no stream `{stream}`").into()
+}
+
+/// Explains a failed write.
+fn write_failure(status: &Status) -> Failure {
+    let why = told(status);
+    if is_open(status) {
+        return format!("{why}. The change may or may not have been made: check the stream before you retry")
+            .into();
+    }
+    why.into()
+}
