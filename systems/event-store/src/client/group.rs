@@ -170,7 +170,14 @@ fn status(group: &GroupReport) -> String {
         GroupStatus::Behind => "behind",
         GroupStatus::Unreadable => "unreadable",
     };
-    if group.replaying > 0 { format!("{status}, replaying") } else { status.to_owned() }
+    let mut parts = vec![status];
+    if group.replaying > 0 {
+        parts.push("replaying");
+    }
+    if group.access_denied.is_some() {
+        parts.push("access denied");
+    }
+    parts.join(", ")
 }
 
 fn lag(group: &GroupReport) -> String {
@@ -208,6 +215,13 @@ fn details(group: &GroupReport) -> Vec<(&'static str, String)> {
             "oldest parked",
             format!("{} ago: {}", age(seconds), reason.unwrap_or("no reason given")),
         ));
+    }
+    if let Some(denial) = &group.access_denied {
+        let stream = match &denial.stream {
+            Some(stream) => format!("`{stream}`"),
+            None => "a stream that is hidden from you too; an admin can see its name".to_owned(),
+        };
+        details.push(("access denied", format!("user `{}` may not read {stream}", denial.user)));
     }
     details
 }

@@ -197,7 +197,8 @@ impl Groups {
         let mut page = GroupPage::default();
         let mut size = 0;
         for group in groups {
-            let report = self.report(&view, group, term, deadline).await?;
+            let mut report = self.report(&view, group, term, deadline).await?;
+            report.redact(&view, &caller);
             size += admin::encode(&report).len();
             page.groups.push(report);
             if size >= PAGE_SIZE {

@@ -6,6 +6,7 @@ use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use events::View;
+use events::access::Caller;
 use events::cursor::Source;
 use events::group::{Backlog, BacklogMeter, Group, GroupId, MAX_GROUPS, Settings, Statistics};
 use raft::Term;
@@ -47,6 +48,15 @@ pub(crate) struct GroupReport {
     pub(crate) filter: Option<String>,
     pub(crate) settings: Settings,
     pub(crate) consumers: Vec<ConsumerReport>,
+    pub(crate) access_denied: Option<Denial>,
+}
+
+/// The missing permission for which a consumer was disconnected.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Denial {
+    pub(crate) user: String,
+    /// The stream that the user may not read. `None` if the recipient of the report may not read it either.
+    pub(crate) stream: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -76,6 +86,15 @@ pub(crate) struct ConsumerReport {
 }
 
 impl GroupReport {
+    /// Removes the name of a stream that the recipient of this report may not read. Names can contain private data.
+    pub(super) fn redact(&mut self, view: &View, recipient: &Caller) {
+        let Some(denial) = &mut self.access_denied else { return };
+        denial.stream.take_if(|stream| {
+            let source = Source::Stream(stream.clone().into());
+            *stream != self.stream && view.authorize_read(recipient, &source).is_err()
+        });
+    }
+
     pub(crate) fn strategy_name(&self) -> &'static str {
         let known = STRATEGIES.iter().find(|(strategy, _)| *strategy == self.settings.strategy);
         known.map_or("", |(_, name)| name)
@@ -157,6 +176,7 @@ impl Groups {
             filter: definition.filter.as_ref().map(ToString::to_string),
             settings: definition.settings.clone(),
             consumers,
+            access_denied: activity.denial,
         })
     }
 

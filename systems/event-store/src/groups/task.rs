@@ -20,6 +20,7 @@ use tonic::Status;
 
 use super::info::Client;
 use super::rate::Rate;
+use super::report::Denial;
 use super::{Node, dropped};
 use crate::errors::Error;
 use crate::figures::{Metric, Subscription};
@@ -33,8 +34,8 @@ const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
 const MAX_SLEEP: Duration = Duration::from_secs(30);
 /// Events that a filter skips don't wake a task. It looks for them this often, to move the checkpoint past them.
 const SKIPPED_CHECK: Duration = Duration::from_secs(1);
-/// The minimum time between two log messages about parked events.
-const PARKED_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum time between two log messages about parked events, or about missing permissions.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A message to the task of a group.
 pub(super) enum Message {
@@ -61,6 +62,7 @@ pub(super) struct Activity {
     pub(super) clients: BTreeMap<ConsumerId, (Client, u64)>,
     /// The events per second that all consumers were sent recently.
     pub(super) rate: u64,
+    pub(super) denial: Option<Denial>,
 }
 
 /// The way to a task. The task ends when this is dropped.
@@ -89,6 +91,8 @@ impl Running {
             position: 0,
             unlogged_parked: 0,
             next_log: Instant::now(),
+            denial: None,
+            logged_denial: None,
         };
         let task = AbortOnDropHandle::new(tokio::spawn(task.run(Box::new(dispatcher))));
         Running { version: group.version(), term, inbox: sender, wake, _task: task }
@@ -134,6 +138,10 @@ struct Task {
     /// The number of events that were parked since the last log message about them.
     unlogged_parked: usize,
     next_log: Instant,
+    /// The permission that a consumer lacked, unless a consumer has connected or received events since.
+    denial: Option<Denial>,
+    /// The last denial that was logged, and when.
+    logged_denial: Option<(Denial, Instant)>,
 }
 
 impl Task {
@@ -185,7 +193,7 @@ impl Task {
                 "events were parked; see `event-store group show`"
             );
             self.unlogged_parked = 0;
-            self.next_log = Instant::now() + PARKED_LOG_INTERVAL;
+            self.next_log = Instant::now() + LOG_INTERVAL;
         }
     }
 
@@ -202,7 +210,7 @@ impl Task {
             view.authorize_read(&consumer.client.caller, &source).err().map(|why| (*id, why))
         };
         for (id, why) in self.consumers.iter().filter_map(revoked).collect::<Vec<_>>() {
-            self.reject(&mut dispatcher, id, why);
+            self.reject(&mut dispatcher, id, why, None);
         }
         let with_permit = |(id, consumer): (&ConsumerId, &Consumer)| {
             Some((*id, consumer.client.caller.clone(), consumer.pages.clone().try_reserve_owned().ok()?))
@@ -219,7 +227,12 @@ impl Task {
                         sent.push((consumer, Ok(page.len())));
                         permit.send(page);
                     }
-                    Err(why) => sent.push((consumer, Err(why))),
+                    Err(why) => {
+                        let stream = dispatcher
+                            .forbidden_stream()
+                            .map(|name| String::from_utf8_lossy(name).into_owned());
+                        sent.push((consumer, Err((why, stream))));
+                    }
                 }
             }
             Ok::<_, Damaged>((dispatcher, step, sent))
@@ -228,23 +241,54 @@ impl Task {
         for (consumer, result) in sent {
             match result {
                 Ok(events) => self.count_sent(consumer, events),
-                Err(why) => self.reject(&mut dispatcher, consumer, why),
+                Err((why, stream)) => self.reject(&mut dispatcher, consumer, why, stream),
             }
+        }
+        if dispatcher.needs_step() {
+            self.wake.notify_one();
         }
         Ok((dispatcher, step))
     }
 
     /// Disconnects a consumer that lacks a permission. Its unfinished events go to the other consumers.
-    fn reject(&mut self, dispatcher: &mut Dispatcher, id: ConsumerId, why: AccessError) {
+    /// `stream` is the stream that it may not read, or `None` for the group's own stream.
+    fn reject(
+        &mut self,
+        dispatcher: &mut Dispatcher,
+        id: ConsumerId,
+        why: AccessError,
+        stream: Option<String>,
+    ) {
         dispatcher.disconnect(id, self.node.handle.clock().now().mono);
         if let Some(consumer) = self.consumers.remove(&id) {
+            if why == AccessError::Denied {
+                let stream = stream.unwrap_or_else(|| self.id.source.clone());
+                self.record_denial(Denial { user: consumer.client.user, stream: Some(stream) });
+            }
             // The consumer may be gone.
             let _ = consumer.error.send(Error::from(why).into());
         }
         self.wake.notify_one();
     }
 
+    fn record_denial(&mut self, denial: Denial) {
+        // A worker that reconnects in a loop must not flood the log.
+        let is_repeated = matches!(&self.logged_denial, Some((logged, at)) if *logged == denial && at.elapsed() < LOG_INTERVAL);
+        if !is_repeated {
+            tracing::warn!(
+                stream = ?self.id.source,
+                group = ?self.id.name,
+                user = ?denial.user,
+                forbidden_stream = ?denial.stream.as_deref().unwrap_or_default(),
+                "a consumer was disconnected because its user may not read a stream"
+            );
+            self.logged_denial = Some((denial.clone(), Instant::now()));
+        }
+        self.denial = Some(denial);
+    }
+
     fn count_sent(&mut self, consumer: ConsumerId, events: usize) {
+        self.denial = None;
         let now = Instant::now();
         self.node.figures.add(Metric::Read, events);
         self.rate.add(events, now);
@@ -314,10 +358,13 @@ impl Task {
             statistics: dispatcher.statistics(),
             clients: self.consumers.iter().map(|(id, consumer)| (*id, client(consumer))).collect(),
             rate: self.rate.per_second(now),
+            denial: self.denial.clone(),
         }
     }
 
     fn add_consumer(&mut self, id: ConsumerId, client: Client) -> Connection {
+        // If the permission is still missing, a later step records that again.
+        self.denial = None;
         let ((page_sender, pages), (error_sender, error)) = (mpsc::channel(1), oneshot::channel());
         let counted = self.node.figures.subscription();
         self.consumers.insert(

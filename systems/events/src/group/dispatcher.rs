@@ -10,13 +10,14 @@ use super::change::{Command, Parked, ParkingNote, Progress};
 use super::settings::{FilterText, Strategy};
 use super::statistics::Statistics;
 use super::window::{Action, ConsumerId, Key, Parking, Unfinished, Window};
-use super::{Group, is_of_a_group, visible_revisions};
+use super::{Group, delivery, is_of_a_group, visible_revisions};
 use crate::access::{AccessError, Caller};
 use crate::bug::{AddedBug, Bugs};
 use crate::cursor::{Begin, Cursor, PAGE, Source};
 use crate::event::{Event, EventId};
 use crate::file::{Archive, Damaged, Files};
 use crate::filter::{BadFilter, Filter};
+use crate::links::deletions::deleted_stream;
 use crate::links::{self, Item, Resolver, Target};
 use crate::metadata::described;
 use crate::recent::hash;
@@ -49,6 +50,9 @@ pub struct Dispatcher {
     saved_finished: u64,
     /// Since when the checkpoint could be moved.
     behind_since: Option<Mono>,
+    /// True if an assigned link was skipped since the last step.
+    has_skipped: bool,
+    forbidden_stream: Option<Bytes>,
     bugs: Bugs,
 }
 
@@ -103,6 +107,8 @@ impl Dispatcher {
             unconfirmed: None,
             saved_finished: 0,
             behind_since: None,
+            has_skipped: false,
+            forbidden_stream: None,
             bugs: view.bugs,
         })
     }
@@ -150,11 +156,24 @@ impl Dispatcher {
         self.window.statistics(self.cursor.next(), self.next_replayed)
     }
 
+    /// True if [`take`](Dispatcher::take) has skipped links since the last step. The next step is then due immediately,
+    /// because it has to refill their slots and move the checkpoint.
+    pub fn needs_step(&self) -> bool {
+        self.has_skipped
+    }
+
+    /// The stream of the event that the caller wasn't allowed to read, if the last [`take_as`](Dispatcher::take_as) failed
+    /// for that reason. Don't reveal the name to that caller.
+    pub fn forbidden_stream(&self) -> Option<&[u8]> {
+        self.forbidden_stream.as_deref()
+    }
+
     /// Takes back late events, reads a page of new ones, and assigns them.
     ///
     /// # Errors
     /// The group cannot go on, because events cannot be read.
     pub fn step(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Step, Damaged> {
+        self.has_skipped = false;
         let Some(group) = self.current(view) else { return Ok(Step { command: None, due: None, parked: 0 }) };
         if group.last_write == self.last_write
             && let Some(Write { parked, .. }) = self.unconfirmed.take()
@@ -219,6 +238,7 @@ impl Dispatcher {
         archive: &Archive<impl Files>,
         now: Now,
     ) -> Result<Result<Vec<Delivery>, AccessError>, Damaged> {
+        self.forbidden_stream = None;
         if let Err(why) = view.authorize_read(caller, self.cursor.source()) {
             return Ok(Err(why));
         }
@@ -234,22 +254,29 @@ impl Dispatcher {
         let mut deliveries = Vec::new();
         let mut size = 0;
         for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
-            let may_see = match self.resolver.computed {
-                Some(_) => view.may_see_link_to(caller, &event),
-                None => view.may_see(caller, &event),
-            };
-            // As with a damaged event, deliver the events before it first. The next call reports the error.
-            if !may_see && deliveries.is_empty() {
-                return Ok(Err(AccessError::Denied));
-            } else if !may_see {
-                break;
-            }
-            let mut item = match self.resolver.item(view, archive, (place, event), now.wall) {
+            let forbidden_stream = self.forbidden_stream_of(view, caller, &event);
+            let item = match self.resolver.item(view, archive, (place, event), now.wall) {
                 Ok(item) => item,
                 Err(why) if deliveries.is_empty() => return Err(why),
                 Err(_) => break,
             };
-            view.hide_forbidden_target(caller, &mut item);
+            // The target may have been deleted since the link was read.
+            if self.skips_for_everyone(view, &item) {
+                self.skip(consumer);
+                continue;
+            }
+            if forbidden_stream.is_some() {
+                // As with a damaged event, deliver the events before it first. The next call reports the error.
+                if !deliveries.is_empty() {
+                    break;
+                }
+                self.forbidden_stream = forbidden_stream;
+                return Ok(Err(AccessError::Denied));
+            }
+            let Some(item) = delivery::for_consumer(view, caller, item) else {
+                self.skip(consumer);
+                continue;
+            };
             size += item.size();
             self.window.mark_sent(consumer, now.mono);
             deliveries.push(Delivery { item, retries });
@@ -258,6 +285,29 @@ impl Dispatcher {
             }
         }
         Ok(Ok(deliveries))
+    }
+
+    /// Returns the stream on which a caller lacks the permission to receive an event of the source, if there is one.
+    fn forbidden_stream_of(&self, view: &View, caller: &Caller, event: &Event) -> Option<Bytes> {
+        if !self.cursor.is_computed() {
+            return (!view.may_see(caller, event)).then(|| event.stream.clone());
+        }
+        if view.may_see_link_to(caller, event) {
+            return None;
+        }
+        let stream = deleted_stream(&event.stream, &event.sent).unwrap_or(&event.stream);
+        Some(Bytes::copy_from_slice(stream))
+    }
+
+    /// True if an item is a link without a target that no consumer would receive. For a stored link, that can depend on
+    /// the consumer's permissions. See [`delivery`].
+    fn skips_for_everyone(&self, view: &View, item: &Item) -> bool {
+        item.target == Target::Gone && (self.cursor.is_computed() || !view.access().is_enabled())
+    }
+
+    fn skip(&mut self, consumer: ConsumerId) {
+        self.window.skip_unsent(consumer);
+        self.has_skipped = true;
     }
 
     /// Reads a page, if the window wants one. Returns whether there may be more.
@@ -283,7 +333,7 @@ impl Dispatcher {
                 continue;
             }
             let place = if is_of_all { item.event.position } else { item.event.revision };
-            self.add(Key::Source(place), place, &item);
+            self.add(view, Key::Source(place), place, &item);
         }
         Ok(!is_last)
     }
@@ -317,7 +367,7 @@ impl Dispatcher {
                 && (!is_of_stream || links::is_visible(view, &event, now))
             {
                 let item = self.resolver.item(view, archive, (place, event), now)?;
-                self.add(Key::Replayed(link.revision), place, &item);
+                self.add(view, Key::Replayed(link.revision), place, &item);
             }
             self.next_replayed = link.revision + 1;
         }
@@ -325,9 +375,8 @@ impl Dispatcher {
         Ok(())
     }
 
-    fn add(&mut self, key: Key, place: u64, item: &Item) {
-        // This stands for an event that is hidden or deleted. A stored link is delivered even without a target.
-        if item.target == Target::Gone && self.cursor.is_computed() {
+    fn add(&mut self, view: &View, key: Key, place: u64, item: &Item) {
+        if self.skips_for_everyone(view, item) {
             return;
         }
         let Event { position, ref sent, .. } = item.event;

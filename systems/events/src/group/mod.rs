@@ -12,7 +12,9 @@
 mod backlog;
 mod change;
 mod consumer;
+mod delivery;
 mod dispatcher;
+mod losses;
 mod settings;
 mod statistics;
 mod window;
@@ -24,6 +26,7 @@ pub use self::backlog::{Backlog, BacklogMeter};
 pub use self::change::Change;
 pub(crate) use self::change::{Command, erase_parking_reason};
 pub use self::dispatcher::{Delivery, Dispatcher, Step};
+pub use self::losses::Losses;
 pub use self::settings::{Definition, FilterText, GroupId, InvalidGroup, Settings, Start, Strategy};
 pub use self::statistics::{ConsumerStatistics, Statistics};
 pub use self::window::{Action, ConsumerId};

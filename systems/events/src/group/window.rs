@@ -330,6 +330,14 @@ impl Window {
         entry.recipients.push_front(id);
     }
 
+    /// Finishes the first event that a consumer was going to be sent.
+    pub(super) fn skip_unsent(&mut self, id: ConsumerId) {
+        let first = self.consumers.get(&id).and_then(|consumer| consumer.unsent().next());
+        if let Some(key) = first {
+            self.remove(key);
+        }
+    }
+
     /// The statistics of a dispatcher that will read next at these places, in the source and in the parked events.
     pub(super) fn statistics(&self, next: u64, next_replayed: u64) -> Statistics {
         let open_replayed = self.entries.range(..Key::Source(0)).count() as u64;

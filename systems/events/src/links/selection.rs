@@ -6,6 +6,7 @@ use sha2::{Digest as _, Sha256};
 use super::deletions::{DELETED_TYPE, deleted_stream};
 use crate::event::Event;
 use crate::store::TOMBSTONE;
+use crate::view::View;
 
 /// Stands for a selection in an index. Its size does not depend on the name.
 pub(super) type Key = [u8; 16];
@@ -60,6 +61,12 @@ impl Selection {
     /// a subscription that has nothing to read.
     pub(crate) fn contains(&self, event: &Event) -> bool {
         selections_of(event, self.has_deletions).any(|(kind, name)| kind == self.kind && name == self.name)
+    }
+
+    /// True if the selection's stream of links has a link to this event.
+    pub(crate) fn has_link_to(&self, view: &View, event: &Event) -> bool {
+        selections_of(event, view.links_deletion(event))
+            .any(|(kind, name)| kind == self.kind && name == self.name)
     }
 
     /// The deletions among the events of a category. `None` for other selections.

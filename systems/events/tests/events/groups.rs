@@ -563,3 +563,28 @@ fn stored_formats_of_groups_are_read() {
     assert_eq!((pieces[0][0], pieces.last()), (4, Some(&with_length(&[5], &group))));
     assert!(node.store.check(&with_length(&[1, 3], &PROGRESS.replace("replayed", "later"))).is_err());
 }
+
+#[test]
+fn links_without_a_target_are_skipped() {
+    for source in ["links", "$ce-job"] {
+        let mut leader = Leader::new(definition(source, |_| {}));
+        for (stream, data) in [("job-1", "a"), ("job-2", "b"), ("job-3", "c")] {
+            leader.node.append(&[(stream, "job", data), ("links", "$>", &format!("0@{stream}"))]);
+        }
+        leader.node.remove_stream("job-1", false);
+        leader.node = leader.node.scavenged();
+        leader.fail_over();
+        let consumer = leader.connect(1);
+        let got = leader.receive(consumer);
+        assert_eq!(data(&got), "b");
+
+        // This target disappears while its link is already in the window.
+        leader.node.remove_stream("job-2", false);
+        leader.answer(consumer, &got, &Action::Retry);
+        assert_eq!(data(&leader.receive(consumer)), "");
+        assert!(leader.dispatcher.needs_step());
+        assert_eq!(data(&leader.receive(consumer)), "c");
+        leader.wait(10);
+        assert_eq!(leader.node.store.view().group(&leader.id).unwrap().checkpoint(), Some(1));
+    }
+}

@@ -129,9 +129,9 @@ impl Scavenge {
         }
 
         registry.update(&view, archive).map_err(|why| damaged(Fault::unread(1, &why)))?;
-        let mut report = Report::default();
-        report.projections =
+        let projections =
             registry.versions().map(|version| ScavengeImpact::new(&registry, version)).collect();
+        let mut report = Report::new(&view, projections);
         let write_file = |number: u64, content: Content| match output {
             Some(output) => output.write_event_file(number, content),
             None => Ok(wal::attachment::write(content, &mut io::sink()).expect("a sink accepts everything")),

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use events::{Event, View};
+use events::group::Losses;
+use events::{Event, View, delete_guard};
 use history::printable;
 use indicatif::HumanBytes;
 use projections::ScavengeImpact;
@@ -18,6 +19,9 @@ pub(super) struct Report {
     pub(super) projections: Vec<ScavengeImpact>,
     streams: BTreeMap<Vec<u8>, Counts>,
     total: Counts,
+    group_losses: Losses,
+    /// For each stream that keeps events because its delete was undone, the revision after those events.
+    undeleted: BTreeMap<Vec<u8>, u64>,
 }
 
 #[derive(Default)]
@@ -40,13 +44,22 @@ impl Counts {
 }
 
 impl Report {
+    pub(super) fn new(old_view: &View, projections: Vec<ScavengeImpact>) -> Report {
+        Report { projections, group_losses: Losses::new(old_view), ..Report::default() }
+    }
+
     /// Records an event of the old store and its copy, which is `None` if the event is erased.
     pub(super) fn add(&mut self, old_view: &View, event: &Event, copy: Option<&Event>) {
         for projection in &mut self.projections {
             projection.compare(old_view, event, copy);
         }
+        if copy.is_some() && delete_guard::was_undeleted(old_view, event) {
+            self.undeleted.insert(event.stream.to_vec(), event.revision + 1);
+        }
         // The stubs of an earlier scavenge don't count again.
-        if copy != Some(event) && !old_view.is_erased(event) {
+        let is_changed = copy != Some(event) && !old_view.is_erased(event);
+        self.group_losses.add(old_view, event, is_changed && copy.is_none());
+        if is_changed {
             self.total.add(event, copy);
             self.streams.entry(event.stream.to_vec()).or_default().add(event, copy);
         }
@@ -71,8 +84,31 @@ impl Report {
                 lines.push(format!(
                     "  warning: {stream} keeps the events that were emitted for erased events"
                 ));
-                lines.push(format!("  hint: to erase them and all earlier output, set \"$tb\": {revision} in its metadata and back up again"));
+                lines.push(format!("  hint: to erase them and all earlier output, run `event-store truncate {stream} --before {revision}` and back up again"));
             }
+        }
+        lines
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (id, lost) in self.group_losses.by_group() {
+            let group = printable(&id.name);
+            let stream = printable(&id.source);
+            lines.push(format!(
+                "warning: group {group} on {stream} loses {} that it hasn't finished",
+                events(lost)
+            ));
+        }
+        for (stream, revision) in &self.undeleted {
+            let stream = String::from_utf8_lossy(stream);
+            let stream = printable(&stream);
+            lines.push(format!(
+                "warning: {stream} keeps deleted events that a metadata write made visible again"
+            ));
+            lines.push(format!(
+                "  hint: to erase them, truncate the stream with --before {revision} and back up again"
+            ));
         }
         lines
     }
@@ -90,6 +126,7 @@ impl Report {
             lines.push(String::new());
         }
         lines.extend(self.projection_lines());
+        lines.extend(self.warnings());
         let Counts { erased, redacted, bytes } = self.total;
         lines.push(format!(
             "dry run: would erase {}, redact {redacted} and free {}",
@@ -110,6 +147,7 @@ impl Report {
     /// The output of a scavenge that has written a backup to `path`.
     pub(super) fn completed(&self, path: &Path) -> String {
         let mut lines = self.projection_lines();
+        lines.extend(self.warnings());
         let Counts { erased, redacted, bytes } = self.total;
         let path = path.to_string_lossy();
         lines.push(format!(

@@ -43,7 +43,7 @@ async fn append_link(client: &Client, stream: &str, target: &str) {
 }
 
 pub(super) fn batch(stream: &str) -> Vec<u8> {
-    let event = event(rand::random(), "1");
+    let event = event(rand::random(), "{}");
     let options = batch_append_req::Options {
         stream_identifier: Some(name(stream)),
         expected_stream_position: Some(batch_append_req::options::ExpectedStreamPosition::Any(Empty {})),
@@ -169,6 +169,19 @@ async fn open_batch_call_follows_revocations() {
     assert_eq!(code(append("order-2").await), Code::Unauthenticated);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn batched_events_do_not_overtake_the_metadata_that_could_protect_them() {
+    let server = Running::start();
+    server.client().await;
+    let streams = ["$$a", "a", "$$b", "b"];
+    let requests = futures_util::stream::iter(streams.map(batch));
+    let mut responses = server.anonymous().open(BATCH_APPEND, requests).await.unwrap();
+    while next(&mut responses).await.unwrap().is_some() {}
+    let stream_of = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["stream"].clone();
+    let events = server.answer("read $all");
+    assert_eq!(events.lines().map(stream_of).collect::<Vec<_>>(), streams);
+}
+
 /// Subscribes, and skips the existing events.
 async fn subscribe(client: &Client, mut request: ReadReq) -> Streaming<Bytes> {
     request.options.as_mut().unwrap().count_option =
@@ -214,7 +227,7 @@ async fn idle_subscriptions_end_when_their_permission_is_revoked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn consumer_gets_only_events_that_it_may_read() {
-    let (_server, admin, shop) = shop().await;
+    let (server, admin, shop) = shop().await;
     for stream in ["order-links", "$ce-order", "salary"] {
         admin.call(&format!("{GROUPS}/Create"), define_named(stream, "workers")).await.unwrap();
     }
@@ -229,19 +242,47 @@ async fn consumer_gets_only_events_that_it_may_read() {
     // Skipping a forbidden event would lose it, so it stays in the group for a consumer that may read it.
     let mut consumer = Consumer::connect(&shop, "$ce-order").await.unwrap();
     assert_eq!(consumer.next().await.unwrap(), "1");
-    assert_denied(consumer.next().await);
+    let denied = consumer.next().await;
+    assert!(!format!("{denied:?}").contains("order-vip"));
+    assert_denied(denied);
+
+    // Only those who may read the stream learn its name.
+    admin.create_user("operator", &["$ops"]).await.unwrap();
+    let show = |user| {
+        String::from_utf8(server.run_as(user, "group show workers --stream $ce-order").stdout).unwrap()
+    };
+    assert!(show("admin").contains("access denied  user `shop` may not read `order-vip`"));
+    assert!(show("operator").contains("user `shop` may not read a stream that is hidden from you too"));
+    assert!(server.logged("a consumer was disconnected").contains("order-vip"));
+
     let mut consumer = Consumer::connect(&admin, "$ce-order").await.unwrap();
     let mut received = Vec::new();
     for _ in 0..3 {
         received.push(consumer.next().await.unwrap());
     }
     assert_eq!(received, ["1", "secret", "2"]);
+    assert!(!show("admin").contains("access denied"));
 
-    append_link(&shop, "order-links", "0@salary").await;
+    // The links without a target would fill the consumer's buffer twice.
+    for target in ["0@order-missing"; 20].into_iter().chain(["0@salary", "9@salary"]) {
+        append_link(&shop, "order-links", target).await;
+    }
     let mut consumer = Consumer::connect(&shop, "order-links").await.unwrap();
-    assert_eq!(consumer.next().await.unwrap(), "link");
+    assert_eq!(consumer.next().await.unwrap(), "0@salary");
+    assert_eq!(consumer.next().await.unwrap(), "9@salary");
     admin.manage_user("Disable", "shop").await.unwrap();
     assert_eq!(code(consumer.next().await), Code::Unauthenticated);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn consumer_gets_a_deletion_without_the_metadata_that_it_may_not_read() {
+    let (_server, admin, shop) = shop().await;
+    admin.append("$$order-vip", r#"{"$tb":9223372036854775807,"owner":"secret"}"#).await.unwrap();
+    admin.call(&format!("{GROUPS}/Create"), define_named("$ce-order", "workers")).await.unwrap();
+    let mut consumer = Consumer::connect(&shop, "$ce-order").await.unwrap();
+    for expected in ["1", "2", r#"{"$tb":9223372036854775807}"#] {
+        assert_eq!(consumer.next().await.unwrap(), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -201,6 +201,7 @@ async fn commands_match_their_transcript_and_leave_the_input_unchanged() {
     server.create(NAMES);
     server.create("name = 'orders'\n[[rule]]\nstream = 'order-*'\ncount = 'events'");
     server.create("name = 'mails'\n[[rule]]\nstream = 'user-*'\nemit.type = 'due'");
+    Groups::new(channel(&server)).create(define_named("$ce-user", "workers")).await.unwrap();
     append(&mut client, "$$user-1", vec![event(1, r#"{"owner":"secret"}"#)]).await.unwrap();
     for stream in ["user-1", "odd\n\x1b[2Jname"] {
         append(&mut client, stream, vec![event(1, r#"{"name":"secret"}"#)]).await.unwrap();

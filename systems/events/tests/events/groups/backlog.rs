@@ -202,3 +202,23 @@ fn parking_reason_is_erased_with_the_metadata_that_it_quotes() {
         assert!(!leader.node.scavenged().stored_text().contains("secret"), "replaced: {is_replaced}");
     }
 }
+
+#[test]
+fn only_erased_events_after_the_checkpoint_are_losses() {
+    for source in [definition("job-1", |_| {}), definition("$ce-job", |_| {}), filtered(Field::Type, "job")] {
+        let mut leader = Leader::new(source.clone());
+        leader.node.append(&[("job-1", "job", "kept"), ("job-1", "job", "erased")]);
+        let consumer = leader.connect(10);
+        let got = leader.receive(consumer);
+        leader.answer(consumer, &got, &Action::Finish);
+        leader.wait(60);
+        leader.node.append(&[("job-1", "job", "erased"), ("other", "t", "erased"), ("job-1", "job", "kept")]);
+
+        let view = leader.node.store.view();
+        let mut losses = events::group::Losses::new(&view);
+        for event in leader.node.audited_events() {
+            losses.add(&view, &event, event.sent.data == "erased");
+        }
+        assert_eq!(losses.by_group(), [(&leader.id, 1)], "{source:?}");
+    }
+}
