@@ -1,6 +1,7 @@
 //! Parses `--url`: a list of `http://` or `https://` addresses, or a `KurrentDB` connection string.
 
 use std::ffi::OsStr;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::builder::TypedValueParser;
@@ -23,6 +24,8 @@ pub(super) struct NodeList {
     pub(super) tls: Option<Tls>,
     /// The credentials in a connection string.
     pub(super) login: Option<Login>,
+    /// True if a login was removed from an `http://` or `https://` address.
+    has_ignored_login: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +60,14 @@ impl TypedValueParser for UrlParser {
         let url = value.to_string_lossy();
         let Some((before, after)) = url.rsplit_once('@') else { return parse.parse_ref(command, arg, value) };
         if let Ok(nodes) = parse(&url) {
+            if nodes.has_ignored_login {
+                // The command works even if the warning can't be printed.
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "warning: the login in --url is ignored; to log in, use --user and --password-file, or a \
+                     kurrentdb:// connection string"
+                );
+            }
             return Ok(nodes);
         }
         // If the URL is valid without its credentials, then they were the problem.
@@ -72,16 +83,29 @@ fn parse(url: &str) -> Result<NodeList, UrlError> {
     if CONNECTION_STRING_SCHEMES.contains(&scheme) {
         return parse_connection_string(rest);
     }
-    if rest.contains('@') {
-        return Err(UrlError::Credentials);
-    }
     let address = |item: &str| match item.trim().split_once("://") {
         Some((scheme @ ("http" | "https"), host)) => uri(scheme, host),
         Some(_) => Err(UrlError::Scheme),
         // In `http://a:1,b:2`, the first scheme applies to every node.
         None => uri(scheme, item.trim()),
     };
-    Ok(NodeList { addresses: url.split(',').map(address).collect::<Result<_, _>>()?, tls: None, login: None })
+    let addresses = without_logins(url)?.split(',').map(address).collect::<Result<_, _>>()?;
+    Ok(NodeList { addresses, tls: None, login: None, has_ignored_login: rest.contains('@') })
+}
+
+/// Removes the `USER:PASSWORD@` after each scheme. In an address, it would be sent with every request and quoted in errors.
+fn without_logins(url: &str) -> Result<String, UrlError> {
+    let mut parts = Vec::new();
+    // Split at the schemes, because a password can contain a comma.
+    for part in url.split("://") {
+        let (login, rest) = part.rsplit_once('@').unwrap_or(("", part));
+        // After one of these characters, an `@` is part of a path or a query, and doesn't introduce the host.
+        if login.contains(['/', '?', '#']) {
+            return Err(UrlError::Credentials);
+        }
+        parts.push(rest);
+    }
+    Ok(parts.join("://"))
 }
 
 /// Parses `[USER:PASSWORD@]HOST[:PORT],…[/][?OPTION=VALUE&…]`.
@@ -119,7 +143,7 @@ fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
         }
         _ => None,
     };
-    Ok(NodeList { addresses, tls, login })
+    Ok(NodeList { addresses, tls, login, has_ignored_login: false })
 }
 
 /// Parses `USER:PASSWORD`. A user without a password can't log in, so that is the same as no credentials.
@@ -149,6 +173,7 @@ mod tests {
         for (url, expected) in [
             ("http://a:1/", "http://a:1/"),
             ("http://a:1, https://b:2,c:3", "http://a:1/ https://b:2/ http://c:3/"),
+            ("http://u:1,p@ss@a:1,b:2,https://u@c:3", "http://a:1/ http://b:2/ https://c:3/"),
             ("kurrentdb://a:1,b?tls=false", "http://a:1/ http://b:2113/"),
             (
                 "esdb://admin:p@ss@[::1],[::1]:2/?keepAliveInterval=1&Tls=False",
