@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use cache::map::{Incarnation, Map, Proposal, Shard};
 use cache::placement::Strategy;
-use cache::policy::Policy;
+use cache::policy::{Policy, ShutdownStatus};
 use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
 use cache::reply::Counts;
 use cache::timers::Timers;
@@ -23,10 +23,11 @@ use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};
 use crate::features::Activation;
 use crate::incoming::{self, Incoming, Said};
-use crate::map_log::MapLog;
+use crate::map_log::{self, MapLog};
 use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
 use crate::pubsub::Publication;
+use crate::shutdown::{self, ProgressLog};
 use crate::status::{self, Observer};
 use crate::strategy::{self, PlacementError};
 use crate::topology::first_slot;
@@ -38,6 +39,8 @@ const INCOMING: usize = STREAMS + (1 << 16);
 const UNACKNOWLEDGED: usize = 64 << 20;
 /// How many pieces are read from one stream in a pass.
 const PIECES: usize = 16;
+/// How long one pass may process the messages of one stream. Acknowledgments are only sent at the end of a pass.
+const STREAM_BUDGET: Duration = Duration::from_millis(20);
 /// How long commands about keys wait in a process that has just started, until it knows the cluster.
 const UNKNOWN: Duration = Duration::from_secs(5);
 /// How long a node that has handed over everything is still listed for clients, with one slot. It [ends](cache::timers) a
@@ -75,6 +78,8 @@ pub(crate) struct Cluster {
     strategy: Option<Strategy>,
     pub(crate) members: Members,
     map_log: MapLog,
+    /// The log of a shutdown, once it has begun.
+    shutdown_log: Option<ProgressLog>,
     activation: Activation,
     /// The nodes that have handed over everything, each with the last shard that it served, and when that was.
     drained: BTreeMap<NodeId, (usize, Duration)>,
@@ -151,6 +156,7 @@ impl Cluster {
             strategy: plan.strategy,
             members,
             map_log: MapLog::default(),
+            shutdown_log: None,
             activation: Activation::default(),
             drained: BTreeMap::new(),
         })
@@ -330,12 +336,10 @@ impl Cluster {
                     }
                 }
                 Event::Leave => {
-                    tracing::info!(
-                        "shutting down once other nodes have copies of this node's data, or in 10 s at the \
-                         latest"
-                    );
+                    self.shutdown_log = Some(ProgressLog::start(self.now()));
                     self.policy.leave(self.now());
                 }
+                Event::ForceExit => shutdown::force_exit(&self.shutdown_status()),
                 Event::Ended(why, code) => return Err(Stop::Raft(why, code)),
                 Event::Started(..) => {}
             }
@@ -388,8 +392,9 @@ impl Cluster {
         // Before it has registered, a process replays old changes from its log.
         if self.node.is_registered() {
             let down = self.observer().down;
-            self.map_log.record(self.node.map(), map, &self.members, &down);
+            self.map_log.record(&self.node, map, &self.members, &down);
         }
+        map_log::log_losses(&self.node, map);
         let forced = map.forced.saturating_sub(self.node.map().forced);
         if forced > 0 && self.node.is_registered() {
             tracing::warn!(
@@ -460,6 +465,7 @@ impl Cluster {
     fn hear(&mut self, place: usize) -> Result<Heard, Fault> {
         let Some(incoming) = &mut self.incoming[place] else { return Ok(Heard::All) };
         let mut pieces = 0;
+        let mut started = None;
         loop {
             let message = match incoming.held.take() {
                 Some(message) => message,
@@ -505,6 +511,11 @@ impl Cluster {
             if self.node.map().incarnation(from) != Some(incarnation) {
                 return Ok(Heard::End);
             }
+            let now = Instant::now();
+            if now - *started.get_or_insert(now) > STREAM_BUDGET {
+                incoming.held = Some(message);
+                return Ok(Heard::Some);
+            }
             match self.node.receive_frame(from, incarnation, message) {
                 Ok(()) => {}
                 Err(Refused::Missing(why)) => {
@@ -531,9 +542,16 @@ impl Cluster {
             let _ = self.control.requests.try_send(Request::Propose(proposal));
         }
         if sent.may_end {
+            shutdown::log_exit(&self.shutdown_status());
             return Err(Stop::Left);
         }
         if sent.beats {
+            self.policy.set_has_leader(self.members.0.replica_status().leader.is_some());
+            if let Some(log) = &mut self.shutdown_log
+                && let Some(status) = self.policy.shutdown_status(&self.node, now)
+            {
+                log.update(&status, now);
+            }
             self.clock.used(0, 1);
             let unacknowledged = self.outgoing.values().map(Outgoing::size).sum();
             let unserved = self.unserved();
@@ -562,6 +580,10 @@ impl Cluster {
             stream.write();
         }
         Ok(())
+    }
+
+    fn shutdown_status(&self) -> ShutdownStatus {
+        self.policy.shutdown_status(&self.node, self.now()).expect("the shutdown has begun")
     }
 
     /// Shuts the Raft node down, and waits for it for at most a second.

@@ -63,6 +63,8 @@ pub(crate) enum Event {
     Found(NodeId, Address),
     /// This process was asked to stop.
     Leave,
+    /// This process was asked to stop a second time.
+    ForceExit,
     /// The Raft node has ended: the reason and the exit code.
     Ended(String, u8),
 }

@@ -30,7 +30,7 @@ pub(crate) struct Incoming {
     pub(crate) hello: Option<Hello>,
     /// Whether the handshake arrived since the last check.
     pub(crate) is_new: bool,
-    /// The next message, which has to wait until this process has read a newer map.
+    /// The next message, if it has to wait for a newer map or for the next pass.
     pub(crate) held: Option<Frame>,
     /// Whether there may be something to read.
     pub(crate) is_readable: bool,

@@ -21,6 +21,7 @@ mod configuration;
 mod connection;
 mod control;
 mod engine;
+mod expiry;
 mod features;
 mod figures;
 mod housekeeping;
@@ -36,6 +37,7 @@ mod preview;
 mod pubsub;
 mod replicas;
 pub mod server;
+mod shutdown;
 mod status;
 mod strategy;
 mod tls;
@@ -48,7 +50,6 @@ use std::ffi::OsString;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::thread;
 
 use clap::{CommandFactory as _, Parser as _};
 use nix::sys::signal::{SigSet, Signal};
@@ -59,7 +60,7 @@ use crate::acl::{Acl, LoadError, Users};
 use crate::args::{Action, ClusterPlan, Flags, Plan};
 use crate::cluster::{Cluster, Stop};
 use crate::configuration::ConfigError;
-use crate::control::{Control, Event, Notify};
+use crate::control::Control;
 use crate::server::{End, Server};
 
 /// The exit code for wrong flags, or a port in use.
@@ -219,7 +220,7 @@ fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
         writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients)
     };
     let Some(cluster) = &plan.cluster else {
-        end_when_asked(signals, None);
+        shutdown::handle_signals(signals, None);
         let _ = listens();
         let Err(end) = server.serve();
         return end;
@@ -239,25 +240,10 @@ fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
 
 fn join(plan: &Plan, cluster: &ClusterPlan, server: &mut Server, signals: SigSet) -> Result<(), End> {
     let control: Control = control::start(plan, cluster, server.acl.is_enabled(), server.waker())?;
-    end_when_asked(signals, Some(control.notify.clone()));
+    shutdown::handle_signals(signals, Some(control.notify.clone()));
     server.join(Cluster::start(cluster, plan.clients, plan.tls.is_some(), control)?);
     server.limit(plan.limit);
     Ok(())
-}
-
-/// SIGTERM and SIGINT end a process without a cluster at once: it has nothing to save. A process of a cluster first
-/// hands over its shards; a second signal ends it at once.
-fn end_when_asked(signals: SigSet, cluster: Option<Notify>) {
-    thread::spawn(move || {
-        if let Some(cluster) = cluster
-            && signals.wait().is_ok()
-        {
-            cluster.send(Event::Leave);
-        }
-        if signals.wait().is_ok() {
-            std::process::exit(0);
-        }
-    });
 }
 
 fn complain(why: &str, code: u8) -> ExitCode {

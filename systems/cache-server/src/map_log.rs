@@ -1,9 +1,10 @@
-//! Logs the changes of the cluster map that an operator needs to know about: failovers and rebalancing.
+//! Logs the changes of the cluster map that an operator needs to know about: failovers, lost shards and rebalancing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cache::map::Map;
 use cache::placement::Rebalance;
+use cache::replication::Node;
 use raft::NodeId;
 
 use crate::members::Members;
@@ -17,16 +18,25 @@ pub(crate) struct MapLog {
 }
 
 impl MapLog {
-    /// Logs the differences between two maps. `down` are the peers that this process doesn't hear.
-    pub(crate) fn record(&mut self, old: &Map, new: &Map, members: &Members, down: &BTreeSet<NodeId>) {
+    /// Logs the differences between this process's map and a new map. `down` are the peers that this process doesn't hear.
+    pub(crate) fn record(&mut self, own: &Node, new: &Map, members: &Members, down: &BTreeSet<NodeId>) {
+        let old = own.map();
         let name = |node| members.name(node).escape_debug().to_string();
-        for (failed, successors) in failovers(old, new, down) {
+        // A node that has announced its shutdown is expected to go silent.
+        let down = down.iter().copied().filter(|node| !own.is_stopping(*node)).collect();
+        for (failed, successors) in failovers(old, new, &down) {
             let has_restarted =
                 new.incarnation(failed).is_some_and(|now| old.incarnation(failed) != Some(now));
-            let cause = if has_restarted { "restarted" } else { "failed" };
+            let cause = if has_restarted {
+                "restarted"
+            } else if own.is_stopping(failed) {
+                "stopped before its handover was complete"
+            } else {
+                "failed"
+            };
             let takeovers: Vec<String> = successors
                 .into_iter()
-                .map(|(node, count)| format!("{} took over {}", name(node), shards(count)))
+                .map(|(node, shards)| format!("{} took over {}", name(node), count(shards, "shard")))
                 .collect();
             tracing::warn!("failover: {} {cause}; {}", name(failed), takeovers.join(", "));
         }
@@ -42,6 +52,25 @@ impl MapLog {
         if let Some(rebalance) = self.rebalance.take_if(|_| is_current && unplaced(new) == 0) {
             tracing::info!("rebalancing finished: moved {}", describe(rebalance, new));
         }
+    }
+}
+
+/// Logs the shards that a new map has reset to empty.
+pub(crate) fn log_losses(own: &Node, new: &Map) {
+    let old = own.map();
+    // Earlier losses are only being replayed from the Raft log. The registration itself can reveal a loss, though.
+    let Some(process) = new.nodes.get(&own.id()) else { return };
+    if process.incarnation != own.incarnation() || new.losses == old.losses {
+        return;
+    }
+    let is_lost = |shard: &usize| {
+        let generation = new.shards[*shard].generation;
+        generation != old.shards[*shard].generation && generation >= process.since
+    };
+    let lost: Vec<usize> = (0..new.shards.len()).filter(is_lost).collect();
+    if !lost.is_empty() {
+        let shards = shard_numbers(&lost);
+        tracing::error!(%shards, "{} lost the last copy and restarted empty", count(lost.len(), "shard"));
     }
 }
 
@@ -70,6 +99,16 @@ fn describe(rebalance: Rebalance, map: &Map) -> String {
     )
 }
 
-fn shards(count: usize) -> String {
-    if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") }
+/// Formats a number with a noun, such as "1 shard" or "2 shards".
+pub(crate) fn count(number: usize, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
+}
+
+/// Formats sorted shard numbers as ranges, such as "0-3,7".
+pub(crate) fn shard_numbers(shards: &[usize]) -> String {
+    let ranges = shards.chunk_by(|left, right| left + 1 == *right).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    ranges.collect::<Vec<_>>().join(",")
 }

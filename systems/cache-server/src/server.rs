@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use cache::effect::Changes;
 use cache::reply::Counts;
 use cache::slots::SHARDS;
 use cache::store::Limit;
@@ -42,6 +41,7 @@ use crate::commands::{Busy, Settings, Slowlog, Turn};
 use crate::connection::{Connection, Next, PIECE};
 use crate::control::DONE;
 use crate::engine::Engine;
+use crate::expiry::Expiry;
 use crate::figures::Figures;
 use crate::invalidation;
 use crate::logins::Pause;
@@ -53,8 +53,6 @@ const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
 /// How long a pass waits for events. After that, expired keys are removed.
 const REST: Duration = Duration::from_millis(100);
-/// How many expired keys are removed between two passes, at most.
-const EXPIRED: usize = 1_000;
 /// The number of parts of the hash table, in a process without a cluster.
 const PARTS: usize = 256;
 /// How many empty buffers for replies are kept.
@@ -69,7 +67,6 @@ const MAX_HANDSHAKES: usize = 2048;
 
 /// The server: its connections, and the data.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Server {
     poll: Poll,
     waker: Arc<Waker>,
@@ -103,8 +100,7 @@ pub struct Server {
     pub(crate) tracking: Tracking,
     /// Whether new connections may wait to be accepted.
     waiting: bool,
-    /// Whether more expired keys are left.
-    is_expiring: bool,
+    pub(crate) expiry: Expiry,
     pub(crate) engine: Engine,
     pub(crate) watches: Watches,
     pub(crate) waiters: Waiters,
@@ -179,7 +175,7 @@ impl Server {
             places: BTreeMap::new(),
             tracking: Tracking::with_random_seed(SHARDS.into()),
             waiting: false,
-            is_expiring: false,
+            expiry: Expiry::default(),
             engine: Engine::Alone(Box::new(Store::with_random_seed(PARTS))),
             watches: Watches::default(),
             waiters: Waiters::default(),
@@ -289,7 +285,7 @@ impl Server {
         self.select_events();
         loop {
             let rest = match &self.engine {
-                _ if !self.busy.is_empty() || is_left || self.is_expiring => Duration::ZERO,
+                _ if !self.busy.is_empty() || is_left || self.expiry.has_backlog => Duration::ZERO,
                 Engine::Alone(_) => REST,
                 Engine::Cluster(cluster) => cluster.rest(),
             };
@@ -299,6 +295,7 @@ impl Server {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(End::System(error)),
                 _ => {}
             }
+            let started = Instant::now();
             let mut turns = mem::take(&mut self.busy);
             for event in &events {
                 let Token(place) = event.token();
@@ -361,7 +358,7 @@ impl Server {
             }
             // Released messages are forwarded with the batch of this pass.
             self.release_messages(None);
-            self.finish(self.now())?;
+            self.finish(started, self.now())?;
             if self.needs_dispatch {
                 // Keys may have expired or been evicted.
                 self.dispatch_events();
@@ -488,23 +485,11 @@ impl Server {
         Ok(is_left)
     }
 
-    /// Ends a pass. Without a cluster, this removes expired keys. In a cluster, it sends the messages of the pass, and
-    /// the held replies that may be sent now.
-    fn finish(&mut self, now: Millis) -> Result<(), End> {
-        let cluster = match &mut self.engine {
-            Engine::Alone(store) if self.tracking.is_on() => {
-                let mut changes = Changes::default();
-                store.expire_noting(now, EXPIRED, &mut changes);
-                self.is_expiring = changes.gone.len() == EXPIRED;
-                self.tracking.changed_all(&changes, None);
-                return Ok(());
-            }
-            Engine::Alone(store) => {
-                self.is_expiring = store.expire(now, EXPIRED);
-                return Ok(());
-            }
-            Engine::Cluster(cluster) => cluster,
-        };
+    /// Ends a pass. It removes expired keys. In a cluster, it also sends the messages of the pass, and the held replies
+    /// that may be sent now.
+    fn finish(&mut self, started: Instant, now: Millis) -> Result<(), End> {
+        self.expire_keys(started, now);
+        let Engine::Cluster(cluster) = &mut self.engine else { return Ok(()) };
         let clients = self.connections.len() - self.free.len();
         cluster.finish(self.poll.registry(), now, clients, self.counts)?;
         self.tracking.changed_all(&cluster.node.take_changes(), None);

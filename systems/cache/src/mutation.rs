@@ -18,6 +18,13 @@ use crate::effect::{Changes, Effect, Journal};
 /// The variant number of [`Mutation::Collection`] on the wire. The variants of [`Effect`] have the lower numbers.
 const COLLECTION_TAG: u32 = 10;
 
+/// The [cost](Mutation::cost) of one key or hash field, in addition to its bytes.
+const KEY_COST: usize = 128;
+/// The cost of one member of a set or a sorted set, which is inserted into one or two trees.
+const MEMBER_COST: usize = 256;
+/// The cost of one element of a list.
+const ELEMENT_COST: usize = 16;
+
 /// One change to a store.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
@@ -126,6 +133,29 @@ impl Mutation {
             },
         }
     }
+
+    /// Estimates the work of sending and applying this mutation, as the size of a string that takes equally long. For
+    /// example, a megabyte of short set members costs far more than a single value of that size.
+    pub(crate) fn cost(&self) -> usize {
+        let items = match self {
+            Mutation::Key(Effect::Fields { fields, .. }) => fields.len() * KEY_COST,
+            Mutation::Key(_) => 0,
+            Mutation::Collection(effect) => match &effect.edit {
+                Edit::AddMembers(members)
+                | Edit::RemoveMembers(members)
+                | Edit::SetScores(members)
+                | Edit::RemoveScored(members) => members.iter().count() * MEMBER_COST,
+                Edit::Splice(_, elements) => elements.iter().count() * ELEMENT_COST,
+                Edit::RemoveRanks(_) | Edit::RemoveEqual(..) => MEMBER_COST,
+            },
+        };
+        KEY_COST + self.size() + items
+    }
+}
+
+/// Returns the sum of the mutations' [costs](Mutation::cost).
+pub(crate) fn total_cost(mutations: &[Mutation]) -> usize {
+    mutations.iter().map(Mutation::cost).sum()
 }
 
 impl Changes {

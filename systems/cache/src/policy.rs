@@ -20,7 +20,7 @@
 //! * **A6** Leadership of each shard returns to the shard's first home node, so that every node leads its share of
 //!   the shards. While that node is down, its shards are spread evenly over the surviving nodes.
 //! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
-//!   also hands over the shards that it leads.
+//!   also hands over the shards that it leads. Its peers give it no new copies or shards (`shutdown.rs`).
 //! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The surviving
 //!   member then takes over the shard by removing them with a forced change (rule C5 in `map`). Like any change, the
 //!   takeover needs a Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an
@@ -31,12 +31,14 @@
 //!   for as long as the copy took, up to one second.
 
 mod primaries;
+mod shutdown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Index, NodeId};
 
+pub use self::shutdown::{ShutdownPhase, ShutdownStatus};
 use crate::map::{Change, Incarnation, Map, Proposal, Shard, TermCount, Traits};
 use crate::placement::{self, Strategy};
 use crate::replication::Node;
@@ -87,8 +89,6 @@ const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
 /// The minimum and maximum pause between shard moves (A9). The pause lasts as long as the previous copy took, so
 /// without a maximum, one slow copy could hold up the whole rebalance.
 const MOVE_PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
-/// The maximum duration of a graceful shutdown.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The failure detector and timers that one node uses to decide what to propose.
 #[derive(Clone, Debug)]
@@ -117,8 +117,10 @@ pub struct Policy {
     /// The map version at the previous tick.
     version: Index,
     is_repeating: bool,
-    /// The time at which a graceful shutdown began.
-    leaving: Option<Duration>,
+    /// The state of a graceful shutdown, once it has begun.
+    shutdown: Option<shutdown::Shutdown>,
+    /// True if Raft has a leader, as far as this node knows.
+    has_leader: bool,
     traits: Traits,
     /// The maximum replication lag that this node requests for a new cluster in async mode, or `None` for synchronous
     /// replication.
@@ -185,7 +187,8 @@ impl Policy {
             repeat: RETRY_BACKOFF[0],
             version: Index::default(),
             is_repeating: false,
-            leaving: None,
+            shutdown: None,
+            has_leader: true,
             traits: Traits::default(),
             window: None,
             strategy: None,
@@ -226,23 +229,6 @@ impl Policy {
         self.takes_over = now + TAKEOVER_REQUEST_TTL;
     }
 
-    /// Starts a graceful shutdown (A7).
-    pub fn leave(&mut self, now: Duration) {
-        self.leaving.get_or_insert(now);
-    }
-
-    /// True if a node that is shutting down can exit now. Any one of four conditions is enough: the node isn't
-    /// registered, it holds no shards, it has no responsive peer to take its shards, or `SHUTDOWN_TIMEOUT` has
-    /// passed.
-    pub fn may_end(&self, node: &Node, now: Duration) -> bool {
-        let Some(since) = self.leaving else { return false };
-        let holds = node.map().shards.iter().any(|shard| shard.members.contains(&node.id()));
-        !node.is_registered()
-            || !holds
-            || !self.hears_any(now)
-            || now.saturating_sub(since) > SHUTDOWN_TIMEOUT
-    }
-
     /// True if at least one peer is responsive (A1).
     pub fn hears_any(&self, now: Duration) -> bool {
         self.peers.keys().any(|peer| self.hears(*peer, now))
@@ -252,6 +238,7 @@ impl Policy {
     /// submit.
     pub fn tick(&mut self, node: &mut Node, now: Duration) -> Vec<Proposal> {
         self.update_peers(node, now);
+        self.tick_shutdown(node, now);
         // A new map shows that Raft is making progress, so proposals can be retried sooner.
         if self.version != node.map().version {
             self.version = node.map().version;
@@ -313,14 +300,19 @@ impl Policy {
         proposals
     }
 
-    /// Returns the nodes that can lead shards: all responsive peers, plus this node if it isn't shutting down.
+    /// Returns the nodes that can lead shards: this node and all responsive peers, unless they are shutting down.
     fn available(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         let mut available: BTreeSet<NodeId> =
-            self.peers.keys().copied().filter(|peer| self.hears(*peer, now)).collect();
-        if self.leaving.is_none() {
+            self.peers.keys().copied().filter(|peer| self.is_available(node, *peer, now)).collect();
+        if self.shutdown.is_none() {
             available.insert(node.id());
         }
         available
+    }
+
+    /// True if the peer is responsive and isn't shutting down.
+    fn is_available(&self, node: &Node, peer: NodeId, now: Duration) -> bool {
+        self.hears(peer, now) && !node.is_stopping(peer)
     }
 
     /// True if this node is a member of the shard, and all other members have been silent long enough for a forced
@@ -598,9 +590,16 @@ impl Policy {
     ) -> Option<Change> {
         let silent: Vec<NodeId> =
             known.members.iter().copied().filter(|peer| !self.hears_or_is(node, *peer, now)).collect();
-        // Finish or cancel a copy that is in progress before starting anything else.
-        if let Some((joining, is_proposed)) = node.joining(shard) {
-            if !is_proposed && !self.hears(joining, now) {
+        let heard = known.members.len() - silent.len();
+        let can_remove_silent = !silent.is_empty() && heard >= node.map().min_in_sync;
+        // Finish or cancel a copy that is in progress before starting anything else. But a long copy must not delay
+        // the removal of a member that blocks replies.
+        if let Some((joining, is_proposed)) = node.joining(shard)
+            && !(can_remove_silent && node.is_mid_copy(shard))
+        {
+            if !is_proposed && node.is_stopping(joining) {
+                node.give_up_copy(shard);
+            } else if !is_proposed && !self.hears(joining, now) {
                 self.on_silent_receiver(node, shard, joining, !silent.is_empty(), now);
             } else if known
                 .members
@@ -622,16 +621,15 @@ impl Policy {
             }
             return None;
         }
-        let heard = known.members.len() - silent.len();
         // Remove silent members, because they block replies (A2). If too few members would remain, a replacement
         // has to be added first.
-        if !silent.is_empty() && heard >= node.map().min_in_sync {
+        if can_remove_silent {
             let mut members = known.members.clone();
             members.retain(|member| !silent.contains(member));
             return self.proposal(node, shard, known, node.id(), members, now);
         }
         // During a shutdown, hand over the shard as soon as it has enough copies without this node (A7).
-        if self.leaving.is_some() && known.members.len() > node.map().min_in_sync {
+        if self.shutdown.is_some() && heard > node.map().min_in_sync || self.is_giving_up() {
             if let Some(next) = self.preferred[shard] {
                 node.hand_over(shard, next);
             }
@@ -648,7 +646,7 @@ impl Policy {
             let others = if is_under_replicated { spare_nodes(node.map(), shard) } else { Vec::new() };
             let candidates = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
             let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|sight| sight.returns <= now);
-            let next = candidates.filter(|peer| self.hears(*peer, now)).find(returns);
+            let next = candidates.filter(|peer| self.is_available(node, *peer, now)).find(returns);
             if let Some(next) = next {
                 node.copy_to(shard, next);
                 *copies += 1;
@@ -660,7 +658,7 @@ impl Policy {
         }
         // No copy can be started now, but the shard can still be handed to its preferred primary (A6).
         if is_under_replicated {
-            if self.leaving.is_none() && !is_paused {
+            if self.shutdown.is_none() && !is_paused {
                 self.hand_to_preferred(node, shard, now);
             }
             return None;
@@ -674,7 +672,7 @@ impl Policy {
             members.remove(surplus);
             return self.proposal(node, shard, known, node.id(), members, now);
         }
-        if self.leaving.is_none() && !is_paused {
+        if self.shutdown.is_none() && !is_paused {
             self.hand_to_preferred(node, shard, now);
         }
         None
@@ -694,7 +692,7 @@ impl Policy {
             if !self.is_silent(receiver, COPY_TIMEOUT, now) {
                 return;
             }
-            // Each attempt takes a new snapshot of the shard, which blocks the event loop.
+            // Each attempt starts from the beginning, so frequent attempts would only add load.
             if let Some(sight) = self.peers.get_mut(&receiver).filter(|sight| sight.returns <= now) {
                 sight.start_backoff(now);
             }
@@ -729,13 +727,14 @@ impl Policy {
         // Propose a successor for a silent primary (A2). The old primary is also removed from the shard's members
         // (C4).
         if !self.hears(primary, now) {
-            let next = self.preferred[shard]?;
+            // If all other members are shutting down too, one of them still has to copy the shard to safety.
+            let next = self.preferred[shard].unwrap_or(node.id());
             let mut members = known.members.clone();
             members.remove(&primary);
             return self.proposal(node, shard, known, next, members, now);
         }
         // During a shutdown, leave the shard as soon as it has enough other members (A7).
-        if self.leaving.is_some() && known.members.len() > node.map().min_in_sync {
+        if self.shutdown.is_some() && known.members.len() > node.map().min_in_sync {
             let mut members = known.members.clone();
             members.remove(&node.id());
             return self.proposal(node, shard, known, primary, members, now);

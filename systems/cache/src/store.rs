@@ -6,10 +6,12 @@
 mod changes;
 mod collections;
 pub(crate) mod commands;
+mod copy_on_write;
 mod entries;
 mod eviction;
 mod fields;
 mod pipeline;
+mod snapshot;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -31,6 +33,7 @@ pub use eviction::{Limit, Policy, UnknownPolicy};
 use fields::Fields;
 pub use fields::Packing;
 pub use pipeline::read_ahead;
+pub(crate) use snapshot::Snapshot;
 use table::Table;
 
 /// The reply to a command that needs memory when no key may be removed.
@@ -134,7 +137,7 @@ impl Store {
     /// Removes up to `most` expired keys. Returns whether there are more.
     pub fn expire(&mut self, now: Millis, most: usize) -> bool {
         self.expire_noting(now, most, &mut ());
-        self.tables().filter_map(Table::next_due).any(|at| at <= now)
+        self.has_expired_keys(now)
     }
 
     /// Removes up to `most` expired keys, and notes each of them in the journal.
@@ -177,9 +180,21 @@ impl Store {
 
     /// Returns the mutations that make an empty store equal to database 0 of this store.
     pub fn mutations(&self) -> Vec<Mutation> {
-        let mut mutations = Vec::with_capacity(self.keys.len());
-        self.keys.iter().for_each(|entry| self.keys.copy(entry, &mut mutations));
-        mutations
+        Snapshot::new(&mut self.keys.clone()).collect()
+    }
+
+    /// Returns the same mutations as [`mutations`](Store::mutations), but produces them on demand.
+    pub(crate) fn snapshot(&mut self) -> Snapshot {
+        Snapshot::new(&mut self.keys)
+    }
+
+    /// Iterates over the memory of each key in database 0 that has expired but hasn't been removed yet.
+    pub(crate) fn expired_sizes(&self, now: Millis) -> impl Iterator<Item = usize> {
+        self.keys.expired(now).map(|place| self.keys.bytes_of(place))
+    }
+
+    fn has_expired_keys(&self, now: Millis) -> bool {
+        self.tables().filter_map(Table::next_due).any(|at| at <= now)
     }
 
     /// Executes a parsed command, and writes its reply. Commands about the server or the connection do not belong here.
@@ -198,6 +213,11 @@ impl Store {
         for _ in 0..EVICTED {
             if !self.is_over() {
                 return true;
+            }
+            // Expired keys go first, whatever the policy is, because no client can miss them.
+            if self.has_expired_keys(now) {
+                self.expire_noting(now, 1, journal);
+                continue;
             }
             let now = self.eviction.note(now);
             let Some((database, place)) = self.eviction.choose(once(&self.keys).chain(&self.others), now)

@@ -31,7 +31,8 @@ const STILL: Duration = Duration::from_millis(75);
 const DRAINED: Duration = Duration::from_millis(1200);
 /// The same if it hears no others.
 const ALONE: Duration = Duration::from_millis(200);
-/// How many expired keys of each shard are removed at once.
+/// The number of expired keys that each tick removes from each shard. A server removes the rest with
+/// [`Node::expire_backlog`], under a time budget.
 const EXPIRED: usize = 20;
 
 /// When a process last began a pass, ran its policy, and sent heartbeats.

@@ -5,6 +5,7 @@ mod local_cluster;
 mod locate;
 mod snapshot;
 mod status;
+mod users;
 
 use std::ffi::OsString;
 use std::io::Write as _;

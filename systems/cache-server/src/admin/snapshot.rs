@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::Target;
 use super::client::{self, Client, ClientError};
+use super::users::{self, Users};
 
 /// The timeout for the other nodes, which are queried concurrently.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,6 +22,7 @@ pub(super) struct Snapshot {
     pub(super) nodes: Vec<Node>,
     /// `None` for a standalone server.
     pub(super) cluster: Option<Cluster>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// One row of the table.
@@ -145,7 +147,11 @@ pub(super) fn fetch(target: &Target) -> Result<Snapshot, ClientError> {
         return Err(ClientError::Protocol);
     }
     let Some(own_number) = own_info.get::<u16>("cache_node") else {
-        return Ok(Snapshot { nodes: vec![standalone_node(target, &own_info)], cluster: None });
+        return Ok(Snapshot {
+            nodes: vec![standalone_node(target, &own_info)],
+            cluster: None,
+            warnings: Vec::new(),
+        });
     };
 
     let (status, has_leader) = match Fields::fetch(&mut client, &["CACHE", "STATUS"]) {
@@ -160,28 +166,50 @@ pub(super) fn fetch(target: &Target) -> Result<Snapshot, ClientError> {
     let registrations: Option<Vec<Registration<'_>>> = status.all("node").map(Registration::parse).collect();
     let registrations = registrations.ok_or(ClientError::Protocol)?;
 
+    let own_users = Users::fetch(&mut client);
     let query = |registration: &Registration<'_>| {
-        let is_own = registration.number == own_number;
-        let info = if is_own { Ok(own_info.clone()) } else { fetch_info(target, registration.address) };
-        registered_node(&status, registration, info)
+        let (info, users) = if registration.number == own_number {
+            (Ok(own_info.clone()), own_users.clone())
+        } else {
+            fetch_peer(target, registration)
+        };
+        let node = registered_node(&status, registration, info);
+        let name = node.name.clone().unwrap_or_default();
+        (node, (name, users))
     };
-    let mut nodes: Vec<Node> = thread::scope(|scope| {
+    let (mut nodes, users): (Vec<Node>, Vec<(String, Users)>) = thread::scope(|scope| {
         let queries: Vec<_> = registrations.iter().map(|node| scope.spawn(|| query(node))).collect();
         queries.into_iter().map(|query| query.join().expect("a query doesn't panic")).collect()
     });
     nodes.extend(status.all("unregistered").filter_map(joining_node));
 
     let cluster = summarize(&status, &nodes, has_leader).ok_or(ClientError::Protocol)?;
-    Ok(Snapshot { nodes, cluster: Some(cluster) })
+    Ok(Snapshot { nodes, cluster: Some(cluster), warnings: users::warnings(&users) })
 }
 
-fn fetch_info(target: &Target, address: &str) -> Result<Fields, ClientError> {
+/// Returns another node's `INFO` and its users.
+fn fetch_peer(target: &Target, registration: &Registration<'_>) -> (Result<Fields, ClientError>, Users) {
+    let mut users = Users::Unknown;
+    let info = connect(target, registration.address).and_then(|mut client| {
+        let info = Fields::fetch(&mut client, &["INFO"])?;
+        if info.get("cache_node") == Some(registration.number) {
+            users = Users::fetch(&mut client);
+        }
+        Ok(info)
+    });
+    if let Err(error) = &info {
+        users = Users::from_error(error);
+    }
+    (info, users)
+}
+
+fn connect(target: &Target, address: &str) -> Result<Client, ClientError> {
     // Like Redis, nodes announce IPv6 addresses without brackets.
     let address = match address.rsplit_once(':') {
         Some((host, port)) if host.contains(':') => client::resolve(&format!("[{host}]:{port}"))?,
         _ => client::resolve(address)?,
     };
-    Fields::fetch(&mut Client::connect_to(&address, target, NODE_TIMEOUT)?, &["INFO"])
+    Client::connect_to(&address, target, NODE_TIMEOUT)
 }
 
 fn registered_node(

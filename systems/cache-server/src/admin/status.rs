@@ -20,6 +20,7 @@ pub(super) fn render(snapshot: &Snapshot) -> String {
         Some(cluster) => lines.extend(summary(cluster)),
         None => lines.push("This is a standalone server, so its keys are not replicated.".to_owned()),
     }
+    lines.extend(snapshot.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.join("\n")
 }
 

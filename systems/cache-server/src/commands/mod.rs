@@ -298,6 +298,7 @@ impl<'a> Turn<'a> {
             Engine::Cluster(cluster) => {
                 let slot = common_slot(None, keys)?;
                 slot.map_or(Ok(()), |slot| cluster.node.admit(slot, writes))?;
+                cluster.node.recheck_memory(self.now);
                 Ok(Unit { slot, has_room: slot.map(|slot| cluster.node.has_room(slot)) })
             }
         }

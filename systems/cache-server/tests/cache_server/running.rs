@@ -50,13 +50,7 @@ impl Running {
 
     /// The same for a process that may have ended, or may reset the connection.
     pub(crate) fn try_ask(&self, bytes: &[u8]) -> io::Result<String> {
-        let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(bytes)?;
-        stream.shutdown(Shutdown::Write)?;
-        let mut replies = String::new();
-        stream.read_to_string(&mut replies)?;
-        Ok(replies)
+        try_ask(self.address, bytes)
     }
 
     pub(crate) fn log(&self) -> String {
@@ -74,6 +68,17 @@ impl Running {
         let resident = memory.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         resident.trim().trim_end_matches(" kB").parse().unwrap()
     }
+}
+
+/// Sends these bytes over a new connection, and returns all replies.
+pub(crate) fn try_ask(address: SocketAddr, bytes: &[u8]) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(bytes)?;
+    stream.shutdown(Shutdown::Write)?;
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies)?;
+    Ok(replies)
 }
 
 /// Starts a process, and waits until it accepts connections.

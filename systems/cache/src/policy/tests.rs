@@ -3,6 +3,7 @@
 
 mod async_mode;
 mod failover;
+mod shutdown;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,9 +30,14 @@ struct Process {
     is_paused: bool,
 }
 
-/// A cluster that is simulated in steps of one millisecond.
+/// A cluster that is simulated in steps, of one millisecond by default.
 struct TestCluster {
     now: u64,
+    step_millis: u64,
+    /// The size of the pieces of a copy.
+    piece: usize,
+    /// True if clients read instead of writing.
+    only_reads: bool,
     map: Map,
     processes: BTreeMap<NodeId, Process>,
     /// Proposals, and when the log decides them.
@@ -63,6 +69,9 @@ impl TestCluster {
         };
         let mut cluster = TestCluster {
             now: 0,
+            step_millis: 1,
+            piece: 1 << 20,
+            only_reads: false,
             map: Map::new(SHARDS),
             processes: BTreeMap::new(),
             log: VecDeque::new(),
@@ -84,7 +93,7 @@ impl TestCluster {
 
     fn start(&mut self, id: NodeId) {
         self.starts += 1;
-        let node = Node::new(id, Incarnation(self.starts), SHARDS, Bugs::none());
+        let node = Node::new(id, Incarnation(self.starts), SHARDS, Bugs::none()).with_pieces_of(self.piece);
         let policy = Policy::new(format!("127.0.0.1:{}", id.0), self.founders);
         let new =
             Process { node, policy, arriving: BTreeMap::new(), asked: BTreeMap::new(), is_paused: false };
@@ -92,13 +101,13 @@ impl TestCluster {
     }
 
     fn run(&mut self, millis: u64) {
-        for _ in 0..millis {
+        for _ in 0..millis / self.step_millis {
             self.step();
         }
     }
 
     fn step(&mut self) {
-        self.now += 1;
+        self.now += self.step_millis;
         while self.now >= self.leaderless && self.log.front().is_some_and(|(at, _)| *at <= self.now) {
             let (_, proposal) = self.log.pop_front().unwrap();
             self.map.apply(Index(self.map.version.0 + 1), &proposal);
@@ -136,19 +145,23 @@ impl TestCluster {
                 }
             }
         }
-        process.ask(now, &self.keys, &mut self.answered);
+        process.ask(now, &self.keys, self.only_reads, &mut self.answered);
         // The ticks of the nodes are at different times.
         let phase = now + 7 * u64::from(id.0);
         let mut proposals = Vec::new();
-        if phase.is_multiple_of(25) || process.node.is_changing() {
+        if phase % 25 < self.step_millis || process.node.is_changing() {
             proposals = process.policy.tick(&mut process.node, time);
         }
         let mut out = Vec::new();
-        process.node.flush(phase.is_multiple_of(50), &mut out);
+        process.node.flush(phase % 50 < self.step_millis, &mut out);
         let from = process.node.incarnation();
+        let map = Arc::clone(process.node.map());
         self.log.extend(proposals.into_iter().map(|proposal| (now + DECIDED, proposal)));
         for (to, message) in out {
-            if let Some(process) = self.processes.get_mut(&to) {
+            // A process rejects a stream that was meant for its predecessor.
+            if let Some(process) = self.processes.get_mut(&to)
+                && map.incarnation(to) == Some(process.node.incarnation())
+            {
                 // The delay depends on the receiver.
                 let delay = u64::from(to.0);
                 process.arriving.entry(id).or_default().push_back((now + delay, from, message));
@@ -164,6 +177,20 @@ impl TestCluster {
         self.map.shards.iter().map(|shard| shard.members.len()).min().unwrap()
     }
 
+    /// Adds keys of at least `length` bytes to shard 0. From now on, each piece of a copy has only one key.
+    fn fill_shard(&mut self, keys: usize, length: usize) {
+        self.piece = 1;
+        for process in self.processes.values_mut() {
+            process.node = process.node.clone().with_pieces_of(1);
+        }
+        let primary = self.processes.get_mut(&NodeId(self.leader(0))).unwrap();
+        for number in 0..keys {
+            let key = [b"{", &self.keys[0][..], format!("}}{number:length$}").as_bytes()].concat();
+            primary.node.execute(Command::IncrBy(key.into(), 1), Millis(0), &mut Vec::new());
+        }
+        self.run(100);
+    }
+
     /// Ends the process of a node, and starts another.
     fn restart(&mut self, id: NodeId) {
         for process in self.processes.values_mut() {
@@ -174,8 +201,8 @@ impl TestCluster {
 }
 
 impl Process {
-    /// Writes to every shard that it leads, one command after the other.
-    fn ask(&mut self, now: u64, keys: &[Bytes], answered: &mut [u64]) {
+    /// Sends commands to every shard that it leads, one command after the other.
+    fn ask(&mut self, now: u64, keys: &[Bytes], only_reads: bool, answered: &mut [u64]) {
         for (shard, answered) in answered.iter_mut().enumerate() {
             if let Some((_, wait)) = self.asked.get(&shard) {
                 match self.node.progress(wait) {
@@ -188,9 +215,10 @@ impl Process {
             if !self.node.leads(shard) {
                 continue;
             }
-            let add = Command::IncrBy(keys[shard].clone(), 1);
+            let key = keys[shard].clone();
+            let command = if only_reads { Command::Get(key) } else { Command::IncrBy(key, 1) };
             let mut reply = Vec::new();
-            if let Outcome::Replied(Some(wait)) = self.node.execute(add, Millis(now), &mut reply) {
+            if let Outcome::Replied(Some(wait)) = self.node.execute(command, Millis(now), &mut reply) {
                 self.asked.insert(shard, (now, wait));
             }
         }
@@ -217,13 +245,7 @@ fn large_copy_survives_a_short_stall_of_its_receiver() {
     let mut cluster = TestCluster::new(0);
     let primary = NodeId(1);
     let receiver = NodeId(3);
-    let process = cluster.processes.get_mut(&primary).unwrap();
-    // With one key per piece, copying shard 0 takes a hundred round trips.
-    process.node = process.node.clone().with_pieces_of(1);
-    for number in 0..100 {
-        let key = [b"{", &cluster.keys[0][..], format!("}}{number}").as_bytes()].concat();
-        process.node.execute(Command::IncrBy(key.into(), 1), Millis(0), &mut Vec::new());
-    }
+    cluster.fill_shard(1_000, 1_000);
     cluster.restart(receiver);
     cluster.run(100);
     let is_copying = |cluster: &TestCluster| cluster.processes[&primary].node.is_mid_copy(0);

@@ -7,6 +7,9 @@
 //!
 //! If no key may be removed ([`Policy::NoEviction`]), commands that need memory are refused as long as any member of the
 //! shard is above its limit.
+//!
+//! Expired keys don't count toward the limit, because they are about to be removed. A replica can't remove them itself,
+//! and would otherwise cause rejections or evictions until the primary's removals arrive.
 
 use raft::{Index, NodeId};
 
@@ -18,6 +21,9 @@ use crate::store::{Limit, Millis, Policy};
 const WHOLE: usize = 1_000_000;
 /// A process asks the others for memory at every second heartbeat.
 const INTERVAL: u32 = 2;
+/// The maximum number of expired keys whose memory is added up. This bounds the time that it takes, and the amount by
+/// which a replica with a fast clock can exceed its limit.
+const MAX_DISCOUNTED_KEYS: usize = 10_000;
 
 /// How a process keeps its memory limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -25,6 +31,10 @@ pub(super) struct Memory {
     limit: Limit,
     /// Whether this node or another one had a limit at the last eviction.
     is_limited: bool,
+    /// True if some shard rejects commands that need memory.
+    is_full: bool,
+    /// The time at which the memory was last compared with the limits.
+    checked: Millis,
     /// Heartbeats since it last asked.
     beats: u32,
     /// By which share everything that it holds has to shrink, when it last asked.
@@ -66,7 +76,12 @@ impl Node {
         if !was_limited && !self.memory.is_limited {
             return;
         }
-        let used = self.used_memory();
+        self.memory.checked = now;
+        self.memory.is_full = false;
+        if policy == Policy::NoEviction {
+            return self.close_full_shards();
+        }
+        let used = self.counted_memory();
         let excess = used.saturating_sub(self.memory.expected).saturating_sub(bytes);
         let own = if bytes > 0 { share(excess, used) } else { 0 };
         for shard in 0..self.shards.len() {
@@ -80,10 +95,6 @@ impl Node {
             }
             // Between two removals, the limit only says that the store has to know when keys were used.
             let calm = Limit { bytes: usize::MAX, policy };
-            if policy == Policy::NoEviction {
-                data.store.set_limit(Limit { bytes: if share > 0 { 1 } else { usize::MAX }, policy });
-                continue;
-            }
             if share > 0 {
                 let used = data.store.used_memory();
                 let bytes = (used - used * share.min(WHOLE) / WHOLE).max(1);
@@ -101,8 +112,64 @@ impl Node {
             data.store.set_limit(calm);
             self.collect_events(shard);
         }
+        for peer in self.peers.values_mut() {
+            peer.share = 0;
+            peer.ceiling = None;
+        }
+    }
+
+    /// If commands are being rejected for lack of memory, checks whether enough keys have expired or been deleted since.
+    pub fn recheck_memory(&mut self, now: Millis) {
+        if self.memory.is_full && now > self.memory.checked {
+            self.memory.checked = now;
+            self.close_full_shards();
+        }
+    }
+
+    /// Makes each shard reject commands that need memory if one of its members is full, and accept them otherwise.
+    fn close_full_shards(&mut self) {
+        let Limit { bytes, policy } = self.memory.limit;
+        // `CONFIG SET` may have changed the policy, and any other policy would evict a closed shard's keys.
         if policy != Policy::NoEviction {
-            self.peers.values_mut().for_each(|peer| peer.share = 0);
+            return;
+        }
+        let used = self.counted_memory();
+        self.memory.is_full = false;
+        for shard in 0..self.shards.len() {
+            if !self.leads(shard) {
+                continue;
+            }
+            let lowest = self.required(shard).filter_map(|node| self.peers.get(&node)?.ceiling).min();
+            let is_full = bytes > 0 && used > bytes || lowest.is_some_and(|ceiling| used > ceiling);
+            self.memory.is_full |= is_full;
+            if let Some(data) = &mut self.shards[shard].data {
+                data.store.set_limit(Limit { bytes: if is_full { 1 } else { usize::MAX }, policy });
+            }
+        }
+    }
+
+    /// Returns the memory that counts toward the limits. It leaves out expired keys whenever that can matter.
+    fn counted_memory(&self) -> usize {
+        let used = self.used_memory();
+        let bytes = self.memory.limit.bytes;
+        let is_over = bytes > 0 && used > bytes;
+        if !is_over && self.peers.values().all(|peer| peer.share == 0) {
+            return used;
+        }
+        let held = self.shards.iter().filter_map(|holding| holding.data.as_ref());
+        let expired = held.flat_map(|data| data.store.expired_sizes(self.memory.checked));
+        used.saturating_sub(expired.take(MAX_DISCOUNTED_KEYS).sum())
+    }
+
+    /// Handles a peer's request to shrink its data by `share`.
+    pub(super) fn on_memory_request(&mut self, from: NodeId, share: u32) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        peer.share = share;
+        // Nodes hold similar data. Once ours has shrunk by that share, writes needn't wait for the peer's next report.
+        let used = self.counted_memory();
+        let excess = used.saturating_mul(share as usize).div_ceil(WHOLE);
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.ceiling = (share > 0).then_some(used.saturating_sub(excess));
         }
     }
 
@@ -113,11 +180,11 @@ impl Node {
         if bytes == 0 && self.peers.values().all(|peer| peer.told == 0) || self.memory.beats < INTERVAL {
             return false;
         }
-        let used = self.used_memory();
+        let used = self.counted_memory();
         let share = if bytes > 0 { share(used.saturating_sub(bytes), used) } else { 0 };
         let led = self.shards.iter().filter(|holding| holding.lead.is_some());
         let led: usize = led.filter_map(|holding| Some(holding.data.as_ref()?.store.used_memory())).sum();
-        self.memory.expected = (used - led) * share as usize / WHOLE;
+        self.memory.expected = used.saturating_sub(led) * share as usize / WHOLE;
         (self.memory.beats, self.memory.share) = (0, share);
         true
     }

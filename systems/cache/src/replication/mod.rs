@@ -44,7 +44,9 @@
 //! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand a shard over to
 //! another primary. Safety doesn't depend on those decisions.
 
+mod copy;
 mod early;
+mod expiry;
 mod memory;
 pub(crate) mod message;
 mod office;
@@ -52,6 +54,8 @@ mod primary;
 mod publications;
 mod replica;
 mod router;
+mod stopping;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -74,7 +78,7 @@ use crate::mutation::Mutation;
 #[doc(hidden)]
 pub use crate::released::{Batch, Message, Part, Record, What};
 use crate::slots::slot;
-use crate::store::Store;
+use crate::store::{Snapshot, Store};
 
 /// The replication state of one process, including the shards that it holds as a primary or a replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -113,6 +117,9 @@ pub struct Node {
     /// The channels and pub/sub messages that have arrived since the last call to `take_published`.
     incoming_messages: Vec<(Bytes, Bytes)>,
     memory: memory::Memory,
+    expiry: expiry::Expiry,
+    /// True once this process is shutting down.
+    is_stopping: bool,
     /// In async mode, the batch that the peers must acknowledge before this process can start replying without
     /// waiting for them.
     trusted: u64,
@@ -188,14 +195,17 @@ struct Joining {
     node: NodeId,
     incarnation: Incarnation,
     /// The data that remains to be copied, or `None` before the first piece is sent.
-    rest: Option<VecDeque<Mutation>>,
+    rest: Option<Box<Snapshot>>,
     /// The sequence number of the last record that the copy contains.
     seq: u64,
     pieces: u32,
-    /// The batch that contained the latest piece.
+    /// The latest batch that was sent for this copy.
     sent: u64,
-    /// The size of the latest piece, in bytes.
-    size: usize,
+    /// The total size of the pieces so far.
+    bytes: usize,
+    /// The [cost](Mutation::cost) of the records that the receiver has buffered during the copy and may not have
+    /// applied yet.
+    backlog: usize,
     /// True once the last piece has been sent.
     is_whole: bool,
     is_proposed: bool,
@@ -219,10 +229,17 @@ struct Peer {
     /// The peer's current eviction request, as a fraction of each shard's data. The unit is parts per million. A peer
     /// asks for evictions when it exceeds its memory limit.
     share: u32,
+    /// While the peer exceeds its memory limit, the amount of data on this node at which the peer would have room again.
+    ceiling: Option<usize>,
     /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per million.
     told: u32,
     /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
+    window: window::Window,
+    /// True if the peer has announced its shutdown.
+    is_stopping: bool,
+    /// The batch in which this process announced its own shutdown to the peer.
+    stop_notice: Option<u64>,
 }
 
 /// A fatal error: this process's state contradicts the map or the messages that it received. The process must
@@ -283,6 +300,8 @@ impl Node {
             outgoing_messages: Vec::new(),
             incoming_messages: Vec::new(),
             memory: memory::Memory::default(),
+            expiry: expiry::Expiry::default(),
+            is_stopping: false,
             trusted: 0,
             answered: early::Answered::new(),
         }
@@ -359,6 +378,11 @@ impl Node {
         led.filter_map(|holding| holding.data.as_ref()).map(|data| data.store.len()).sum()
     }
 
+    /// Returns the number of keys in this process's copy of a shard.
+    pub(crate) fn keys_in(&self, shard: usize) -> usize {
+        self.shards[shard].data.as_ref().map_or(0, |data| data.store.len())
+    }
+
     /// Returns the lowest replica count among the shards that this process leads, not counting the primary.
     pub fn replicas(&self) -> usize {
         let led = (0..self.shards.len()).filter(|shard| self.leads(*shard));
@@ -432,6 +456,25 @@ impl Node {
         let led = (0..self.shards.len()).filter(|shard| self.shards[*shard].lead.is_some());
         self.awaited = led.flat_map(|shard| self.required(shard)).collect();
         self.confirmed = self.acked_by(self.awaited.iter().copied());
+    }
+}
+
+impl Peer {
+    fn new(incarnation: Incarnation) -> Peer {
+        Peer {
+            incarnation,
+            sent: 0,
+            acked: 0,
+            taken: 0,
+            is_owed: false,
+            share: 0,
+            ceiling: None,
+            told: 0,
+            unacked: VecDeque::new(),
+            window: window::Window::default(),
+            is_stopping: false,
+            stop_notice: None,
+        }
     }
 }
 

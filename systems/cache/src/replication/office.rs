@@ -1,6 +1,5 @@
 //! How a process adopts a new map: the shards that it leads, keeps or drops (D5, D6, D8).
 
-use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 
@@ -43,20 +42,7 @@ impl Node {
         self.peers.retain(|node, _| map.nodes.contains_key(node));
         for (node, known) in map.nodes.iter().filter(|(node, _)| **node != self.id) {
             if self.peers.get(node).is_none_or(|peer| peer.incarnation != known.incarnation) {
-                let (incarnation, unacked) = (known.incarnation, VecDeque::new());
-                self.peers.insert(
-                    *node,
-                    Peer {
-                        incarnation,
-                        sent: 0,
-                        acked: 0,
-                        taken: 0,
-                        is_owed: false,
-                        share: 0,
-                        told: 0,
-                        unacked,
-                    },
-                );
+                self.peers.insert(*node, Peer::new(known.incarnation));
             }
         }
         for (shard, known) in map.shards.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! The primary of a shard: it waits for acknowledgements, adds members and hands over (D3, D4, D7).
+//! The primary of a shard: it sends batches, waits for acknowledgments and hands over (D3, D7).
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -7,20 +7,13 @@ use std::time::Duration;
 use raft::NodeId;
 
 use super::early::Pending;
-use super::{Action, Frame, Holding, Joining, Node, Parcel, Update};
+use super::{Action, Frame, Holding, Node, Parcel, Update};
 use crate::bug::Bug;
 use crate::command::Command;
 use crate::effect::Effect;
-use crate::map::{Change, Incarnation};
-use crate::mutation::{Log, Mutation};
-use crate::store::{self, Millis};
-
-/// A new piece of a copy waits while more than this many bytes of copies are not acknowledged.
-const COPYING: usize = 2 << 20;
-
-/// The maximum size of a piece that contains members of a collection. The receiver inserts them one by one, and must
-/// not be busy for so long that it looks unresponsive.
-const MEMBERS_PIECE: usize = 256 << 10;
+use crate::map::Change;
+use crate::mutation::{Mutation, total_cost};
+use crate::store;
 
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -149,101 +142,6 @@ impl Node {
         acked.iter().filter(|acked| **acked).count() + 1 > acked.len().div_ceil(2)
     }
 
-    /// Removes up to `most` expired keys of each shard that this process leads, except while the shard is paused: the next
-    /// primary would not learn of the removal (D7).
-    pub fn expire(&mut self, now: Millis, most: usize) {
-        let (expires_always, tells) = (self.has(Bug::ExpireDuringHandover), !self.has(Bug::KeepExpired));
-        for shard in 0..self.shards.len() {
-            let Holding { data: Some(data), lead: Some(lead), .. } = &mut self.shards[shard] else {
-                continue;
-            };
-            if lead.is_paused() && !expires_always {
-                continue;
-            }
-            let before = lead.effects.len();
-            data.store.record_events(self.event_classes);
-            data.store.expire_noting(now, most, &mut Log(Some(&mut lead.effects)));
-            if lead.effects.len() > before {
-                self.touched.insert(shard);
-            }
-            if let Some(changes) = self.changes.as_mut().filter(|_| tells) {
-                changes.add_all(&lead.effects[before..]);
-            }
-            self.collect_events(shard);
-        }
-    }
-
-    /// Starts to copy a shard to a node that is not a member (D4). The copy has the content at the end of the pass in
-    /// which its first piece is sent.
-    pub fn copy_to(&mut self, shard: usize, node: NodeId) {
-        let Some(incarnation) = self.map.incarnation(node) else { return };
-        let is_member = self.map.shards[shard].members.contains(&node);
-        if let Some(lead) = &mut self.shards[shard].lead
-            && lead.joining.is_none()
-            && lead.handover.is_none()
-            && !is_member
-        {
-            lead.joining = Some(Joining::new(node, incarnation));
-            self.joining.insert(shard);
-            self.touched.insert(shard);
-        }
-    }
-
-    /// The node that is being added to a shard, and whether it was proposed as a member.
-    pub fn joining(&self, shard: usize) -> Option<(NodeId, bool)> {
-        let joining = self.shards[shard].lead.as_ref()?.joining.as_ref()?;
-        Some((joining.node, joining.is_proposed))
-    }
-
-    /// True if a copy of the shard needs several pieces, and some of them have yet to be sent.
-    pub(crate) fn is_mid_copy(&self, shard: usize) -> bool {
-        let joining = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
-        joining.is_some_and(|joining| joining.pieces > 0 && !joining.is_whole)
-    }
-
-    /// Cancels the copy to a node that was not proposed as a member yet.
-    pub fn give_up_copy(&mut self, shard: usize) {
-        if let Some(lead) = &mut self.shards[shard].lead
-            && lead.joining.as_ref().is_some_and(|joining| !joining.is_proposed)
-        {
-            lead.joining = None;
-            self.joining.remove(&shard);
-            self.confirm();
-        }
-    }
-
-    /// Proposes the node that is being added as a member, if every node of the new set has acknowledged the whole copy
-    /// (D4). The same change removes the members in `without`. Returns whether it was proposed.
-    pub fn propose_joining(&mut self, shard: usize, without: &[NodeId]) -> bool {
-        let known = &self.map.shards[shard];
-        let Some(joining) = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref()) else {
-            return false;
-        };
-        let mut members = known.members.clone();
-        members.insert(joining.node);
-        members.retain(|node| *node == self.id || !without.contains(node));
-        let others = members.iter().copied().filter(|node| *node != self.id);
-        let has_all = if self.has(Bug::ProposeEarly) {
-            joining.sent > 0
-        } else {
-            joining.is_whole && self.acked_by(others) >= joining.sent
-        };
-        let is_kept = members.contains(&joining.node);
-        if joining.is_proposed || !has_all || !is_kept || members.len() < self.map.min_in_sync {
-            return false;
-        }
-        let added = Some((joining.node, joining.incarnation));
-        let change = Change { shard, epoch: known.epoch, primary: self.id, members, added };
-        if let Some(lead) = &mut self.shards[shard].lead
-            && let Some(joining) = &mut lead.joining
-        {
-            (joining.is_proposed, joining.is_required) = (true, true);
-            lead.proposed = Some(change);
-        }
-        self.confirm();
-        true
-    }
-
     /// Pauses a shard, so that another member can become its primary (D7). Commands for it wait meanwhile.
     pub fn hand_over(&mut self, shard: usize, to: NodeId) {
         let is_member = to != self.id && self.map.shards[shard].members.contains(&to);
@@ -330,14 +228,16 @@ impl Node {
         for (node, update) in self.outgoing_messages.drain(..) {
             parcels.entry(node).or_default().push(update);
         }
+        for shard in &touched {
+            self.pack(*shard, &mut parcels);
+        }
+        // Copies come after the records, because a new snapshot already contains the changes of this pass.
+        self.pack_copies(now, &mut parcels);
+        self.pack_stop_notices(&mut parcels);
         if touched.is_empty() && parcels.is_empty() {
             return;
         }
         self.number += 1;
-        let mut copying = self.copying();
-        for shard in touched {
-            self.pack(shard, &mut parcels, &mut copying);
-        }
         let (number, confirmed) = (self.number, self.confirmed.min(self.number));
         for (node, mut parts) in parcels {
             if asks_for_memory {
@@ -353,24 +253,14 @@ impl Node {
         }
     }
 
-    /// How many bytes of copies were sent and are not acknowledged yet.
-    fn copying(&self) -> usize {
-        let joining =
-            self.joining.iter().filter_map(|shard| self.shards[*shard].lead.as_ref()?.joining.as_ref());
-        let is_sent = |joining: &&Joining| joining.sent > self.acked_by([joining.node].into_iter());
-        joining.filter(is_sent).map(|joining| joining.size).sum()
-    }
-
-    /// Adds what this pass did with a shard to the messages for its members and for a node that is being added.
-    /// `copying` is the number of bytes of copies that are not acknowledged yet: if these are too many, a copy
-    /// continues when some are acknowledged, so that it does not delay everything else.
-    fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Update>>, copying: &mut usize) {
-        let (number, piece, forgets) = (self.number, self.piece, self.has(Bug::ForgetExpiry));
+    /// Adds this pass's changes to a shard to the next batch, for its members and for a node that is being added.
+    fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Update>>) {
+        let forgets = self.has(Bug::ForgetExpiry);
         let members = self.map.shards[shard].members.iter().copied().filter(|node| *node != self.id);
         let members: Vec<NodeId> = members.collect();
         let Holding { data: Some(data), lead: Some(lead), .. } = &mut self.shards[shard] else { return };
         let part = |what| Update { shard: u16::try_from(shard).unwrap_or(u16::MAX), since: lead.since, what };
-        lead.last = number;
+        lead.last = self.number + 1;
         let mut parts = Vec::new();
         if let Some((base, tail)) = lead.takeover.take() {
             parts.push(part(Action::Takeover { base, tail }));
@@ -380,40 +270,21 @@ impl Node {
             effects.retain(|effect| !matches!(effect, Mutation::Key(Effect::Expired(_))));
         }
         if !effects.is_empty() {
+            if let Some(joining) = &mut lead.joining
+                && joining.is_mid_copy()
+            {
+                joining.backlog += total_cost(&effects);
+            }
             data.seq += 1;
             parts.push(part(Action::Record { seq: data.seq, effects }));
         }
         for node in members {
             parcels.entry(node).or_default().extend(parts.iter().cloned());
         }
-        let Some(joining) = &mut lead.joining else { return };
-        let has_room = *copying < COPYING;
-        if joining.rest.is_none() && !has_room {
-            return;
-        }
-        let parcel = parcels.entry(joining.node).or_default();
-        if joining.rest.is_none() {
-            // The copy contains what this pass has changed.
-            let mutations = data.store.mutations();
-            // A snapshot blocks the event loop, so a large one uses up this pass's budget even if little of it is sent.
-            let size: usize = mutations.iter().map(Mutation::size).sum();
-            *copying += size.saturating_sub(piece.min(MEMBERS_PIECE));
-            joining.rest = Some(mutations.into());
-            joining.seq = data.seq;
-        } else {
-            parcel.extend(parts);
-            let acked = self.peers.get(&joining.node).map_or(0, |peer| peer.acked);
-            if joining.is_whole || acked < joining.sent || !has_room {
-                return;
-            }
-        }
-        let (content, last) = joining.next_piece(piece);
-        *copying += joining.size;
-        let copy = Action::Copy { seq: joining.seq, piece: joining.pieces, content, last };
-        parcel.push(part(copy));
-        (joining.pieces, joining.sent, joining.is_whole) = (joining.pieces + 1, number, last);
-        if last {
-            self.confirm();
+        if let Some(joining) = &lead.joining
+            && joining.pieces > 0
+        {
+            parcels.entry(joining.node).or_default().extend(parts);
         }
     }
 
@@ -424,49 +295,5 @@ impl Node {
         let acked = peer.acked;
         while peer.unacked.pop_front_if(|(batch, _)| *batch <= acked).is_some() {}
         self.confirmed = self.acked_by(self.awaited.iter().copied());
-        for shard in &self.joining {
-            let joining = self.shards[*shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
-            if joining
-                .is_some_and(|joining| joining.node == from && !joining.is_whole && acked >= joining.sent)
-            {
-                // The next piece can be sent.
-                self.touched.insert(*shard);
-            }
-        }
-    }
-}
-
-impl Joining {
-    fn new(node: NodeId, incarnation: Incarnation) -> Joining {
-        Joining {
-            node,
-            incarnation,
-            rest: None,
-            seq: 0,
-            pieces: 0,
-            sent: 0,
-            size: 0,
-            is_whole: false,
-            is_proposed: false,
-            is_required: true,
-        }
-    }
-
-    /// The next piece of the copy, and whether it is the last one.
-    fn next_piece(&mut self, mut size: usize) -> (Vec<Mutation>, bool) {
-        let mut content = Vec::new();
-        self.size = 0;
-        let rest = self.rest.get_or_insert_default();
-        while let Some(effect) = rest.pop_front() {
-            self.size += effect.size();
-            if let Mutation::Collection(_) = effect {
-                size = size.min(MEMBERS_PIECE);
-            }
-            content.push(effect);
-            if self.size >= size {
-                return (content, false);
-            }
-        }
-        (content, true)
     }
 }

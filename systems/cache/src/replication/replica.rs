@@ -7,15 +7,15 @@ use raft::{Index, NodeId};
 use super::{Action, Copying, Data, Fault, Frame, Missing, Node, Parcel, Update};
 use crate::bug::Bug;
 use crate::map::Incarnation;
-use crate::mutation::Mutation;
+use crate::mutation::total_cost;
 
 /// The number of records per shard that a batch always applies, if that many are confirmed. A batch adds at most one
 /// record to a tail, so a backlog shrinks even while writes continue.
 const MIN_RECORDS_PER_BATCH: usize = 2;
 
-/// The maximum size of the other records that a batch applies, in bytes. All writes during a long copy wait in the
-/// tail, and applying them in one pass would make this node look unresponsive.
-const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
+/// The maximum [cost](crate::mutation::Mutation::cost) of the other records that a batch applies. All writes during a
+/// long copy wait in the tail, and applying them in one pass would make this node look unresponsive.
+pub(super) const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
 /// Why a message is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -86,11 +86,15 @@ impl Node {
     }
 
     fn take_part(&mut self, from: NodeId, batch: u64, part: Update) -> Result<(), Fault> {
+        if part.is_stop_notice() {
+            if let Some(peer) = self.peers.get_mut(&from) {
+                peer.is_stopping = true;
+            }
+            return Ok(());
+        }
         let Update { shard, since, what } = part;
         if let Action::Shrink(share) = what {
-            if let Some(peer) = self.peers.get_mut(&from) {
-                peer.share = share;
-            }
+            self.on_memory_request(from, share);
             return Ok(());
         }
         if let Action::Publish { channel, message } = what {
@@ -167,7 +171,7 @@ impl Data {
                 if *budget == 0 {
                     return;
                 }
-                *budget = budget.saturating_sub(record.iter().map(Mutation::size).sum());
+                *budget = budget.saturating_sub(total_cost(record));
             }
             self.apply_next();
             applied += 1;

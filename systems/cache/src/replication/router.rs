@@ -51,6 +51,7 @@ impl Node {
         words: &[&[u8]],
         context: &mut Context<'_>,
     ) -> Result<Option<Wait>, Refusal> {
+        self.recheck_memory(context.now);
         if let Some(slot) = common_slot(None, spec.keys(words))? {
             self.admit(slot, spec.writes())?;
             if spec.has(table::COLLECTION | table::WRITES) && !self.map.has_collections() {
@@ -128,7 +129,11 @@ impl Node {
             context.out.out.truncate(end);
         }
         data.store.record_events(self.event_classes);
+        // The memory limit covers all shards together, so a single store must not try to make room.
+        let has_room = context.has_room;
+        context.has_room = has_room.or_else(|| Some(!data.store.is_over()));
         data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects);
+        context.has_room = has_room;
 
         let effects = &lead.effects[before..];
         self.changed += effects.iter().map(Mutation::size).sum::<usize>();
@@ -154,7 +159,6 @@ impl Node {
         words: &[&[u8]],
         context: &mut Context<'_>,
     ) -> Result<Option<Wait>, Refusal> {
-        let size = |shard: usize| self.shards[shard].data.as_ref().map_or(0, |data| data.store.len());
         let mut shards: Vec<usize> = (0..self.shards.len()).filter(|shard| self.leads(*shard)).collect();
         let (mut words, mut cursor) = (words.to_vec(), 0);
         if combine == Combine::Scan {
@@ -162,7 +166,7 @@ impl Node {
             let (count, mut seen) = (options::of_scan(&words[2..], true).map_or(1, |scan| scan.count), 0);
             shards.retain(|shard| *shard >= first);
             let is_enough = |shard: &usize| {
-                seen += size(*shard);
+                seen += self.keys_in(*shard);
                 seen >= count
             };
             let taken = shards.iter().position(is_enough).map_or(shards.len(), |last| last + 1);

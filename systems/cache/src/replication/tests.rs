@@ -9,6 +9,7 @@ use crate::command::Command;
 use crate::effect::Effect;
 use crate::map::Proposal;
 
+mod copy;
 mod early;
 mod memory;
 
@@ -20,6 +21,8 @@ struct TestCluster {
     nodes: BTreeMap<u16, Node>,
     on_the_way: BTreeMap<Way, VecDeque<Frame>>,
     now: Duration,
+    /// The time of the wall clock.
+    time: Millis,
 }
 
 impl TestCluster {
@@ -44,7 +47,8 @@ impl TestCluster {
             assert!(map.apply(Index(node.into()), &register));
             nodes.insert(node, Node::new(NodeId(node), incarnation, 1, Bugs::none()).with_pieces_of(8));
         }
-        let mut cluster = TestCluster { map, nodes, on_the_way: BTreeMap::new(), now: Duration::ZERO };
+        let mut cluster =
+            TestCluster { map, nodes, on_the_way: BTreeMap::new(), now: Duration::ZERO, time: Millis(0) };
         (1..=3).for_each(|node| cluster.learn(node));
         cluster.settle();
         cluster
@@ -71,9 +75,9 @@ impl TestCluster {
     fn ask(&mut self, node: u16, command: &str) -> (String, Option<Wait>) {
         let words: Vec<Bytes> =
             command.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-        let command = Command::parse(&words, Millis(0)).unwrap();
+        let command = Command::parse(&words, self.time).unwrap();
         let mut reply = Vec::new();
-        let outcome = self.nodes.get_mut(&node).unwrap().execute(command, Millis(0), &mut reply);
+        let outcome = self.nodes.get_mut(&node).unwrap().execute(command, self.time, &mut reply);
         let Outcome::Replied(wait) = outcome else { panic!("the shard is not handed over") };
         self.flush(node);
         (String::from_utf8(reply).unwrap(), wait)
@@ -211,43 +215,6 @@ fn returning_node_is_added_by_a_full_copy() {
     cluster.settle();
     assert_eq!(cluster.answer(3, "GET a"), "$9\r\n123456789\r\n");
     assert_eq!(cluster.answer(3, "DBSIZE"), ":4\r\n");
-}
-
-#[test]
-fn writes_during_a_copy_are_applied_over_several_batches() {
-    let mut cluster = TestCluster::new();
-    cluster.change(1, 1, &[1, 2], None);
-    (1..=3).for_each(|node| cluster.learn(node));
-    for key in ["a", "b"] {
-        cluster.answer(1, &format!("SET {key} 12345678"));
-    }
-
-    // Two megabytes of writes queue up behind the first piece.
-    cluster.nodes.get_mut(&1).unwrap().copy_to(0, NodeId(3));
-    cluster.flush(1);
-    let value = "v".repeat(100 << 10);
-    for number in 0..20 {
-        cluster.ask(1, &format!("SET key{number} {value}"));
-        cluster.deliver(1, 2);
-        cluster.deliver(2, 1);
-    }
-    cluster.settle();
-    cluster.answer(1, "GET a");
-
-    assert_ne!(
-        cluster.nodes[&3].digest(0),
-        cluster.nodes[&1].digest(0),
-        "the backlog was applied in one pass"
-    );
-    assert_eq!(cluster.nodes[&3].held(0), cluster.nodes[&1].held(0));
-
-    let applied = |cluster: &TestCluster| cluster.nodes[&3].digest(0).unwrap().0;
-    for _ in 0..10 {
-        let before = applied(&cluster);
-        cluster.answer(1, "GET a");
-        assert!(applied(&cluster) - before <= 5);
-    }
-    assert_eq!(cluster.nodes[&3].digest(0), cluster.nodes[&1].digest(0));
 }
 
 #[test]

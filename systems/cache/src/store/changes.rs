@@ -1,6 +1,4 @@
-//! How a table applies effects, and which effects make a copy of a key.
-
-use bytes::Bytes;
+//! Applies effects to a table.
 
 use super::Millis;
 use super::collections::Collection;
@@ -9,10 +7,6 @@ use super::fields::{Fields, Large, change_packed};
 use super::table::Table;
 use crate::command::Expires;
 use crate::effect::Effect;
-use crate::mutation::Mutation;
-
-/// The copy of a hash or a collection has effects of about this many bytes, so that it can be sent in pieces.
-pub(super) const PIECE: usize = 64 << 10;
 
 /// All that a key holds, on its way to another key.
 pub(super) struct Content {
@@ -131,31 +125,5 @@ impl Table {
             self.remove_key(key);
         }
         had
-    }
-
-    /// Adds the mutations that create this entry in another table.
-    pub(super) fn copy(&self, entry: Entry<'_>, out: &mut Vec<Mutation>) {
-        let (key, expires) = (Bytes::copy_from_slice(entry.key()), entry.expires());
-        if entry.kind() == Kind::String {
-            return out.push(Mutation::Key(Effect::Put {
-                key,
-                value: Bytes::copy_from_slice(entry.value()),
-                expires,
-            }));
-        }
-        if let Some(collection) = self.collection(entry) {
-            out.extend(collection.edits(&key).map(|edit| Mutation::collection(&key, edit)));
-        }
-        let mut left = self.fields(entry).unwrap_or(Fields::NONE).iter().peekable();
-        while left.peek().is_some() {
-            let (mut fields, mut size) = (Vec::new(), 0);
-            while let Some((field, value)) = left.next_if(|_| size < PIECE) {
-                size += field.len() + value.len();
-                fields.push((Bytes::copy_from_slice(field), Some(Bytes::copy_from_slice(value))));
-            }
-            let is_large = entry.kind() == Kind::LargeHash;
-            out.push(Mutation::Key(Effect::Fields { key: key.clone(), fields, is_large }));
-        }
-        out.extend(expires.map(|at| Mutation::Key(Effect::Expires { key, at: Some(at) })));
     }
 }

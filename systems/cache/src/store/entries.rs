@@ -9,8 +9,10 @@
 //! an allocation each: moving them would take too long.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::Millis;
+use super::copy_on_write::CowVec;
 
 /// The size of a chunk in bytes.
 const CHUNK: usize = 32 << 10;
@@ -93,7 +95,7 @@ const NEW: u8 = 5;
 pub(super) struct Entries {
     classes: Vec<Class>,
     /// Entries with an allocation of their own: those that never expire, and those that do.
-    large: [Vec<Vec<u8>>; 2],
+    large: [Vec<CowVec<u8>>; 2],
     /// The bytes that all entries take.
     bytes: usize,
     /// How many entries never expire, and how many do.
@@ -110,7 +112,21 @@ struct Class {
     /// How many entries there are, and how many a chunk holds.
     count: usize,
     most: usize,
-    chunks: Vec<Vec<u8>>,
+    chunks: Vec<CowVec<u8>>,
+}
+
+/// Entries of one size that a snapshot shares with the store.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct SharedChunk {
+    bytes: Arc<Vec<u8>>,
+    entry_size: usize,
+    expires: bool,
+}
+
+impl SharedChunk {
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.bytes.chunks_exact(self.entry_size).map(|bytes| Entry::new(bytes, self.expires))
+    }
 }
 
 impl Place {
@@ -276,7 +292,7 @@ impl New<'_> {
 
 /// What an entry with an allocation of its own takes: its bytes, the vector, and the header of the allocation. When
 /// lengths are random, the allocator also loses about an eighth in gaps.
-fn own(bytes: &Vec<u8>) -> usize {
+fn own(bytes: &CowVec<u8>) -> usize {
     bytes.capacity() + bytes.capacity() / 8 + 40
 }
 
@@ -330,11 +346,12 @@ impl Class {
             Some(last) if last.len() < full => {
                 // The first chunk begins small: there may be many stores with few keys.
                 if last.len() == last.capacity() {
-                    last.reserve_exact(last.len().min(full - last.len()));
+                    let more = last.len().min(full - last.len());
+                    last.reserve_exact(more);
                 }
             }
-            Some(_) => self.chunks.push(Vec::with_capacity(full)),
-            None => self.chunks.push(Vec::with_capacity(self.size)),
+            Some(_) => self.chunks.push(Vec::with_capacity(full).into()),
+            None => self.chunks.push(Vec::with_capacity(self.size).into()),
         }
         let chunk = self.chunks.len() - 1;
         let last = &mut self.chunks[chunk];
@@ -369,7 +386,7 @@ impl Clone for Entries {
     fn clone(&self) -> Entries {
         let (classes, large) = (self.classes.clone(), self.large.clone());
         // The copies have no spare memory.
-        let reserved = |large: &[Vec<Vec<u8>>; 2]| large.iter().flatten().map(own).sum::<usize>();
+        let reserved = |large: &[Vec<CowVec<u8>>; 2]| large.iter().flatten().map(own).sum::<usize>();
         let bytes = self.bytes - reserved(&self.large) + reserved(&large);
         Entries { classes, large, bytes, counts: self.counts }
     }
@@ -402,6 +419,26 @@ impl Entries {
         }
     }
 
+    /// Returns all entries, for a snapshot.
+    pub(super) fn share(&mut self) -> Vec<SharedChunk> {
+        let mut shared = Vec::new();
+        for (number, class) in self.classes.iter_mut().enumerate() {
+            for chunk in &mut class.chunks {
+                shared.push(SharedChunk {
+                    bytes: chunk.share(),
+                    entry_size: class.size,
+                    expires: number % 2 == 1,
+                });
+            }
+        }
+        for (entries, expires) in self.large.iter_mut().zip([false, true]) {
+            for entry in entries {
+                shared.push(SharedChunk { bytes: entry.share(), entry_size: entry.len(), expires });
+            }
+        }
+        shared
+    }
+
     /// Replaces a part of the value of an entry.
     pub(super) fn overwrite(&mut self, place: Place, offset: usize, bytes: &[u8]) {
         let from = self.get(place).split() + offset;
@@ -410,7 +447,19 @@ impl Entries {
 
     /// Notes that an entry was read.
     pub(super) fn touch(&mut self, place: Place, now: Use) {
-        let bytes = self.get_mut(place);
+        let class = usize::from(place.class());
+        let (chunk, from) = match self.classes.get_mut(class) {
+            Some(class) => {
+                let (chunk, from) = class.find(place.index());
+                (&mut class.chunks[chunk], from)
+            }
+            None => (&mut self.large[class % 2][place.index()], 0),
+        };
+        // The access time is only a hint for eviction, so it isn't worth copying a chunk that a snapshot still needs.
+        if chunk.is_shared() {
+            return;
+        }
+        let bytes = &mut chunk[from..];
         let last = &mut bytes[5..HEADER];
         let seen = now.after(Some(Seen([last[0], last[1], last[2]])));
         last.copy_from_slice(&seen.0);
@@ -468,7 +517,7 @@ impl Entries {
         self.counts[usize::from(class) % 2] += 1;
         if class >= LARGE {
             let length = new.length();
-            let mut bytes = Vec::with_capacity(length);
+            let mut bytes = CowVec::from(Vec::with_capacity(length));
             new.write(&mut bytes, length);
             self.bytes += own(&bytes);
             let all = &mut self.large[usize::from(class) % 2];

@@ -4,13 +4,21 @@
 //! large one has a table of its own. A hash never becomes small again, and the primary decides when it becomes large.
 //! So all copies have their fields in the same order, and a cursor of `HSCAN` stays valid after a failover.
 
+use std::hash::BuildHasher as _;
+use std::mem;
+use std::sync::Arc;
+
 use foldhash::fast::SeedableRandomState;
-use indexmap::IndexMap;
+use hashbrown::HashTable;
+
+use super::copy_on_write::CowVec;
 
 /// What a field of a large hash takes beside its bytes: its places in the table, and two allocations.
 const FIELD: usize = 96;
 /// What a large hash takes without its fields and its key.
 const LARGE: usize = 160;
+/// The number of fields in a chunk of a large hash. During a snapshot, a write copies only the chunks that it changes.
+const CHUNK: usize = 64;
 
 /// Up to which size a hash is packed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,11 +45,30 @@ pub(super) enum Fields<'a> {
 }
 
 /// A large hash. When a field is removed, the last one takes its place.
-#[derive(Clone, PartialEq)]
+#[derive(Clone)]
 pub(super) struct Large {
-    fields: IndexMap<Box<[u8]>, Box<[u8]>, SeedableRandomState>,
+    /// The fields in order. All chunks except the last are full.
+    chunks: Vec<CowVec<Field>>,
+    /// The position of each field, by the hash of its name.
+    positions: HashTable<usize>,
+    hasher: SeedableRandomState,
     /// Its memory.
     pub(super) bytes: usize,
+}
+
+/// A field of a large hash.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Field {
+    /// The hash of `name`, so that the table can grow without reading the names.
+    hash: u64,
+    name: Box<[u8]>,
+    value: Box<[u8]>,
+}
+
+impl Field {
+    pub(super) fn pair(&self) -> Pair<'_> {
+        (&self.name, &self.value)
+    }
 }
 
 impl<'a> Fields<'a> {
@@ -50,21 +77,24 @@ impl<'a> Fields<'a> {
     pub(super) fn len(self) -> usize {
         match self {
             Fields::Packed(_) => self.iter().count(),
-            Fields::Large(large) => large.fields.len(),
+            Fields::Large(large) => large.positions.len(),
         }
     }
 
     pub(super) fn get(self, field: &[u8]) -> Option<&'a [u8]> {
         match self {
             Fields::Packed(_) => self.iter().find(|pair| pair.0 == field).map(|pair| pair.1),
-            Fields::Large(large) => large.fields.get(field).map(|value| &**value),
+            Fields::Large(large) => {
+                let position = large.position(large.hasher.hash_one(field), field)?;
+                Some(&field_at(&large.chunks, position).value)
+            }
         }
     }
 
     pub(super) fn at(self, index: usize) -> Option<Pair<'a>> {
         match self {
             Fields::Packed(_) => self.iter().nth(index),
-            Fields::Large(large) => large.fields.get_index(index).map(|(field, value)| (&**field, &**value)),
+            Fields::Large(large) => large.chunks.get(index / CHUNK)?.get(index % CHUNK).map(Field::pair),
         }
     }
 
@@ -98,7 +128,12 @@ pub(super) fn change_packed(packed: &mut Vec<u8>, field: &[u8], value: Option<&[
 
 impl Large {
     pub(super) fn new(key: &[u8], packed: Fields<'_>, hasher: SeedableRandomState) -> Large {
-        let mut large = Large { fields: IndexMap::with_hasher(hasher), bytes: LARGE + key.len() };
+        let mut large = Large {
+            chunks: Vec::with_capacity(1),
+            positions: HashTable::new(),
+            hasher,
+            bytes: LARGE + key.len(),
+        };
         packed.iter().for_each(|(field, value)| _ = large.change(field, Some(value)));
         large
     }
@@ -106,14 +141,72 @@ impl Large {
     /// Replaces, adds or removes a field. Returns whether it had that field.
     pub(super) fn change(&mut self, field: &[u8], value: Option<&[u8]>) -> bool {
         let size = |value: &[u8]| FIELD + field.len() + value.len();
-        let old = match value {
-            Some(value) => self.fields.insert(field.into(), value.into()),
-            None => self.fields.swap_remove(field),
+        let hash = self.hasher.hash_one(field);
+        let old = match (self.position(hash, field), value) {
+            (Some(position), Some(value)) => {
+                Some(mem::replace(&mut self.field_mut(position).value, value.into()))
+            }
+            (Some(position), None) => Some(self.swap_remove(hash, position).value),
+            (None, Some(value)) => {
+                self.push(Field { hash, name: field.into(), value: value.into() });
+                None
+            }
+            (None, None) => None,
         };
-        if self.fields.len() < self.fields.capacity() / 8 {
-            self.fields.shrink_to(2 * self.fields.len());
-        }
         self.bytes = self.bytes + value.map_or(0, size) - old.as_deref().map_or(0, size);
         old.is_some()
+    }
+
+    /// Returns the fields in order, for a snapshot.
+    pub(super) fn share(&mut self) -> Vec<Arc<Vec<Field>>> {
+        self.chunks.iter_mut().map(CowVec::share).collect()
+    }
+
+    fn position(&self, hash: u64, name: &[u8]) -> Option<usize> {
+        self.positions.find(hash, |position| *field_at(&self.chunks, *position).name == *name).copied()
+    }
+
+    fn field_mut(&mut self, position: usize) -> &mut Field {
+        &mut self.chunks[position / CHUNK][position % CHUNK]
+    }
+
+    fn push(&mut self, field: Field) {
+        let position = self.positions.len();
+        self.positions.insert_unique(field.hash, position, |other| field_at(&self.chunks, *other).hash);
+        if position.is_multiple_of(CHUNK) {
+            self.chunks.push(Vec::new().into());
+        }
+        self.chunks[position / CHUNK].push(field);
+    }
+
+    /// Removes a field, and moves the last field to its position.
+    fn swap_remove(&mut self, hash: u64, position: usize) -> Field {
+        self.positions.find_entry(hash, |other| *other == position).expect("the field exists").remove();
+        let last = self.positions.len();
+        let mut field = self.chunks[last / CHUNK].pop().expect("no chunk is empty");
+        self.chunks.truncate(last.div_ceil(CHUNK));
+        if position != last {
+            *self.positions.find_mut(field.hash, |other| *other == last).expect("the field exists") =
+                position;
+            mem::swap(&mut field, self.field_mut(position));
+        }
+
+        if last < self.positions.capacity() / 8 {
+            self.positions.shrink_to(2 * last, |other| field_at(&self.chunks, *other).hash);
+            self.chunks.shrink_to_fit();
+        }
+        field
+    }
+}
+
+fn field_at(chunks: &[CowVec<Field>], position: usize) -> &Field {
+    &chunks[position / CHUNK][position % CHUNK]
+}
+
+/// Hashes with the same fields are equal, in any order.
+impl PartialEq for Large {
+    fn eq(&self, other: &Large) -> bool {
+        let is_in_other = |(name, value): Pair<'_>| Fields::Large(other).get(name) == Some(value);
+        self.positions.len() == other.positions.len() && Fields::Large(self).iter().all(is_in_other)
     }
 }

@@ -14,7 +14,7 @@ use hashbrown::{HashMap, HashTable};
 
 use super::Millis;
 use super::collections::{Collection, LargeCollections};
-use super::entries::{Entries, Entry, Kind, New, Place, Use};
+use super::entries::{Entries, Entry, Kind, New, Place, SharedChunk, Use};
 use super::fields::Large;
 use super::pipeline::AHEAD;
 use crate::command::Expires;
@@ -103,6 +103,11 @@ impl Table {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
         self.parts.iter().flatten().map(|place| self.entries.get(*place))
+    }
+
+    /// Returns all entries, for a snapshot.
+    pub(super) fn share_entries(&mut self) -> Vec<SharedChunk> {
+        self.entries.share()
     }
 
     fn hash(&self, key: &[u8]) -> u64 {
@@ -292,13 +297,21 @@ impl Table {
 
     /// The key that expires next.
     pub(super) fn first_due(&self) -> Option<Place> {
-        let (at, hash) = *self.due.first()?;
+        self.due.first().map(|due| self.find_due(*due))
+    }
+
+    /// Iterates over the keys that have expired.
+    pub(super) fn expired(&self, now: Millis) -> impl Iterator<Item = Place> {
+        self.due.iter().take_while(move |(at, _)| *at <= now).map(|due| self.find_due(*due))
+    }
+
+    fn find_due(&self, (at, hash): (Millis, u64)) -> Place {
         let is_due = |place: &Place| {
             let entry = self.entries.get(*place);
             entry.expires() == Some(at) && self.hash(entry.key()) == hash
         };
         let place = self.parts[self.part(hash)].find(hash, is_due);
-        Some(*place.expect("every key in `due` is in the table"))
+        *place.expect("every key in `due` is in the table")
     }
 
     /// A random entry, chosen by a random number; with `expiring`, one that expires.

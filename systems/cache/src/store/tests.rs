@@ -320,3 +320,16 @@ fn renamed_hash_is_not_sent_again() {
     assert_eq!(run(&mut store, &mut Vec::new(), NOW, &[b"DEL", b"a", b"renamed", b"copied"]), ":2\r\n");
     assert_eq!(store.keys.bytes(), store.keys.index_bytes(), "removed entries take no memory");
 }
+
+#[test]
+fn expired_keys_make_room_under_every_policy() {
+    for policy in Policy::ALL {
+        let mut store = Store::default();
+        for key in 0..200 {
+            set(&mut store, NOW, key, 100, (key >= 100).then_some(NOW.0 + 1));
+        }
+        store.set_limit(Limit { bytes: store.used_memory() * 3 / 4, policy });
+        assert!(set(&mut store, Millis(NOW.0 + 1), 200, 100, None), "{policy}");
+        assert!((0..100).all(|key| has(&store, key)) && store.evicted() == 0, "{policy}");
+    }
+}

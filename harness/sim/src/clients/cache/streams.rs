@@ -39,7 +39,11 @@ impl fmt::Display for Said {
     }
 }
 
-fn part_of(Update { shard, since, what, .. }: &Update, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn part_of(update: &Update, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    if update.is_stop_notice() {
+        return f.write_str("; shutting down");
+    }
+    let Update { shard, since, what, .. } = update;
     write!(f, "; shard {shard} in term {since}: ")?;
     match what {
         Action::Record { seq, effects } => {

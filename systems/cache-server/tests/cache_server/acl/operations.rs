@@ -238,9 +238,11 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
 
     let node = format!("--node={}", new.running.address);
     let login = ["--user", "admin", "--password-file", "admin.password"];
-    for (command, expected) in
-        [(&["status"][..], "n2"), (&["locate", "a"], "slot 15495"), (&["plan", "--add=1"], "move")]
-    {
+    for (command, expected) in [
+        (&["status"][..], "different users: your login is rejected by n1"),
+        (&["locate", "a"], "slot 15495"),
+        (&["plan", "--add=1"], "move"),
+    ] {
         let (code, output) = run(directory.path(), &[command, &[&node], &login].concat());
         assert!(code == 0 && output.contains(expected), "{command:?}: {output}");
     }

@@ -13,7 +13,7 @@ impl TestCluster {
     /// What each process does from time to time.
     fn tick(&mut self) {
         for node in 1..=3 {
-            self.nodes.get_mut(&node).unwrap().evict(Millis(0));
+            self.nodes.get_mut(&node).unwrap().evict(self.time);
             self.flush_with(node, true);
         }
         self.settle();
@@ -78,4 +78,51 @@ fn silent_node_is_followed_once() {
         cluster.flush_with(1, true);
     }
     assert!((35_000..=46_000).contains(&held(&cluster)), "{}", held(&cluster));
+}
+
+#[test]
+fn write_is_accepted_as_soon_as_enough_keys_have_expired() {
+    for limits in [[50_000; 3], [1 << 30, 1 << 30, 50_000]] {
+        let mut cluster = TestCluster::new();
+        cluster.limit(limits, Policy::NoEviction);
+        cluster.answer(1, &format!("SET small {} PX 5", "x".repeat(1_000)));
+        cluster.answer(1, &format!("SET large {} PX 10", "x".repeat(60_000)));
+        (0..4).for_each(|_| cluster.tick());
+        cluster.time = Millis(5);
+        assert!(cluster.answer(1, "SET key 1").starts_with("-OOM"));
+
+        // No node has removed the key or reported its memory yet.
+        cluster.time = Millis(10);
+        assert_eq!(cluster.answer(1, "SET key 1"), "+OK\r\n");
+        (0..4).for_each(|_| cluster.tick());
+        assert_eq!(cluster.answer(1, "SET key 2"), "+OK\r\n");
+    }
+}
+
+#[test]
+fn expired_keys_cause_no_evictions() {
+    let mut cluster = TestCluster::new();
+    cluster.limit([50_000; 3], Policy::AllKeysRandom);
+    cluster.fill(100);
+    cluster.answer(1, &format!("SET large {} PX 10", "x".repeat(60_000)));
+    cluster.time = Millis(10);
+    (0..4).for_each(|_| cluster.tick());
+    assert_eq!(cluster.nodes[&1].evicted(), 0);
+}
+
+#[test]
+fn mass_expiry_is_limited_only_by_the_replicas() {
+    let mut cluster = TestCluster::new();
+    for key in 0..100_000 {
+        cluster.answer(1, &format!("SET key{key} x PX 10"));
+    }
+    let mut remaining = Vec::new();
+    for _ in 0..4 {
+        while cluster.nodes.get_mut(&1).unwrap().expire_backlog(Millis(10), 64) {}
+        remaining.push(cluster.nodes[&1].keys());
+        cluster.settle();
+    }
+    assert!(remaining[0] > 50_000, "the primary didn't wait for acknowledgments: {remaining:?}");
+    assert_eq!(cluster.answer(1, "DBSIZE"), ":0\r\n");
+    assert_eq!(cluster.nodes[&2].digest(0), cluster.nodes[&1].digest(0));
 }

@@ -13,6 +13,7 @@
 //! because the index is a tree and not a hash table.
 
 mod block;
+mod snapshot;
 mod storage;
 mod tree;
 mod view;
@@ -20,14 +21,15 @@ mod view;
 use std::mem;
 use std::ops::Range;
 
-pub(super) use self::storage::LargeCollections;
+pub(super) use self::snapshot::CollectionSnapshot;
+pub(super) use self::storage::{CollectionSnapshots, LargeCollections};
 use self::tree::Tree;
 pub(super) use self::view::View;
 use self::view::hash;
-use crate::mutation::Edit;
+use crate::mutation::{Edit, Strings};
 
 /// The type of a collection.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Type {
     List,
     Set,
@@ -41,6 +43,15 @@ impl Type {
             Type::List => "list",
             Type::Set => "set",
             Type::SortedSet => "zset",
+        }
+    }
+
+    /// Returns an edit that adds members to a collection of this type. In a list, they are inserted at `position`.
+    fn insertion<'a>(self, position: usize, members: impl Iterator<Item = (&'a [u8], f64)>) -> Edit {
+        match self {
+            Type::List => Edit::Splice(position..position, members.map(|(element, _)| element).collect()),
+            Type::Set => Edit::AddMembers(members.map(|(member, _)| member).collect()),
+            Type::SortedSet => Edit::SetScores(Strings::from_scored(members)),
         }
     }
 }

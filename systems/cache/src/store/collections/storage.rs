@@ -6,7 +6,7 @@
 
 use super::block::Block;
 use super::tree::{Items, Tree};
-use super::{Collection, Type, View};
+use super::{Collection, CollectionSnapshot, Type, View};
 use crate::command::Expires;
 use crate::mutation::Edit;
 use crate::store::entries::{Entry, Kind, Place};
@@ -40,7 +40,26 @@ fn decode(entry: Entry<'_>) -> Option<Stored<'_>> {
     Some(Stored::Small { kind, block: body, len: len.into() })
 }
 
+/// A snapshot of a table's large collections, by slot.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(in crate::store) struct CollectionSnapshots(Vec<Option<CollectionSnapshot>>);
+
+impl CollectionSnapshots {
+    /// Returns the members of an entry from the same snapshot.
+    pub(in crate::store) fn take(&mut self, entry: Entry<'_>) -> CollectionSnapshot {
+        match decode(entry).expect("the entry is a collection") {
+            Stored::Small { kind, block, len } => CollectionSnapshot::from_small(kind, block, len),
+            Stored::Large { slot } => self.0[slot].take().expect("an entry refers to an occupied slot"),
+        }
+    }
+}
+
 impl LargeCollections {
+    pub(in crate::store) fn snapshot(&mut self) -> CollectionSnapshots {
+        let slots = self.slots.iter_mut().map(|slot| slot.as_mut().map(CollectionSnapshot::from_large));
+        CollectionSnapshots(slots.collect())
+    }
+
     fn get(&self, slot: usize) -> &Collection {
         self.slots[slot].as_ref().expect("an entry refers to an occupied slot")
     }

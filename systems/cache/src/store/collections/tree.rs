@@ -8,8 +8,10 @@
 
 use std::mem;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::block::{self, Block, MAX_BYTES, MAX_ITEMS, Parts};
+use crate::store::copy_on_write::CowVec;
 
 /// The maximum number of children of a branch.
 const MAX_CHILDREN: usize = 32;
@@ -31,7 +33,7 @@ pub(super) struct Node {
 
 #[derive(Clone)]
 enum Content {
-    Leaf(Vec<u8>),
+    Leaf(CowVec<u8>),
     Branch(Vec<Node>),
 }
 
@@ -42,10 +44,17 @@ pub(super) enum Items<'a> {
     Branch { len: usize, children: &'a [Node] },
 }
 
+/// A block of `len` items that a snapshot shares with a tree.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct SharedBlock {
+    pub(super) bytes: Arc<Vec<u8>>,
+    pub(super) len: usize,
+}
+
 impl Tree {
     /// Creates a tree from a block of `len` items.
     pub(super) fn from_block(block: Vec<u8>, len: usize) -> Tree {
-        Tree { bytes: block.len(), root: Node { len, content: Content::Leaf(block) } }
+        Tree { bytes: block.len(), root: Node { len, content: Content::Leaf(block.into()) } }
     }
 
     /// True if all items fit into one block of the normal size.
@@ -55,8 +64,17 @@ impl Tree {
 
     /// Returns the only block of a [small](Tree::is_small) tree.
     pub(super) fn into_block(self) -> Vec<u8> {
-        let Content::Leaf(block) = self.root.content else { unreachable!("a small tree has no branches") };
-        block
+        let Content::Leaf(mut block) = self.root.content else {
+            unreachable!("a small tree has no branches")
+        };
+        mem::take(&mut *block)
+    }
+
+    /// Returns the blocks in order, for a snapshot.
+    pub(super) fn share(&mut self) -> Vec<SharedBlock> {
+        let mut blocks = Vec::new();
+        self.root.share(&mut blocks);
+        blocks
     }
 
     pub(super) fn items(&self) -> Items<'_> {
@@ -104,6 +122,13 @@ impl Node {
         }
     }
 
+    fn share(&mut self, blocks: &mut Vec<SharedBlock>) {
+        match &mut self.content {
+            Content::Leaf(bytes) => blocks.push(SharedBlock { bytes: bytes.share(), len: self.len }),
+            Content::Branch(children) => children.iter_mut().for_each(|child| child.share(blocks)),
+        }
+    }
+
     fn first(&self) -> &[u8] {
         let mut node = self;
         loop {
@@ -134,7 +159,10 @@ impl Node {
                 }
                 // A list grows at its ends. Splitting off only the new item leaves full blocks behind.
                 let at = if is_at_end { index.max(1) } else { self.len / 2 };
-                Node { len: self.len - at, content: Content::Leaf(block::split_off(bytes, self.len, at)) }
+                Node {
+                    len: self.len - at,
+                    content: Content::Leaf(block::split_off(bytes, self.len, at).into()),
+                }
             }
             Content::Branch(children) => {
                 let (child, index) = find_child(children, old_len, index);
@@ -192,7 +220,7 @@ fn merge_with_next(children: &mut Vec<Node>, index: usize) {
         (Content::Leaf(own), Content::Leaf(other))
             if left.len + right.len <= MAX_ITEMS / 2 && own.len() + other.len() <= MAX_BYTES / 2 =>
         {
-            *own = block::join(Block::new(own, left.len), Block::new(other, right.len));
+            *own = block::join(Block::new(own, left.len), Block::new(other, right.len)).into();
         }
         (Content::Branch(own), Content::Branch(other)) if own.len() + other.len() <= MAX_CHILDREN / 2 => {
             own.append(other);

@@ -5,8 +5,7 @@ use std::ops::Range;
 use super::Type;
 use super::block::Block;
 use super::tree::Items;
-use crate::mutation::{Edit, Strings};
-use crate::store::changes::PIECE;
+use crate::mutation::Edit;
 use crate::store::mix;
 
 /// The size of the hash at the start of an index item.
@@ -150,25 +149,9 @@ impl<'a> View<'a> {
         (0, found)
     }
 
-    /// Returns the edits that build this collection. Each has a limited size, so that a copy can be sent in pieces.
-    pub(in crate::store) fn edits(self, key: &[u8]) -> impl Iterator<Item = Edit> {
-        // Each edit repeats the key, so a long key needs larger pieces.
-        let max_size = PIECE.max(key.len());
-        let mut rest = self.scored(0..self.len()).enumerate().peekable();
-        std::iter::from_fn(move || {
-            let (start, _) = *rest.peek()?;
-            let mut size = 0;
-            let piece = std::iter::from_fn(|| {
-                let (_, (member, score)) = rest.next_if(|_| size < max_size)?;
-                size += member.len() + SCORE;
-                Some((member, score))
-            });
-            Some(match self.kind {
-                Type::List => Edit::Splice(start..start, piece.map(|(element, _)| element).collect()),
-                Type::Set => Edit::AddMembers(piece.map(|(member, _)| member).collect()),
-                Type::SortedSet => Edit::SetScores(Strings::from_scored(piece)),
-            })
-        })
+    /// Returns an edit that builds this collection, or `None` if the collection is empty.
+    pub(in crate::store) fn to_edit(self) -> Option<Edit> {
+        (self.len() > 0).then(|| self.kind.insertion(0, self.scored(0..self.len())))
     }
 
     /// Returns a digest that doesn't depend on whether the collection is stored as a small or a large one.

@@ -94,7 +94,7 @@ impl<'b> Call<'_, 'b> {
         self.remove(key);
         self.context.watches.touch(self.context.database, key);
         if let Some(mutations) = &mut self.effects.0 {
-            mutations.extend(result.view().edits(key).map(|edit| Mutation::collection(key, edit)));
+            mutations.extend(result.view().to_edit().map(|edit| Mutation::collection(key, edit)));
         }
         let value = self.table().collections.encode(result);
         self.table().put_as(Kind::Collection, key, &value, Expires::Never);

@@ -1,0 +1,109 @@
+//! Handles SIGTERM and SIGINT, and tells the operator what a shutdown is waiting for and what it loses.
+//!
+//! [`cache::policy`] decides when a node of a cluster may exit.
+
+use std::time::Duration;
+use std::{process, thread};
+
+use cache::policy::{ShutdownPhase, ShutdownStatus};
+use nix::sys::signal::SigSet;
+
+use crate::control::{Event, Notify};
+use crate::map_log::{count, shard_numbers};
+
+/// The interval between progress messages.
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a forced exit waits for the event loop, which may be running a slow script.
+const FORCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Starts the thread that waits for the signals. A standalone server exits immediately, because it can't save anything.
+/// In a cluster, the first signal starts a handover, and the second signal forces the exit.
+pub(crate) fn handle_signals(signals: SigSet, cluster: Option<Notify>) {
+    let wait = move || signals.wait().expect("the signals are valid");
+    thread::spawn(move || {
+        wait();
+        if let Some(cluster) = cluster {
+            cluster.send(Event::Leave);
+            wait();
+            cluster.send(Event::ForceExit);
+            thread::sleep(FORCE_TIMEOUT);
+            tracing::error!(
+                "exiting on a second signal while busy; any shard that only this node holds is lost"
+            );
+        }
+        exit();
+    });
+}
+
+/// Logs what a second signal loses, and exits.
+pub(crate) fn force_exit(status: &ShutdownStatus) -> ! {
+    log_outcome("it received a second signal", status);
+    exit()
+}
+
+/// Exits without freeing the data, which can take seconds.
+fn exit() -> ! {
+    node::logs::flush();
+    process::exit(0)
+}
+
+/// Logs why the node is exiting, once the policy allows it.
+pub(crate) fn log_exit(status: &ShutdownStatus) {
+    log_outcome(describe(status.phase), status);
+}
+
+fn log_outcome(reason: &str, status: &ShutdownStatus) {
+    if status.shards == 0 {
+        tracing::info!("exiting: this node holds no shards any more");
+    } else if status.last_copies.is_empty() {
+        let shards = count(status.shards, "shard");
+        tracing::warn!("the node is exiting with {shards} because {reason}; other nodes have a copy of each");
+    } else {
+        // A member that this node can't reach may still be running, so the loss isn't certain.
+        tracing::error!(
+            shards = %shard_numbers(&status.last_copies),
+            "the node is exiting because {reason}; {} in {} will be lost, unless another node with a copy keeps running",
+            count(status.last_keys, "key"),
+            count(status.last_copies.len(), "shard"),
+        );
+    }
+}
+
+fn describe(phase: ShutdownPhase) -> &'static str {
+    match phase {
+        ShutdownPhase::NoSpareNode => "no other node can take its copies",
+        ShutdownPhase::NoLeader => "Raft has no leader",
+        ShutdownPhase::Isolated => "no other node responds",
+        ShutdownPhase::ClusterStopping => "all reachable nodes are shutting down",
+        _ => "other nodes are still receiving copies",
+    }
+}
+
+/// Logs the progress of a shutdown at intervals.
+#[derive(Debug)]
+pub(crate) struct ProgressLog {
+    next: Duration,
+}
+
+impl ProgressLog {
+    pub(crate) fn start(now: Duration) -> ProgressLog {
+        tracing::info!(
+            "shutting down once other nodes have this node's data; a second signal forces the exit"
+        );
+        ProgressLog { next: now + LOG_INTERVAL }
+    }
+
+    pub(crate) fn update(&mut self, status: &ShutdownStatus, now: Duration) {
+        if now < self.next || status.shards == 0 {
+            return;
+        }
+        self.next = now + LOG_INTERVAL;
+        tracing::info!(
+            shards_left = status.shards,
+            last_copies = status.last_copies.len(),
+            sent_mib = status.copied_bytes >> 20,
+            "the node is waiting to exit: {}",
+            describe(status.phase),
+        );
+    }
+}

@@ -1,0 +1,90 @@
+//! Tests with enough data to expose fixed limits per tick, per round trip or per shutdown.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::running::{PATIENCE, try_ask, until};
+
+/// Runs a Lua statement for each `i` below `count`. `key` returns `KEYS[1]` for each batch of 500.
+fn load(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String, statement: &str) {
+    for first in (0..count).step_by(500) {
+        let script = format!("for i = ARGV[1], ARGV[1] + 499 do {statement} end return 1");
+        assert_eq!(
+            cluster.ask(format!("EVAL \"{script}\" 1 {} {first}\r\n", key(first)).as_bytes()),
+            ":1\r\n"
+        );
+    }
+}
+
+/// Adds up a number in the nodes' `INFO`. Unlike `DBSIZE`, that command doesn't remove expired keys.
+fn total(cluster: &Cluster, prefix: &str) -> usize {
+    let values = cluster.nodes.iter().map(|node| {
+        let info = node.ask(b"INFO\r\n");
+        let (_, rest) = info.split_once(prefix).unwrap();
+        rest.split([',', '\r']).next().unwrap().parse::<usize>().unwrap()
+    });
+    values.sum()
+}
+
+/// Restarts each node as soon as the previous node has started, while a client pushes to a list. Checks that no
+/// acknowledged element and no shard is lost.
+fn restart_under_load(cluster: &mut Cluster) {
+    cluster.until_whole();
+    let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();
+    let acknowledged: Vec<usize> = thread::scope(|scope| {
+        let restarts = scope.spawn(|| {
+            for node in 0..addresses.len() {
+                assert_eq!(cluster.nodes[node].process.stop(5 * PATIENCE).unwrap().status.code(), Some(0));
+                cluster.restart(node);
+            }
+        });
+        let push = |element: &usize| {
+            // Each request opens a connection, so a higher rate would use up the local ports.
+            thread::sleep(Duration::from_millis(5));
+            let request = format!("RPUSH {{large}}:log {element}\r\n");
+            try_ask(addresses[element % addresses.len()], request.as_bytes())
+                .is_ok_and(|reply| reply.starts_with(':'))
+        };
+        (0..).take_while(|_| !restarts.is_finished()).filter(push).collect()
+    });
+
+    let list = cluster.ask(b"LRANGE {large}:log 0 -1\r\n");
+    let stored: BTreeSet<usize> = list.lines().filter_map(|line| line.parse().ok()).collect();
+    assert!(!acknowledged.is_empty() && acknowledged.iter().all(|element| stored.contains(element)));
+    assert_eq!(cluster.status(0, "losses"), "0");
+}
+
+#[test]
+#[ignore = "night: needs 4 GB of memory"]
+fn rolling_restart_keeps_a_gigabyte() {
+    let mut cluster = Cluster::start_with(&[]);
+    let statement = "redis.call('SET', KEYS[1] .. i, string.rep('x', 1000))";
+    load(&cluster, 1_000_000, |first| format!("{{{first}}}"), statement);
+    restart_under_load(&mut cluster);
+    // A shard can be counted twice or not at all during a handover.
+    until("all keys are there", || (total(&cluster, "db0:keys=") == 1_000_001).then_some(()));
+}
+
+#[test]
+#[ignore = "night: takes minutes"]
+fn rolling_restart_keeps_a_sorted_set_of_three_million_members() {
+    let mut cluster = Cluster::start_with(&[]);
+    load(
+        &cluster,
+        3_000_000,
+        |_| "{large}".to_owned(),
+        "redis.call('ZADD', KEYS[1], i % 9973, 'member:' .. i)",
+    );
+    restart_under_load(&mut cluster);
+    assert_eq!(cluster.ask(b"ZCARD {large}\r\n"), ":3000000\r\n");
+}
+
+/// At a fixed 20 keys per tick, this would take longer than the tests' timeout.
+#[test]
+fn many_expired_keys_in_one_shard_are_removed_on_all_nodes() {
+    let cluster = Cluster::start_with(&[]);
+    load(&cluster, 150_000, |_| "{large}".to_owned(), "redis.call('SET', KEYS[1] .. i, 'x', 'PX', 200)");
+    until("the memory is free", || (total(&cluster, "used_memory:") < 10_000).then_some(()));
+}

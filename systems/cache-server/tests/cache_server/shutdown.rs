@@ -1,0 +1,49 @@
+//! Tests of signals, and of what the log says about lost data. The tests of `cache::policy` cover when a node exits.
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::cluster::Cluster;
+use crate::running::{Running, until};
+
+fn terminate(node: &Running) {
+    kill(Pid::from_raw(node.process.pid().try_into().unwrap()), Signal::SIGTERM).unwrap();
+}
+
+fn wait_for_exit(node: &mut Running) {
+    let status = until("the node exits", || node.process.ended().unwrap());
+    assert_eq!(status.code(), Some(0), "{}", node.log());
+}
+
+fn has_error(node: &Running, text: &str) -> bool {
+    node.log().lines().any(|line| line.contains("ERROR") && line.contains(text))
+}
+
+#[test]
+fn whole_cluster_stops_after_one_signal_each_and_logs_the_loss() {
+    let mut cluster = Cluster::start_with(&[]);
+    cluster.write_to_all("SET key 1\r\n");
+    cluster.nodes.iter().for_each(terminate);
+    cluster.nodes.iter_mut().for_each(wait_for_exit);
+    assert!(
+        cluster.nodes.iter().any(|node| has_error(node, "all reachable nodes are shutting down; 1 key in"))
+    );
+
+    (0..3).for_each(|node| cluster.restart(node));
+    until("the loss is logged", || cluster.nodes.iter().find(|node| has_error(node, "lost the last copy")));
+}
+
+#[test]
+fn second_signal_forces_the_exit_and_logs_what_is_lost() {
+    let mut cluster = Cluster::start_with(&[]);
+    let last = cluster.write_to_all("SET key 1\r\n");
+    for other in [(last + 1) % 3, (last + 2) % 3] {
+        cluster.nodes[other].process.kill().unwrap();
+    }
+    let node = &mut cluster.nodes[last];
+    terminate(node);
+    node.until_logged("waiting to exit: no other node responds");
+    terminate(node);
+    wait_for_exit(node);
+    assert!(has_error(node, "it received a second signal; 1 key in"), "{}", node.log());
+}

@@ -1,0 +1,211 @@
+//! Decides when a node that is shutting down may exit (A7).
+//!
+//! A handover takes as long as the data needs, so no timer ends it. But some handovers can never finish, and a node
+//! must not wait for those. A node exits in these cases:
+//!
+//! | Case | Wait | Data |
+//! |---|---|---|
+//! | It holds no shards. | None | Safe |
+//! | No other node can take its copies, but each of its shards has a member that keeps running. | `GIVE_UP_TIMEOUT` | Safe, with fewer copies |
+//! | All running nodes are shutting down. | At most `RESTART_GRACE` | Lost |
+//! | No peer responds. | `GIVE_UP_TIMEOUT` | Lost, unless an unreachable member survives |
+//!
+//! So a node with the last copy of a shard stays for as long as it hears a peer that isn't shutting down.
+//!
+//! Nodes announce a shutdown on their replication streams instead of through Raft, because a cluster that is being
+//! stopped loses its quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft::NodeId;
+
+use super::Policy;
+use crate::map::Incarnation;
+use crate::replication::Node;
+
+/// How long a node waits for an impossible handover to become possible, for example because a peer is restarting.
+const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stopping cluster waits for nodes that stopped earlier. Such a node may have restarted already.
+const RESTART_GRACE: Duration = Duration::from_secs(3);
+/// A peer that has acknowledged nothing for this long doesn't count as running.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most that one tick adds to a timer. If this process was paused, its peers had no chance to be heard (A4).
+const MAX_STEP: Duration = Duration::from_millis(500);
+
+/// The situation of a node that is shutting down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ShutdownPhase {
+    /// The node's shards are being copied and handed over.
+    HandingOver,
+    /// The node holds no shards.
+    Done,
+    /// Too few nodes keep running to replace this node's copies.
+    NoSpareNode,
+    /// The cluster map can't change, because Raft has no leader.
+    NoLeader,
+    /// No peer responds.
+    Isolated,
+    /// Every peer that responds is shutting down too.
+    ClusterStopping,
+}
+
+/// The progress of a shutdown.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ShutdownStatus {
+    /// The node's situation.
+    pub phase: ShutdownPhase,
+    /// The number of shards that the node still holds.
+    pub shards: usize,
+    /// The shards whose other members are all unreachable or shutting down.
+    pub last_copies: Vec<usize>,
+    /// The number of keys in those shards.
+    pub last_keys: usize,
+    /// The bytes that the node has sent for the copies that are in progress.
+    pub copied_bytes: usize,
+}
+
+/// The timers of a shutdown.
+#[derive(Clone, Debug)]
+pub(super) struct Shutdown {
+    ticked: Duration,
+    contacts: BTreeMap<NodeId, Contact>,
+    /// How long a handover has been impossible while every shard had a member that keeps running.
+    blocked_for: Duration,
+    /// How long the whole cluster has been stopping, or `None` if it isn't.
+    all_stopping_for: Option<Duration>,
+}
+
+/// A peer's latest sign of life. Unlike the failure detector's timers, `silence` isn't reset by a stall, so it runs out
+/// on a busy machine too.
+#[derive(Clone, Debug)]
+struct Contact {
+    progress: (Option<Incarnation>, u64),
+    silence: Duration,
+}
+
+impl Policy {
+    /// Starts a graceful shutdown (A7).
+    pub fn leave(&mut self, now: Duration) {
+        self.shutdown.get_or_insert(Shutdown {
+            ticked: now,
+            contacts: BTreeMap::new(),
+            blocked_for: Duration::ZERO,
+            all_stopping_for: None,
+        });
+    }
+
+    /// Tells the policy whether Raft has a leader. By default, the policy assumes that it has.
+    pub fn set_has_leader(&mut self, has_leader: bool) {
+        self.has_leader = has_leader;
+    }
+
+    /// True if a node that is shutting down can exit now. A node with the last copy of a shard can exit only if all
+    /// running nodes are shutting down, or if it has heard from no peer for 10 seconds.
+    pub fn may_end(&self, node: &Node, _now: Duration) -> bool {
+        let Some(shutdown) = &self.shutdown else { return false };
+        if held_shards(node).next().is_none() {
+            return true;
+        }
+        let is_isolated = peers(node).all(|peer| self.silence(peer) >= GIVE_UP_TIMEOUT);
+        let has_cluster_stopped = shutdown.all_stopping_for.is_some_and(|time| {
+            time >= RESTART_GRACE || peers(node).all(|peer| node.stops_together_with(peer))
+        });
+        is_isolated || has_cluster_stopped || shutdown.blocked_for >= GIVE_UP_TIMEOUT
+    }
+
+    /// Returns the progress of the shutdown, or `None` if the node isn't shutting down.
+    pub fn shutdown_status(&self, node: &Node, now: Duration) -> Option<ShutdownStatus> {
+        self.shutdown.as_ref()?;
+        let map = node.map();
+        let is_running = |peer: &NodeId| {
+            self.silence(*peer) < CONTACT_TIMEOUT && !self.is_silent(*peer, CONTACT_TIMEOUT, now)
+        };
+        let running: Vec<NodeId> = peers(node).filter(is_running).collect();
+        let keepers: BTreeSet<NodeId> =
+            running.iter().copied().filter(|peer| !node.is_stopping(*peer)).collect();
+        let shards = held_shards(node).count();
+        let last_copies: Vec<usize> =
+            held_shards(node).filter(|shard| map.shards[*shard].members.is_disjoint(&keepers)).collect();
+
+        let phase = if shards == 0 {
+            ShutdownPhase::Done
+        } else if running.is_empty() && !self.is_cluster_stopping(node, now) {
+            ShutdownPhase::Isolated
+        } else if keepers.is_empty() {
+            ShutdownPhase::ClusterStopping
+        } else if !self.has_leader {
+            ShutdownPhase::NoLeader
+        } else if last_copies.is_empty() && keepers.difference(&map.leaving).count() < map.min_in_sync {
+            ShutdownPhase::NoSpareNode
+        } else {
+            ShutdownPhase::HandingOver
+        };
+        let last_keys = last_copies.iter().map(|shard| node.keys_in(*shard)).sum();
+        Some(ShutdownStatus { phase, shards, last_copies, last_keys, copied_bytes: node.copied_bytes() })
+    }
+
+    /// Announces the shutdown, if there is one, and advances its timers.
+    pub(super) fn tick_shutdown(&mut self, node: &mut Node, now: Duration) {
+        let Some(status) = self.shutdown_status(node, now) else { return };
+        let is_cluster_stopping = self.is_cluster_stopping(node, now);
+        let Some(shutdown) = &mut self.shutdown else { return };
+        node.announce_stop();
+        let step = now.saturating_sub(shutdown.ticked).min(MAX_STEP);
+        shutdown.ticked = now;
+
+        for (peer, _, acked) in node.peers() {
+            let progress = (node.map().incarnation(peer), acked);
+            match shutdown.contacts.get_mut(&peer) {
+                Some(contact) if contact.progress == progress => contact.silence += step,
+                _ => _ = shutdown.contacts.insert(peer, Contact { progress, silence: Duration::ZERO }),
+            }
+        }
+
+        let is_blocked = matches!(status.phase, ShutdownPhase::NoSpareNode | ShutdownPhase::NoLeader);
+        if is_blocked && status.last_copies.is_empty() {
+            shutdown.blocked_for += step;
+        } else {
+            shutdown.blocked_for = Duration::ZERO;
+        }
+        let stopping_for = shutdown.all_stopping_for.unwrap_or_default() + step;
+        shutdown.all_stopping_for = is_cluster_stopping.then_some(stopping_for);
+    }
+
+    /// True if this node will soon exit as a member of its shards. It should stop leading them first, because the last
+    /// member of a shard needs a forced takeover to replace its primary (A8).
+    pub(super) fn is_giving_up(&self) -> bool {
+        self.has_leader
+            && self.shutdown.as_ref().is_some_and(|shutdown| shutdown.blocked_for >= GIVE_UP_TIMEOUT / 2)
+    }
+
+    /// True if every peer has announced a shutdown or has been down for a long time.
+    fn is_cluster_stopping(&self, node: &Node, now: Duration) -> bool {
+        let is_gone =
+            |peer| self.silence(peer) >= GIVE_UP_TIMEOUT || self.is_silent(peer, GIVE_UP_TIMEOUT, now);
+        // In a rolling restart, all peers may have announced a shutdown too, and their new processes may be about to
+        // register. The difference is that a rolling restart never stops two nodes at the same time.
+        let is_concurrent =
+            peers(node).next().is_none() || peers(node).any(|peer| node.stops_together_with(peer));
+        is_concurrent && peers(node).all(|peer| node.is_stopping(peer) || is_gone(peer))
+    }
+
+    /// Returns how long a peer has acknowledged nothing during this shutdown.
+    fn silence(&self, peer: NodeId) -> Duration {
+        let contact = self.shutdown.as_ref().and_then(|shutdown| shutdown.contacts.get(&peer));
+        contact.map_or(Duration::ZERO, |contact| contact.silence)
+    }
+}
+
+fn peers(node: &Node) -> impl Iterator<Item = NodeId> {
+    node.peers().map(|(peer, ..)| peer)
+}
+
+/// Returns the shards of which this process is a member. Until it registers, the map describes its predecessor.
+fn held_shards(node: &Node) -> impl Iterator<Item = usize> {
+    let shards = &node.map().shards;
+    let is_registered = node.is_registered();
+    (0..shards.len()).filter(move |shard| is_registered && shards[*shard].members.contains(&node.id()))
+}
