@@ -72,7 +72,7 @@ static ENTRIES: &[Entry] = &[
     entry!("redis-cluster" in "../../docs/examples/redis-cluster": "system.toml"),
     entry!("redis-sentinel" in "../../docs/examples/redis-sentinel": "system.toml", "start.sh"),
     entry!("postgres-replicas" in "../../docs/examples/postgres-replicas": "system.toml", "start.sh"),
-    entry!("booking" in "../../docs/examples/booking": "system.toml", "service.py", "test_booking.py"),
+    entry!("booking" in "../../docs/examples/booking": "system.toml", "service.py", "confirmed.py", "test_booking.py"),
     entry!("example" in "../../docs/examples/own-system": "system.toml", "server.py", "client.py"),
 ];
 
@@ -161,6 +161,14 @@ mod tests {
         for name in ["mariadb", "mysql"] {
             assert!(find(name).unwrap().files().read("start.sh").unwrap().contains("mysqlx=OFF"), "{name}");
         }
+    }
+
+    /// The entry's own system file doesn't need this script, but system files that were written for 0.1.4 run it.
+    #[test]
+    fn booking_includes_the_script_that_checks_confirmed_bookings() {
+        let directory = tempfile::tempdir().unwrap();
+        find("booking").unwrap().unpack(directory.path()).unwrap();
+        assert!(directory.path().join("confirmed.py").is_file());
     }
 
     #[test]
