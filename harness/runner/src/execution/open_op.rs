@@ -182,6 +182,10 @@ impl<W: Workload> PendingOp for Open<W> {
         self.redis().command(&self.op, self.key.as_ref(), dialect)
     }
 
+    fn fallback(&self, error: &str) -> Option<Command> {
+        self.redis().fallback(&self.op, self.key.as_ref(), error)
+    }
+
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse> {
         let ret = self.redis().replied(&self.op, reply)?;
         self.outcome = Some(Outcome::Ok(ret));

@@ -57,6 +57,11 @@ pub fn is_definite(error: &str) -> bool {
         || NOT_UPGRADED.iter().any(|text| error.contains(text))
 }
 
+/// True if this error means that the node, or another member of its cluster, is too old for the command.
+pub(super) fn is_unsupported(error: &str) -> bool {
+    error.starts_with("ERR unknown command") || NOT_UPGRADED.iter().any(|text| error.contains(text))
+}
+
 /// The address in `MOVED 3999 127.0.0.1:6381`: the node that serves the key.
 pub fn moved(error: &str) -> Option<&str> {
     error.strip_prefix("MOVED ")?.split(' ').nth(1)

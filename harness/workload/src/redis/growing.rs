@@ -7,6 +7,7 @@ use checker::unique_ids::{Generate, Id};
 use checker::{counter, set};
 use history::Key;
 
+use super::answer::is_unsupported;
 use super::{Command, Commands, Dialect, InvalidResponse, Reply};
 use crate::store::object;
 use crate::{Counters, Sets, UniqueIds};
@@ -17,6 +18,20 @@ impl Commands for Sets {
             set::Op::Add(element) => Command::changing(["SADD", object(key), &element.to_string()]),
             set::Op::Read => Command::reading(["SMEMBERS", object(key)]),
         }
+    }
+
+    /// `cache-server` has no sets before 0.1.5, so the elements are appended to a string instead.
+    ///
+    /// Both forms use the same key, and the first add decides its type. Clients therefore can't split a set in two during an
+    /// upgrade: once the cluster supports sets, `WRONGTYPE` leads them back to an existing string.
+    fn fallback(&self, op: &set::Op, key: Option<&Key>, error: &str) -> Option<Command> {
+        if !is_unsupported(error) && !error.starts_with("WRONGTYPE ") {
+            return None;
+        }
+        Some(match op {
+            set::Op::Add(element) => Command::changing(["APPEND", object(key), &format!("{element} ")]),
+            set::Op::Read => Command::reading(["GET", object(key)]),
+        })
     }
 
     /// `SADD` returns how many elements were new. An add whose element exists already is `ok` too: clients add

@@ -94,6 +94,12 @@ pub trait Commands: Workload {
     /// The command that carries out this op, in a dialect that [supports the workload](Dialect::supports).
     fn command(&self, op: &Self::Op, key: Option<&Key>, dialect: Dialect) -> Command;
 
+    /// Returns another command for this op, to send after `cache-server` has rejected the usual command with `error`.
+    /// This lets a workload run on older releases. It must return `None` unless the error proves that nothing was executed.
+    fn fallback(&self, _op: &Self::Op, _key: Option<&Key>, _error: &str) -> Option<Command> {
+        None
+    }
+
     /// The result of the op for this reply.
     ///
     /// # Errors

@@ -224,7 +224,16 @@ impl Client {
                 connection.call(&command.words).await
             }
         };
-        match timeout_at(deadline, answer).await {
+        let mut response = timeout_at(deadline, answer).await;
+        // An older release may need a different command. This isn't a retry, because the node has executed nothing.
+        if self.dialect == Dialect::Cache
+            && let Ok(Ok(Answer::Error(error))) = &response
+            && let Some(fallback) = pending.fallback(error)
+        {
+            let fallback = self.on_own_keys(fallback);
+            response = timeout_at(deadline, connection.call(&fallback.words)).await;
+        }
+        match response {
             Ok(Ok(Answer::Reply(_))) if watches => {
                 return self.transact(address, connection, &command.words[1..], deadline, pending).await;
             }

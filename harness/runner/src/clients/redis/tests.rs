@@ -1,10 +1,11 @@
 //! Outcomes of ops after replies, errors and timeouts.
 
 use checker::register::{Op, Ret};
+use checker::set;
 use history::Outcome;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use workload::Registers;
+use workload::{Registers, Sets};
 
 use super::*;
 use crate::execution::open_op;
@@ -105,4 +106,50 @@ async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
             .await
             .unwrap_err();
     assert!(error.to_string().ends_with("other than a number that a client wrote: `\"abc\"`"), "{error}");
+}
+
+/// Adds 7 to a set and then reads the set, on a server that has one string and rejects other commands with `error`.
+async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Outcome<set::Ret> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = Endpoints::at(listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        let mut stream = listener.accept().await.unwrap().0;
+        let mut value = String::new();
+        let mut buffer = [0; 256];
+        while let Ok(length @ 1..) = stream.read(&mut buffer).await {
+            let words: Vec<_> =
+                str::from_utf8(&buffer[..length]).unwrap().lines().skip(2).step_by(2).collect();
+            let response = match words[..] {
+                ["APPEND", _, suffix] => {
+                    value += suffix;
+                    format!(":{}\r\n", value.len())
+                }
+                ["GET", _] => format!("${}\r\n{value}\r\n", value.len()),
+                _ => format!("-{error}\r\n"),
+            };
+            stream.write_all(response.as_bytes()).await.unwrap();
+        }
+    });
+    let mut client = Redis(dialect).client(NodeId(1), &endpoints, Reads::Local);
+    let sets = Sets::default();
+    open_op::ask(&mut *client, &sets, None, &set::Op::Add(7)).await.unwrap();
+    open_op::ask(&mut *client, &sets, None, &set::Op::Read).await.unwrap()
+}
+
+#[tokio::test]
+async fn set_is_a_string_only_on_a_cache_that_started_without_sets() {
+    let _clock = stop_clock();
+    // The errors before, during and after an upgrade.
+    for error in [
+        "ERR unknown command 'SADD'",
+        "ERR unknown command 'SADD': cache-server has strings and hashes, and no sets",
+        "ERR lists, sets, sorted sets and pub/sub are not enabled: upgrade n2",
+        "WRONGTYPE Operation against a key holding the wrong kind of value",
+    ] {
+        let elements = set::Ret::Elements(Arc::new([7].into()));
+        assert_eq!(add_and_read_without_sets(Dialect::Cache, error).await, Outcome::Ok(elements));
+        assert_eq!(add_and_read_without_sets(Dialect::Redis, error).await, Outcome::Fail(error.to_owned()));
+    }
+    let error = "ERR the outcome is unknown";
+    assert_eq!(add_and_read_without_sets(Dialect::Cache, error).await, Outcome::Fail(error.to_owned()));
 }

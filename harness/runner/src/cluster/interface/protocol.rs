@@ -266,6 +266,11 @@ pub trait PendingOp: Send {
     /// Returns the command to send to [Redis](workload::redis), or to a server with the same protocol.
     fn command(&self, dialect: Dialect) -> Command;
 
+    /// Returns the command to send instead, after `cache-server` has rejected the Redis command with `error`.
+    fn fallback(&self, _error: &str) -> Option<Command> {
+        None
+    }
+
     /// Handles the reply to the Redis command.
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
 
