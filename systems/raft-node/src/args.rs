@@ -133,7 +133,7 @@ pub struct Args {
     #[arg(long, value_name = "ENTRIES", default_value_t = 5_000)]
     pub snapshot_catchup_entries: u64,
 
-    /// Chunk size for snapshot transfers, in bytes; a node fetches one chunk at a time
+    /// Chunk size for snapshot transfers, in bytes; chunks below 128 KiB are fetched one at a time
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub snapshot_piece: u32,
 

@@ -1,8 +1,8 @@
 //! Fetching a snapshot from a peer, with the attachments on which it depends.
 //!
-//! A follower that is offered a snapshot requests it piece by piece, by offset, one request at a time. A
-//! piece that does not answer the current request is ignored, so the order in which pieces arrive does not
-//! matter. A lost piece is requested again after [`RETRY`].
+//! A follower that is offered a snapshot requests it piece by piece, by offset. A [`FetchWindow`] decides
+//! how many requests are in flight, puts the pieces in order, and repeats the requests for lost pieces. A piece
+//! that doesn't match an open request is ignored.
 //!
 //! The first piece of a complete snapshot lists its attachments. Those that this node lacks are fetched in
 //! the same way, and each is renamed to its final name when its hash is correct. Only then is the snapshot
@@ -17,19 +17,17 @@
 //! current leader may never have had it.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use raft::machine::Attachment;
 use raft::{Bug, Checkpoint, EntryId, Message, NodeId, Offer, StateMachine};
 use wal::{Disk, Source};
 
+use crate::fetch_window::FetchWindow;
 use crate::interface::{Discarded, Effects, Noted, Timer, Wait};
 use crate::replica::Replica;
 use crate::snapshots::{attachments_of, not_installed};
 
-/// How long to wait for a piece before it is requested again.
-const RETRY: Duration = Duration::from_millis(200);
 /// After how many requests without an answer a fetch is stuck. Then another offer may replace it; for an
 /// attachment, the next member is asked.
 const STUCK: u32 = 5;
@@ -41,7 +39,8 @@ pub(crate) struct Fetching {
     checkpoint: Checkpoint,
     /// How many bytes of the file have been passed to the disk.
     received: u64,
-    /// Whether the last piece is still being written. Meanwhile nothing is requested.
+    window: FetchWindow,
+    /// True while pieces are being written. Nothing is requested meanwhile, so a slow disk can't fill the memory.
     writing: bool,
     /// The length of the file, once it is known.
     total: Option<u64>,
@@ -64,15 +63,12 @@ impl Fetching {
         let others = || members.iter().copied().filter(|id| *id != here);
         let next = others().find(|id| *id > self.from).or_else(|| others().next());
         self.from = next.unwrap_or(self.from);
+        // The open requests and the measured latency belong to the previous member.
+        self.window = FetchWindow::default();
     }
 
     fn begin_file(&mut self, total: Option<u64>) {
         (self.received, self.writing, self.total, self.tries) = (0, false, total, 0);
-    }
-
-    /// Whether a piece with this offset continues the file.
-    fn expects(&self, offset: u64) -> bool {
-        self.received == offset && !self.writing && self.total != Some(offset)
     }
 }
 
@@ -99,11 +95,18 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return;
         }
         if self.wal.begin_draft(Source::Fetched, &checkpoint).is_ok() {
-            let (received, writing, total, tries) = (0, false, None, 0);
-            let (missing, refused) = (None, 0);
-            self.snapshots.fetching =
-                Some(Fetching { from, checkpoint, received, writing, total, tries, missing, refused });
-            self.ask_for_piece(effects);
+            self.snapshots.fetching = Some(Fetching {
+                from,
+                checkpoint,
+                received: 0,
+                window: FetchWindow::default(),
+                writing: false,
+                total: None,
+                tries: 0,
+                missing: None,
+                refused: 0,
+            });
+            self.request_pieces(effects);
         }
     }
 
@@ -126,10 +129,19 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Requests the next piece, and arms the timer to repeat the request.
-    pub(crate) fn ask_for_piece(&mut self, effects: &mut Effects<M::Reply>) {
+    /// Repeats the request for the next piece, unless the fetch is only waiting for the disk.
+    pub(crate) fn on_fetch_timeout(&mut self, effects: &mut Effects<M::Reply>) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
-        effects.arm.insert(Timer::Fetch, Wait::Exactly(RETRY));
+        if !fetching.writing {
+            fetching.window.on_timeout();
+        }
+        self.request_pieces(effects);
+    }
+
+    /// Fills the window with requests, and arms the timer that repeats them.
+    fn request_pieces(&mut self, effects: &mut Effects<M::Reply>) {
+        let Some(fetching) = &mut self.snapshots.fetching else { return };
+        effects.arm.insert(Timer::Fetch, Wait::Exactly(fetching.window.timeout()));
         if fetching.writing || fetching.total == Some(fetching.received) {
             return;
         }
@@ -137,19 +149,23 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             fetching.select_next_member(self.raft.id());
         }
         fetching.tries = fetching.tries.saturating_add(1);
-        let (to, offset) = (fetching.from, fetching.received);
-        let message = match fetching.attachment() {
-            Some((number, _)) => Message::FetchAttachment { number, offset },
-            None => Message::Fetch { id: fetching.checkpoint.id, offset },
-        };
-        self.send_message(to, message, effects);
+        let to = fetching.from;
+        let id = fetching.checkpoint.id;
+        let attachment = fetching.attachment();
+        for offset in fetching.window.requests(self.now, fetching.received, fetching.total) {
+            let message = match attachment {
+                Some((number, _)) => Message::FetchAttachment { number, offset },
+                None => Message::Fetch { id, offset },
+            };
+            self.send_message(to, message, effects);
+        }
     }
 
     /// A piece of a snapshot arrived.
     pub(crate) fn on_piece(&mut self, id: EntryId, offset: u64, total: u64, bytes: Bytes) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         let known = fetching.total.unwrap_or(total);
-        if fetching.missing.is_some() || fetching.checkpoint.id != id || !fetching.expects(offset) {
+        if fetching.missing.is_some() || fetching.checkpoint.id != id || !fetching.window.expects(offset) {
             return;
         }
         let end = offset + bytes.len() as u64;
@@ -159,8 +175,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.stop_fetching(Discarded::Gone);
             return;
         }
-        (fetching.total, fetching.tries, fetching.writing) = (Some(total), 0, true);
-        fetching.received = self.wal.add_bytes(bytes);
+        fetching.total = Some(total);
+        fetching.window.receive(self.now, offset, bytes, total);
+        self.write_pieces();
     }
 
     /// A piece of an attachment arrived.
@@ -173,16 +190,35 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     ) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         let Some((wanted, attachment)) = fetching.attachment() else { return };
-        if from != fetching.from || wanted != number || !fetching.expects(offset) {
+        if from != fetching.from || wanted != number || !fetching.window.expects(offset) {
             return;
         }
         if bytes.is_empty() || offset + bytes.len() as u64 > attachment.length {
             self.ask_next_member(effects);
             return;
         }
-        (fetching.tries, fetching.refused, fetching.writing) = (0, 0, true);
-        fetching.received = self.wal.add_to_attachment(Source::Fetched, bytes);
-        self.wal.sync_attachment(Source::Fetched);
+        fetching.window.receive(self.now, offset, bytes, attachment.length);
+        self.write_pieces();
+    }
+
+    /// Passes the pieces that continue the file to the disk.
+    fn write_pieces(&mut self) {
+        let Some(fetching) = &mut self.snapshots.fetching else { return };
+        while let Some(bytes) = fetching.window.take(fetching.received) {
+            fetching.tries = 0;
+            fetching.refused = 0;
+            fetching.writing = true;
+            if fetching.attachment().is_some() {
+                fetching.received = self.wal.add_to_attachment(Source::Fetched, bytes);
+                self.wal.sync_attachment(Source::Fetched);
+            } else {
+                fetching.received = self.wal.add_bytes(bytes);
+            }
+        }
+        // If the sender changed, longer pieces may have completed the file while other requests are still open.
+        if fetching.total == Some(fetching.received) {
+            fetching.window.end_file();
+        }
     }
 
     /// Everything that was added to a file is written: continues with the next piece.
@@ -193,7 +229,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return;
         }
         if fetching.total != Some(fetching.received) {
-            return self.ask_for_piece(effects);
+            return self.request_pieces(effects);
         }
         let Some((_, attachment)) = fetching.attachment() else { return self.find_missing(effects) };
         // The sender has checked each piece, so there is another problem. The file is fetched again from the
@@ -267,7 +303,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         if self.wal.begin_attachment(Source::Fetched, number).is_err() {
             return self.stop_fetching(Discarded::Disk);
         }
-        self.ask_for_piece(effects);
+        self.request_pieces(effects);
     }
 
     /// The current member cannot send the next piece. Another one may have it: files can be damaged in
@@ -280,6 +316,6 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return self.stop_fetching(Discarded::Gone);
         }
         fetching.select_next_member(here);
-        self.ask_for_piece(effects);
+        self.request_pieces(effects);
     }
 }

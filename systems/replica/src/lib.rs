@@ -30,6 +30,7 @@
 #![forbid(unsafe_code)]
 
 mod attachments;
+mod fetch_window;
 mod fetching;
 pub mod interface;
 mod reclaim;

@@ -135,6 +135,8 @@ pub struct Replica<M: StateMachine, D: Disk> {
     held: VecDeque<(PersistId, Envelope)>,
     /// Calls of this turn, which are passed to the core together.
     turn: Turn,
+    /// The time of the latest event.
+    pub(crate) now: Mono,
     halted: bool,
     torn: Option<wal::recovery::Cut>,
     pub(crate) journal: Option<Journal<M>>,
@@ -239,6 +241,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             writing: None,
             held: VecDeque::new(),
             turn: Turn::default(),
+            now: now.mono,
             halted: false,
             torn,
             journal: None,
@@ -255,9 +258,10 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             }
             return;
         }
+        self.now = now.mono;
         match event {
             Event::Peer(envelope) => self.on_peer(now, envelope, effects),
-            Event::Timer(Timer::Fetch) => self.ask_for_piece(effects),
+            Event::Timer(Timer::Fetch) => self.on_fetch_timeout(effects),
             Event::Timer(Timer::Raft(timer)) => self.drive(now, Input::Timeout(timer), effects),
             Event::Timer(Timer::Calls) => self.check_calls(now, effects),
             Event::Timer(Timer::Idle) => self.on_idle(),

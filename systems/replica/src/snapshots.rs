@@ -4,7 +4,9 @@
 //! When it is time ([`Rule`]), the state machine is frozen between two entries, together with the session
 //! table: a node that installs the state must know which requests it includes. The frozen state is written
 //! piece by piece, the next one when the previous one has been passed to the disk, so that writes of the log
-//! wait for one piece at most. When the file is durable, the core is told, and the log removes the entries
+//! wait for one piece at most, unless the log is outgrowing the snapshot.
+//!
+//! When the file is durable, the core is told, and the log removes the entries
 //! that the core removes: from memory at once, from disk before the next write. The previous snapshot is
 //! removed unless a peer is fetching it.
 //!
@@ -94,6 +96,8 @@ pub(crate) struct Snapshots<F> {
 struct Taking<F> {
     sessions: VecDeque<Bytes>,
     machine: F,
+    /// The number of bytes that have been passed to the disk.
+    written: u64,
 }
 
 impl<F: Iterator<Item = Bytes>> Iterator for Taking<F> {
@@ -208,7 +212,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
         let sessions = self.claimed_sessions().pieces(M::encode_reply);
         let sessions = with_count(sessions, &self.machine.attachments());
-        self.snapshots.taking = Some(Taking { sessions, machine: self.machine.freeze() });
+        self.snapshots.taking = Some(Taking { sessions, machine: self.machine.freeze(), written: 0 });
         if let Some(journal) = &mut self.journal {
             let state = (journal.wanted.state)(&self.machine, &self.sessions);
             journal.noted.push(Noted::Reached(self.applied, state));
@@ -245,13 +249,19 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     fn write_state(&mut self) {
         let Some(taking) = &mut self.snapshots.taking else { return };
-        if let Some(piece) = taking.next() {
+        // The disk alternates between the log and the snapshot, and a write to the log can be far larger than a piece.
+        // The log stays in memory until the snapshot is complete, so it only gets a limited head start.
+        let min_written = self.snapshots.bytes.saturating_sub(self.config.snapshots.bytes);
+        while let Some(piece) = taking.next() {
             self.wal.add_state(&piece);
-        } else {
-            self.snapshots.taking = None;
-            // This fails only for fetched snapshots.
-            let _ = self.wal.finish_draft(Source::Taken);
+            taking.written += piece.len() as u64;
+            if taking.written >= min_written {
+                return;
+            }
         }
+        self.snapshots.taking = None;
+        // This fails only for fetched snapshots.
+        let _ = self.wal.finish_draft(Source::Taken);
     }
 
     /// Gives up the snapshot that is being taken, unless it is almost finished.

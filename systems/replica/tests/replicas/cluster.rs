@@ -307,6 +307,15 @@ impl Cluster {
         }
     }
 
+    /// Fires a timer if it is due.
+    pub(crate) fn expire_if_due(&mut self, id: NodeId, timer: Timer) {
+        let timers = &mut self.nodes.get_mut(&id).unwrap().timers;
+        if timers.get(&timer).is_some_and(|due| *due <= self.now.mono) {
+            timers.remove(&timer);
+            self.expire(id, timer);
+        }
+    }
+
     fn next_timer(&self, id: NodeId) -> Option<(Mono, Timer)> {
         let timers = self.nodes[&id].timers.iter().filter(|(timer, _)| self.unarmed != Some(**timer));
         timers.map(|(timer, at)| (*at, *timer)).min()

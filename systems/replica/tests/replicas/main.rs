@@ -15,6 +15,7 @@ mod clients;
 mod cluster;
 mod disks;
 mod journal;
+mod large_states;
 mod random;
 mod reclaim;
 mod sessions;
