@@ -60,8 +60,6 @@ impl Services {
     /// An error would end the stream, and clients give up its leases. So a renewal, which is safe to repeat, waits for an
     /// election, as in etcd.
     async fn renew(self, caller: Caller, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        // The gate sees only the start of the stream, but each renewal counts as a use of the token.
-        self.api.auth().keep_alive(&caller);
         let renew = || async {
             let renewal = Command::Lease(LeaseCommand::Renew(LeaseId(id)));
             self.found(self.api.write(&caller, &MetadataMap::new(), renewal).await)
@@ -139,7 +137,14 @@ impl lease_server::Lease for Services {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let ((metadata, extensions, requests), services) = (request.into_parts(), self.clone());
         let caller = auth::caller(&extensions);
-        let renewals = requests.map_ok(move |request| services.clone().renew(caller.clone(), request.id));
+        // Like a watch, the stream outlives its token. Otherwise, a new password would release the locks of clients that are
+        // still using them. Each renewal is still checked against the user's current permissions.
+        let user = self.api.auth().resolve(&caller);
+        let renewals = requests.map_ok(move |request| {
+            // The gate sees only the start of the stream, but each renewal counts as a use of the token.
+            services.api.auth().keep_alive(&caller);
+            services.clone().renew(user.clone(), request.id)
+        });
         self.respond(&metadata, &extensions, renewals.try_buffered(RENEWALS)).await
     }
 

@@ -149,6 +149,34 @@ async fn new_password_and_deletion_invalidate_tokens() {
 }
 
 #[tokio::test]
+async fn open_keep_alive_stream_survives_a_new_password_but_not_a_revocation() {
+    let (_cluster, root, app) = start_with_users().await;
+    app.grant_lease(7).await.unwrap();
+    app.call("KV/Put", pb::PutRequest { lease: 7, ..put("app/lock") }).await.unwrap();
+    let renewal = pb::LeaseKeepAliveRequest { id: 7 };
+    let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+    let requests = futures_util::stream::poll_fn(move |context| receiver.poll_recv(context));
+    let mut responses =
+        app.open::<_, pb::LeaseKeepAliveResponse>("Lease/LeaseKeepAlive", requests).await.unwrap();
+    let mut renew = async || {
+        sender.send(renewal).unwrap();
+        responses.message().await
+    };
+
+    let change = authpb::AuthUserChangePasswordRequest {
+        name: "app".into(),
+        password: "new".into(),
+        ..Default::default()
+    };
+    root.call("Auth/UserChangePassword", change).await.unwrap();
+    assert_eq!(renew().await.unwrap().unwrap().ttl, 3600);
+    assert_eq!(outcome(app.call("Lease/LeaseKeepAlive", renewal).await), INVALID_TOKEN);
+
+    root.revoke("app", "app/", "app0").await.unwrap();
+    assert_eq!(outcome(renew().await), DENIED);
+}
+
+#[tokio::test]
 async fn server_expires_leases_and_raises_alarms_but_a_denied_write_does_not() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].give("--quota-backend-bytes", "100000");
