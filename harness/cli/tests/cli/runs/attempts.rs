@@ -90,10 +90,7 @@ fn attempt(command: &mut Command, folder: &Path) -> Run {
     thread::scope(|scope| {
         let observer = scope.spawn(|| await_clients(pid, folder).then(|| listeners(pid)));
         let mut run = Run::from(harness.wait_with_output().unwrap());
-        // A command that prints text has stored the same object that `--json` would print.
-        if let (true, Ok(stored)) = (run.report.is_null(), fs::read(folder.join("latest/results.json"))) {
-            run.report = serde_json::from_slice(&stored).unwrap();
-        }
+        run.load_report(folder);
         for address in observer.join().unwrap().unwrap_or_default() {
             let is_local = address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
             assert!(is_local, "the run listens at {address}: {run}");

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::virtual_time::is_skipped;
-use super::{Run, folder, is_night};
+use super::{Run, folder, is_long_night, is_night};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const SECOND: u64 = 1_000_000_000;
@@ -242,9 +242,9 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
     let course = with_planted_bugs();
     grade(&course, "commit --bin solutions/planted.py StepBack").assert_verdict("valid");
 
-    let search = |program: &str| {
+    let search = |program: &str, seeds: &str| {
         let words =
-            format!("maelstrom test --json --nemesis all --strict --no-shrink {SEARCH} --bin {program}");
+            format!("maelstrom test --json --nemesis all --strict --no-shrink {seeds} --bin {program}");
         let mut harness = Command::new(HARNESS);
         Run::of(
             harness
@@ -253,10 +253,11 @@ fn slow_raft_passes_and_planted_bugs_are_found() {
                 .current_dir(course.path().join("course")),
         )
     };
-    search("solutions/reads.py").assert_verdict("valid");
+    let control = if is_long_night() { SEARCH } else { "--seeds 0..100" };
+    search("solutions/reads.py", control).assert_verdict("valid");
     let bugs = "VoteTwice OldReply EarlyConfirmation KeepConflict ForwardTwice ReplyOfReplacement TimersDie NoThirdElection";
     for bug in bugs.split(' ') {
-        search(&format!("solutions/planted.py {bug}")).assert_verdict("invalid");
+        search(&format!("solutions/planted.py {bug}"), SEARCH).assert_verdict("invalid");
     }
 }
 

@@ -46,12 +46,12 @@ pub(crate) fn is_installed(program: &str) -> bool {
     installed
 }
 
-/// Whether Python has the PostgreSQL driver that `.ci/nightly` tries to install.
+/// Whether Python has the PostgreSQL driver that `.ci/nightly` installs.
 pub(super) fn has_psycopg() -> bool {
     let imported = Command::new("python3").args(["-c", "import psycopg"]).output();
     let has = imported.is_ok_and(|output| output.status.success());
     if !has {
-        println!("skipped: psycopg is not installed, or cannot be installed here");
+        println!("skipped: psycopg is not installed");
     }
     has
 }
@@ -75,15 +75,19 @@ pub(crate) fn has_containers() -> bool {
     is_enabled
 }
 
-/// True if the container engine has this image, or can pull it.
+/// True if the container engine has this image, or can pull it. Only an unreachable registry skips the test.
 pub(super) fn has_image(name: &str) -> bool {
-    let succeeds = |verb| {
-        let output = Command::new("docker").args(["image", verb, name]).stderr(Stdio::inherit()).output();
+    let succeeds = |verb, image| {
+        let output = Command::new("docker").args(["image", verb, image]).stderr(Stdio::inherit()).output();
         output.is_ok_and(|output| output.status.success())
     };
-    let has = succeeds("inspect") || succeeds("pull");
-    if !has {
-        println!("skipped: the image {name} cannot be installed here");
+    if succeeds("inspect", name) || succeeds("pull", name) {
+        return true;
     }
-    has
+    assert!(
+        !succeeds("pull", "hello-world"),
+        "the registry works, but {name} can't be pulled; check its tag"
+    );
+    println!("skipped: {name} can't be pulled, because its registry is unreachable");
+    false
 }

@@ -1,9 +1,13 @@
 //! What a run has printed, and assertions about it.
 
-use std::fmt;
+use std::path::Path;
 use std::process::{Command, Output};
+use std::{fmt, fs, panic};
 
 use serde_json::{Value, json};
+
+/// Nightly CI retries a test only if its panic message starts with this. Use it for a run that showed nothing wrong.
+pub(super) const BAD_LUCK: &str = "bad luck: ";
 
 /// A run that has ended.
 pub(super) struct Run {
@@ -30,14 +34,41 @@ impl Run {
         command.output().unwrap().into()
     }
 
+    /// Reads the results of a command that printed text. It has stored the same object that `--json` would print.
+    pub(super) fn load_report(&mut self, runs: &Path) {
+        if self.report.is_null()
+            && let Ok(stored) = fs::read(runs.join("latest/results.json"))
+        {
+            self.report = serde_json::from_slice(&stored).unwrap();
+        }
+    }
+
     /// Asserts the verdict, and the exit code that belongs to it.
     #[track_caller]
     pub(super) fn assert_verdict(&self, verdict: &str) {
-        // `.ci/nightly` lets no quota excuse a message that begins with `false alarm:` or `crash:`.
         assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");
         assert!(verdict == "invalid" || self.report["verdict"] != "invalid", "false alarm: {self}");
+        assert!(
+            verdict == "unknown" || !self.is_inconclusive(),
+            "{BAD_LUCK}the run tested too little: {self}"
+        );
         let code = (0..).zip(["valid", "invalid", "unknown"]).find(|(_, word)| *word == verdict).unwrap().0;
         assert!(self.report["verdict"] == verdict && self.code == Some(code), "expected {verdict}: {self}");
+    }
+
+    /// Asserts that the run is invalid, for a bug that only appears if the run wins a race.
+    #[track_caller]
+    pub(super) fn assert_invalid_with_luck(&self) {
+        let has_missed = self.code == Some(0) && self.report["verdict"] == "valid";
+        assert!(!has_missed, "{BAD_LUCK}the bug did not appear: {self}");
+        self.assert_verdict("invalid");
+    }
+
+    /// True if the run is unknown only because it tested too little.
+    pub(super) fn is_inconclusive(&self) -> bool {
+        let Some(doubts) = self.report["doubts"].as_array() else { return false };
+        let is_only_reason = !doubts.is_empty() && doubts.iter().all(|doubt| doubt["kind"] == "inconclusive");
+        self.is_unknown() && is_only_reason && self.report["findings"] == json!([])
     }
 
     /// Asserts that nothing went wrong that load could not explain: no violation, no crash, and recovery in the end.
@@ -105,4 +136,28 @@ impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "exit code {:?}\n{}\n{}", self.code, self.stderr, self.stdout)
     }
+}
+
+#[test]
+fn only_a_missed_bug_or_an_inconclusive_run_is_bad_luck() {
+    let is_bad_luck = |assertion: fn(&Run), code: i32, report: &Value| {
+        let run =
+            Run { code: Some(code), report: report.clone(), stdout: String::new(), stderr: String::new() };
+        let message = panic::catch_unwind(|| assertion(&run)).unwrap_err();
+        message.downcast_ref::<String>().unwrap().starts_with(BAD_LUCK)
+    };
+    let valid = json!({ "verdict": "valid" });
+    assert!(is_bad_luck(Run::assert_invalid_with_luck, 0, &valid));
+    assert!(!is_bad_luck(Run::assert_invalid_with_luck, 0, &Value::Null));
+    assert!(!is_bad_luck(|run| run.assert_verdict("invalid"), 0, &valid));
+
+    let assert_valid: fn(&Run) = |run| run.assert_verdict("valid");
+    let unknown = |findings: &[&str], doubt: &str| {
+        let doubts = json!([{ "kind": "inconclusive" }, { "kind": doubt }]);
+        json!({ "verdict": "unknown", "findings": findings, "doubts": doubts })
+    };
+    assert!(is_bad_luck(assert_valid, 2, &unknown(&[], "inconclusive")));
+    assert!(!is_bad_luck(assert_valid, 2, &unknown(&[], "undecided")));
+    assert!(!is_bad_luck(assert_valid, 2, &unknown(&["crash"], "inconclusive")));
+    assert!(!is_bad_luck(assert_valid, 1, &json!({ "verdict": "invalid" })));
 }

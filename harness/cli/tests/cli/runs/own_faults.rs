@@ -172,5 +172,5 @@ fn redis_in_namespaces_is_healed_and_loses_writes() {
     cluster.args(["examples/running-redis/cluster.sh", "sh", "test.sh"]).current_dir(&folder);
     let run = decide(cluster.env("HARNESS", env!("CARGO_BIN_EXE_harness")));
     assert!(run.stderr.contains("\nleft: .\n"), "{run}");
-    run.assert_verdict("invalid");
+    run.assert_invalid_with_luck();
 }

@@ -1,10 +1,11 @@
-//! Searches that need luck, or a database of others to misbehave. Only `.ci/nightly` runs them, one at a time and with a
-//! quota.
+//! Searches that need luck, or a third-party database to misbehave. Only `.ci/nightly` runs them, one at a
+//! time, and it retries a search that has missed its bug.
 //!
 //! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan must be
 //! valid without it.
 
 use super::manual::{Example, assert_examples};
+use super::outcome::BAD_LUCK;
 use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
 use super::search::harness;
 use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, survives};
@@ -21,7 +22,7 @@ fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
     let flags = format!("--workload {workload} --schedule schedule.toml {flags}");
 
     let run = super::run(&folder, &format!("{flags} --bug {bug} --fail-fast"));
-    run.assert_verdict("invalid");
+    run.assert_invalid_with_luck();
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "{run}");
     check_again(&folder, 1);
 
@@ -36,7 +37,7 @@ fn finding(flags: &str) -> Option<Run> {
     if run.is_skipped() {
         return None;
     }
-    run.assert_verdict("invalid");
+    run.assert_invalid_with_luck();
     Some(run)
 }
 
@@ -195,11 +196,15 @@ fn runs_of_the_manual_find_what_it_says() {
 fn search_finds_and_reduces_a_stale_read() {
     let folder = folder(&[]);
     let search = harness(&folder, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
-    search.assert_verdict("invalid");
-    let faults = search.report["findings"][0]["reduction"]["after"]["faults"].as_u64();
+    search.assert_invalid_with_luck();
+    let reduction = &search.report["findings"][0]["reduction"];
+    // The reducer gives up if its reruns miss the bug, or show it under a different name.
+    let has_given_up = reduction.is_object() && reduction["after"].is_null();
+    assert!(!has_given_up, "{BAD_LUCK}the finding did not appear again: {search}");
+    let faults = reduction["after"]["faults"].as_u64();
     assert!(faults.is_some_and(|faults| faults <= 3), "{search}");
 
-    let path = search.report["findings"][0]["reduction"]["report"].as_str().unwrap();
+    let path = reduction["report"].as_str().unwrap();
     let report = std::fs::read_to_string(folder.path().join(path)).unwrap();
     assert!(report.contains("\n    raft-node --name n1 "), "{report}");
 }

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::processes::{becomes_true, family, runs};
-use super::{Run, command, folder, has_namespaces, is_installed, record, run};
+use super::{Run, command, folder, has_namespaces, is_installed, is_long_night, record, run};
 use crate::commands::json_keys::{assert_keys_of_a_case, assert_keys_of_a_finding};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
@@ -205,7 +205,8 @@ fn correct_clusters_are_valid_and_repeat() {
     if is_skipped() || !is_installed("etcd") {
         return;
     }
-    for (system, seed) in itertools::iproduct!(["raft", "etcd"], 0..20) {
+    let seeds = if is_long_night() { 20 } else { 3 };
+    for (system, seed) in itertools::iproduct!(["raft", "etcd"], 0..seeds) {
         let flags = format!(
             "--virtual-time --system {system} --nemesis partition,kill --time-limit 20 --seed {seed}"
         );

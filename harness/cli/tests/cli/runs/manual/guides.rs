@@ -56,9 +56,12 @@ fn follow(guide: &str) {
         }
         let mut shell = Command::new("sh");
         shell.args(["-c", &example.command]).current_dir(&directory).stdin(Stdio::null());
-        let run = Run::of(shell.env("PATH", &search_path).env_remove("CARGO"));
+        let mut run = Run::of(shell.env("PATH", &search_path).env_remove("CARGO"));
         if run.is_skipped() {
             return;
+        }
+        if example.command.starts_with("harness run ") {
+            run.load_report(&directory.join("histories/runs"));
         }
         if let Err(difference) = compare(&example, &run) {
             panic!("{difference}");

@@ -22,6 +22,7 @@ use self::output::{compare, is_compared};
 pub(super) use self::page::Example;
 use self::page::{all_examples, examples, root};
 use super::machine::{PYTHON_PATH, has_fuse};
+use super::outcome::BAD_LUCK;
 use super::{Run, decide, is_installed};
 
 /// A temporary directory with links to the parts of the checkout that examples read.
@@ -70,7 +71,10 @@ pub(super) fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
     chosen.retain(|example| !example.page.starts_with(&guides) && is_chosen(example));
     assert!(!chosen.is_empty(), "the manual has no such example");
 
-    let differences: Vec<String> = chosen.iter().filter_map(|example| run_example(example).err()).collect();
+    let mut differences: Vec<String> =
+        chosen.iter().filter_map(|example| run_example(example).err()).collect();
+    // The message must start with bad luck only if there is no other difference.
+    differences.sort_by_key(|difference| difference.starts_with(BAD_LUCK));
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 

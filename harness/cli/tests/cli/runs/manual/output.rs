@@ -3,6 +3,7 @@
 //! Pages show real values, so the comparison masks whatever differs from one run to the next.
 
 use super::super::Run;
+use super::super::outcome::BAD_LUCK;
 use super::page::Example;
 
 /// The line that stands for any number of omitted lines.
@@ -15,6 +16,9 @@ pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
     if code != 1 && run.code == Some(1) {
         return Err(format!("false alarm: {context}"));
     }
+    if let Some(reason) = bad_luck(example, run) {
+        return Err(format!("{BAD_LUCK}{reason}: {context}"));
+    }
     // A terminal shows the progress before the result.
     let output = format!("{}{}", run.stderr, run.stdout);
     if let Some(line) = first_missing_line(example, &output) {
@@ -24,6 +28,23 @@ pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
         return Err(format!("expected exit code {code}: {context}"));
     }
     Ok(())
+}
+
+/// Returns the reason why a real run differs from its example, if timing alone explains the difference.
+fn bad_luck(example: &Example, run: &Run) -> Option<&'static str> {
+    // `recheck` is left out, because it must never call a bug fixed that is still there.
+    if !["harness run ", "harness search "].iter().any(|command| example.command.starts_with(command)) {
+        return None;
+    }
+    let shows_stale_read = example.expected.iter().any(|line| line.starts_with("INVALID  stale read"));
+    match (example.exit_code(), run.code?) {
+        (1, 0) => Some("the bug did not appear"),
+        (0 | 1, 2) if run.is_inconclusive() => Some("the run tested too little"),
+        (1, 1) if shows_stale_read && run.stdout.contains("INVALID  missed write") => {
+            Some("the missed write was overwritten before a read could show that it had survived")
+        }
+        _ => None,
+    }
 }
 
 fn first_missing_line<'a>(example: &'a Example, output: &str) -> Option<&'a String> {
@@ -94,4 +115,23 @@ fn only_varying_parts_are_masked() {
     assert!(!is_found(check, "c\na", "a\nc"));
     assert!(!is_found("harness check histories/corpus/a.jsonl", "n1 read 5", "n1 read 6"));
     assert!(!is_found(check, "a\n  n1 returned 5", "a\n  other"));
+}
+
+#[test]
+fn false_fix_or_different_bug_is_not_bad_luck() {
+    let is_bad_luck = |command: &str, shown: &str, code: i32, stdout: &str| {
+        let example =
+            Example { page: "page".into(), command: command.to_owned(), expected: vec![shown.to_owned()] };
+        let report = serde_json::Value::Null;
+        let run = Run { code: Some(code), report, stdout: stdout.to_owned(), stderr: String::new() };
+        compare(&example, &run).unwrap_err().starts_with(BAD_LUCK)
+    };
+    let run = "harness run --nemesis partition";
+    let stale_read = "INVALID  stale read of k1";
+    assert!(is_bad_luck(run, stale_read, 0, "VALID  no violation"));
+    assert!(is_bad_luck(run, stale_read, 1, "INVALID  missed write to k1"));
+    assert!(!is_bad_luck(run, stale_read, 1, "INVALID  lost write to k1"));
+    assert!(!is_bad_luck(run, stale_read, 2, "UNKNOWN  n1 crashed"));
+    assert!(!is_bad_luck(run, "VALID  no violation", 1, stale_read));
+    assert!(!is_bad_luck("harness recheck bug", "STILL FAILS  lost write", 0, "FIXED  lost write"));
 }
