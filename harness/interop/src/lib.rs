@@ -256,11 +256,10 @@ pub struct Script {
 }
 
 impl Script {
-    /// A Python script of this crate's tests. Prints that the test is skipped if the client cannot be installed.
-    /// Several packages are separated by spaces.
+    /// A Python script of this crate's tests. Several packages are separated by spaces.
     ///
     /// # Panics
-    /// If no folder can be made.
+    /// If the packages can't be installed.
     #[must_use]
     pub fn python(package: &str, script: &str) -> Option<Script> {
         if !are_there(&["python3"]) {
@@ -272,13 +271,14 @@ impl Script {
             && succeeds(
                 Command::new(environment.join("bin/pip")).args(["install", "-q"]).args(package.split(' ')),
             );
-        Script::installed(made, package, script, environment.join("bin/python"), None, folder)
+        assert!(made, "pip can't install {package}");
+        Some(Script::installed(script, environment.join("bin/python"), None, folder))
     }
 
     /// The same for a script in JavaScript and a package of npm.
     ///
     /// # Panics
-    /// If no folder can be made.
+    /// If the registry is reachable, but the packages can't be installed.
     #[must_use]
     pub fn node(package: &str, script: &str) -> Option<Script> {
         if !are_there(&["node", "npm"]) {
@@ -287,24 +287,23 @@ impl Script {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
         let made = succeeds(Command::new("npm").args(install).arg(folder.path()).args(package.split(' ')));
+        if !made && !succeeds(Command::new("npm").args(["ping", "--fetch-retries=0"])) {
+            println!("skipped: {package} can't be installed, because its registry is unreachable");
+            return None;
+        }
+        assert!(made, "npm can't install {package}");
         let modules = ("NODE_PATH", folder.path().join("node_modules"));
-        Script::installed(made, package, script, "node".into(), Some(modules), folder)
+        Some(Script::installed(script, "node".into(), Some(modules), folder))
     }
 
     fn installed(
-        made: bool,
-        package: &str,
         script: &str,
         interpreter: PathBuf,
         environment: Option<(&'static str, PathBuf)>,
         folder: TempDir,
-    ) -> Option<Script> {
-        if !made {
-            println!("skipped: {package} cannot be installed here");
-            return None;
-        }
+    ) -> Script {
         let path = format!("{}/tests/{script}", env!("CARGO_MANIFEST_DIR"));
-        Some(Script { interpreter, environment, path, _folder: folder })
+        Script { interpreter, environment, path, _folder: folder }
     }
 
     fn command(&self, argument: &str) -> Command {
