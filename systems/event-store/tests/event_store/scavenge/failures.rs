@@ -37,8 +37,9 @@ async fn damaged_or_busy_input_is_rejected() {
 #[tokio::test]
 async fn output_of_a_killed_scavenge_is_not_restored() {
     let directory = directory_with_backup().await;
-    // The kernel kills the process in the middle of its first file.
-    let script = r#"ulimit -c 0; ulimit -f 100; exec "$0" scavenge old new"#;
+    // The kernel kills the process in the middle of its first file. Our parent may ignore SIGXFSZ, and a
+    // shell can't reset a signal that was ignored when it started, so `env` does that.
+    let script = r#"ulimit -c 0; ulimit -f 100; exec env --default-signal=XFSZ "$0" scavenge old new"#;
     let status = Command::new("sh").current_dir(&directory).args(["-c", script, PROGRAM]).status().unwrap();
     assert_eq!(status.code(), None);
     assert_eq!(restore(&directory.path().join("new"), &directory).status.code(), Some(3));
