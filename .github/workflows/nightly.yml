@@ -5,9 +5,11 @@ on:
     - cron: "17 3 * * *"
   workflow_dispatch:
     inputs:
-      quota:
-        description: Passes and attempts of each check that needs luck
-        default: 8/10
+      long:
+        description: Run longer soak tests and wider seed sweeps
+        type: boolean
+  # The release workflow runs this for each tag.
+  workflow_call:
 permissions:
   contents: read
 jobs:
@@ -33,19 +35,30 @@ jobs:
       - name: remove the image's MySQL, whose packages and data directory conflict with MariaDB
         run: sudo apt-get purge --yes 'mysql-server*' 'mysql-client*' && sudo rm -rf /var/lib/mysql
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      # On Debian, the script installs this itself.
+      - name: install a recent etcd
+        if: matrix.part == 'permissions'
+        working-directory: ${{ runner.temp }}
+        run: |
+          gh release download "$VERSION" --repo etcd-io/etcd --pattern "etcd-$VERSION-linux-amd64.tar.gz"
+          tar xf "etcd-$VERSION-linux-amd64.tar.gz"
+          echo "RECENT_ETCD=$PWD/etcd-$VERSION-linux-amd64/etcd" >>"$GITHUB_ENV"
+        env:
+          GH_TOKEN: ${{ github.token }}
+          VERSION: v3.5.30
       # Slurm and loop mounts need root.
       - run: |
           as_user=()
           [ "$PART" != interop ] || as_user=(sudo --preserve-env env "PATH=$PATH" "HOME=$HOME")
-          "${as_user[@]}" .ci/nightly "$PART" --quota "$QUOTA"
+          "${as_user[@]}" .ci/nightly "$PART" ${LONG:+--long}
         env:
           PART: ${{ matrix.part }}
-          QUOTA: ${{ inputs.quota || '8/10' }}
+          LONG: ${{ inputs.long && 'yes' || '' }}
       # The action refuses sockets, which a killed database leaves in its folder.
       - run: sudo find target/nightly -type s -delete
         if: failure() || cancelled()
       - uses: actions/upload-artifact@v7
         if: failure() || cancelled()
         with:
-          name: ${{ matrix.part }}
+          name: nightly-${{ matrix.part }}-${{ github.run_attempt }}
           path: target/nightly

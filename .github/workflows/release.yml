@@ -1,4 +1,4 @@
-# For each tag: a release with a tarball and a Python wheel for x86-64, if CI passes.
+# For each tag: a release with a tarball and a Python wheel for x86-64, if CI and nightly CI pass on its commit.
 name: release
 on:
   push:
@@ -8,6 +8,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+  nightly:
+    uses: ./.github/workflows/nightly.yml
   package:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -31,14 +33,14 @@ jobs:
           name: packages
           path: target/packages
   release:
-    needs: [ci, package]
+    needs: [ci, nightly, package]
     runs-on: ubuntu-latest
     permissions:
       contents: write
     steps:
       - uses: actions/download-artifact@v8
         with:
-          merge-multiple: true
+          name: packages
       - run: sha256sum -- *.tar.gz *.whl >SHA256SUMS
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes ./*
         env:

@@ -28,9 +28,10 @@ fn nightly_ci_has_every_demonstration() {
     let mut shown = commands_in("README.md");
     shown.extend(commands_in("docs/findings.md"));
 
-    let list = fs::read_to_string(root().join(".ci/demonstrations.txt")).unwrap();
-    let rows = list.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let command_of = |row: &str| row.split_whitespace().skip(2).collect::<Vec<_>>().join(" ");
-    let listed: BTreeSet<String> = rows.map(command_of).collect();
+    let text = fs::read_to_string(root().join(".ci/demonstrations.toml")).unwrap();
+    let list: toml::Table = toml::from_str(&text).unwrap();
+    let entries = list["demonstration"].as_array().unwrap();
+    let listed: BTreeSet<String> =
+        entries.iter().map(|entry| entry["command"].as_str().unwrap().to_owned()).collect();
     assert_eq!(shown, listed);
 }

@@ -1,0 +1,78 @@
+"""Installs third-party software. Any error fails the part, so that a mistyped version can't pass for a skip."""
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from .checks import SetupError
+from .context import Context
+from .ledger import short_hash
+from .shell import quote
+
+DEBIAN_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+
+
+def debian(context: Context, packages: str) -> None:
+    context.shell.require(f".ci/install --required {packages}")
+
+
+def pypi(context: Context, packages: str) -> Path:
+    """Installs packages in a virtual environment, and returns its `bin` directory."""
+
+    def install(directory: Path) -> None:
+        context.shell.require(f"python3 -m venv {quote(directory)}")
+        context.shell.require(f"{quote(directory / 'bin/pip')} install {packages}")
+
+    return install_once(context, f"pypi {packages}", install) / "bin"
+
+
+def conda_forge(context: Context, package: str) -> Path:
+    """Installs a package in its own environment, and returns its `bin` directory."""
+
+    def install(directory: Path) -> None:
+        conda = shutil.which("micromamba") or shutil.which("conda")
+        if not conda:
+            raise SetupError(f"{package} comes from conda-forge, which needs micromamba or conda on PATH")
+        flags = f"--yes --prefix {quote(directory)} --override-channels --channel conda-forge"
+        context.shell.require(f"{quote(Path(conda))} create {flags} {package}")
+
+    return install_once(context, f"conda-forge {package}", install) / "bin"
+
+
+def recent_etcd(context: Context) -> Path:
+    """Returns etcd 3.5.30 or later. Debian's stable release and conda-forge only have older versions."""
+    if given := os.environ.get("RECENT_ETCD"):
+        return Path(shutil.which(given) or given).absolute()
+
+    def unpack_from_debian_unstable(directory: Path) -> None:
+        mirrors = context.shell.run("apt-get indextargets --no-release-info --format $(REPO_URI)").stdout.split()
+        mirror = next((uri for uri in mirrors if urlsplit(uri).path == "/debian/"), None)
+        if not mirror:
+            raise SetupError("apt has no Debian mirror; set RECENT_ETCD to the path of etcd 3.5.30 or later")
+
+        # apt gets its own sources, lists and cache, so the machine's packages stay as they are.
+        (directory / "lists/partial").mkdir(parents=True)
+        sources = directory / "sources.list"
+        sources.write_text(f"deb [signed-by={DEBIAN_KEYRING} target=Packages] {mirror} sid main\n")
+        apt = f"apt-get -o Dir::Etc::SourceList={quote(sources)} -o Dir::Etc::SourceParts=-"
+        apt += f" -o Dir::State::Lists={quote(directory / 'lists')} -o Dir::Cache={quote(directory)}"
+        context.shell.require(f"{apt} update")
+        context.shell.require(f"{apt} download etcd-server/sid", directory)
+        [package] = directory.glob("*.deb")
+        context.shell.require(f"dpkg-deb --extract {quote(package)} {quote(directory)}")
+
+    return install_once(context, "debian-unstable etcd-server", unpack_from_debian_unstable) / "usr/bin/etcd"
+
+
+def install_once(context: Context, request: str, install: Callable[[Path], None]) -> Path:
+    """Returns the directory that `install` has created for this request, now or in an earlier run."""
+    directory = context.target / "databases" / short_hash(request.encode())
+    marker = directory / "installed.txt"
+    if not marker.exists():
+        # An interrupted installation may have left some of its files.
+        shutil.rmtree(directory, ignore_errors=True)
+        install(directory)
+        marker.write_text(f"{request}\n")
+    return directory
