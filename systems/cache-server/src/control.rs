@@ -27,7 +27,7 @@ use crate::figures::Figures;
 use crate::members::Members;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};
-use crate::{features, housekeeping, strategy, topology};
+use crate::{features, housekeeping, readiness, strategy, topology};
 
 /// The capacity of the request queue. Proposals that do not fit are repeated anyway.
 const QUEUE: usize = 1024;
@@ -154,11 +154,17 @@ async fn run(
     let machine = Machine::new(cache::slots::SHARDS.into(), plan.bugs);
     let client_urls = vec![format!("redis://{clients}")];
     let (maps, map) = watch::channel(Arc::clone(machine.map()));
-    let hooks = hooks(notify, figures, maps);
+    let hooks = hooks(notify, Arc::clone(&figures), maps);
+    let has_run_before = plan.data_dir.join("identity").exists();
     let joined =
         join_secured(&plan.place, &plan.security, &plan.data_dir, client_urls, machine, hooks, |_| {}).await;
     let (own, handle) = joined.map_err(|why| (said(&why, &plan.place.name), why.exit_code()))?;
     notify.send(Event::Started(own, Members(handle.clone())));
+    if has_run_before {
+        tokio::spawn(readiness::notify_after_restart(handle.clone(), figures));
+    } else {
+        node::notify_ready();
+    }
     let _housekeeping =
         AbortOnDropHandle::new(tokio::spawn(housekeeping::run(handle.clone(), own, map.clone())));
     // Nodes only accept peers with the same password, so a node with one has no unprotected peers.

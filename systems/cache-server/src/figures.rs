@@ -74,6 +74,11 @@ impl Figures {
         }
     }
 
+    /// True if the cluster map lists this process.
+    pub(crate) fn is_registered(&self) -> bool {
+        self.0[0].load(Ordering::Relaxed) != 0
+    }
+
     /// Updates the values of a process without a cluster.
     pub(crate) fn update_without_cluster(&self, keys: usize, clients: usize, counts: Counts) {
         let now = [keys as u64, clients as u64, counts.commands, counts.hits, counts.misses];

@@ -35,6 +35,7 @@ mod monitor;
 mod outgoing;
 mod preview;
 mod pubsub;
+mod readiness;
 mod replicas;
 pub mod server;
 mod shutdown;
@@ -215,12 +216,10 @@ fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
 
 fn run(plan: &Plan, server: &mut Server, signals: SigSet) -> End {
     warn_of_open_ports(plan, &server.acl);
-    let listens = || {
-        node::notify_ready();
-        writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients)
-    };
+    let listens = || writeln!(std::io::stderr(), "cache-server listens at {}", plan.clients);
     let Some(cluster) = &plan.cluster else {
         shutdown::handle_signals(signals, None);
+        node::notify_ready();
         let _ = listens();
         let Err(end) = server.serve();
         return end;

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use cache::map::Incarnation;
-use cache::replication::Frame;
+use cache::replication::{Frame, transfer_allowance};
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 use node::Security;
@@ -139,7 +139,9 @@ impl Outgoing {
             self.oldest = oldest.map(|number| (number, now));
         }
         let waits_since = self.oldest.map_or(now, |(_, since)| since.max(self.dialled));
-        if now.saturating_sub(waits_since) > STUCK {
+        // A proxy may have accepted a large batch that it is still delivering. Sending it again would never help.
+        let size = self.batches.front().map_or(0, |(_, bytes)| bytes.len());
+        if now.saturating_sub(waits_since) > STUCK + transfer_allowance(size) {
             self.connection = None;
         }
         self.connection.is_none() && (self.dialled.is_zero() || now.saturating_sub(self.dialled) >= RETRY)

@@ -75,7 +75,7 @@ fn describe(phase: ShutdownPhase) -> &'static str {
         ShutdownPhase::NoLeader => "Raft has no leader",
         ShutdownPhase::Isolated => "no other node responds",
         ShutdownPhase::ClusterStopping => "all reachable nodes are shutting down",
-        _ => "other nodes are still receiving copies",
+        _ => "the handover is still in progress",
     }
 }
 
@@ -98,6 +98,13 @@ impl ProgressLog {
             return;
         }
         self.next = now + LOG_INTERVAL;
+        if status.phase == ShutdownPhase::NoLeader && !status.last_copies.is_empty() {
+            return tracing::warn!(
+                "the node has the last copy of {}, and can't hand over because Raft has no leader; start the stopped \
+                 nodes, or give up the data by stopping all other nodes or sending a second signal",
+                count(status.last_copies.len(), "shard"),
+            );
+        }
         tracing::info!(
             shards_left = status.shards,
             last_copies = status.last_copies.len(),

@@ -689,7 +689,7 @@ impl Policy {
         now: Duration,
     ) {
         if node.is_mid_copy(shard) && !blocks_replies {
-            if !self.is_silent(receiver, COPY_TIMEOUT, now) {
+            if !self.is_silent(receiver, COPY_TIMEOUT + node.copy_allowance(receiver), now) {
                 return;
             }
             // Each attempt starts from the beginning, so frequent attempts would only add load.
@@ -734,7 +734,7 @@ impl Policy {
             return self.proposal(node, shard, known, next, members, now);
         }
         // During a shutdown, leave the shard as soon as it has enough other members (A7).
-        if self.shutdown.is_some() && known.members.len() > node.map().min_in_sync {
+        if self.may_drop_copy(node, known, now) {
             let mut members = known.members.clone();
             members.remove(&node.id());
             return self.proposal(node, shard, known, primary, members, now);

@@ -19,7 +19,9 @@ pub(super) enum Users {
     Forbidden,
     /// The node rejected the login that the first node accepted.
     LoginRejected,
-    /// The node is unreachable, or runs a release without users.
+    /// The node responded to `INFO`, but then failed to list its users.
+    Failed,
+    /// The node is unreachable, which the table already shows, or it runs a release without users.
     Unknown,
 }
 
@@ -32,8 +34,8 @@ impl Users {
         };
         match client.call(&["ACL", "LIST"]) {
             Ok(Reply::Array(lines)) => Users::Listed(lines.into_iter().filter_map(parse).collect()),
-            Ok(_) => Users::Unknown,
-            Err(error) => Users::from_error(&error),
+            Err(error @ ClientError::Server(_)) => Users::from_error(&error),
+            Ok(_) | Err(_) => Users::Failed,
         }
     }
 
@@ -48,6 +50,7 @@ impl Users {
 
 /// Returns warnings about the differences between the users of these nodes, which are given by name.
 pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
+    let mut warnings = Vec::new();
     let mut listed = Vec::new();
     let mut forbidden = Vec::new();
     let mut rejected = Vec::new();
@@ -57,6 +60,9 @@ pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
             Users::Listed(users) => listed.push((node, users)),
             Users::Forbidden => forbidden.push(node),
             Users::LoginRejected => rejected.push(node),
+            Users::Failed => {
+                warnings.push(format!("the users of {node} were not compared, because ACL LIST failed"))
+            }
             Users::Unknown => {}
         }
     }
@@ -77,14 +83,13 @@ pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
 
     if !differences.is_empty() {
         let advice = "Give every node the same ACL file, and run ACL LOAD on each.";
-        return vec![format!("the nodes have different users: {}. {advice}", differences.join("; "))];
-    }
-    if forbidden.len() > 1 {
-        return vec![
+        warnings.push(format!("the nodes have different users: {}. {advice}", differences.join("; ")));
+    } else if forbidden.len() > 1 {
+        warnings.push(
             "the nodes' users were not compared, because that needs the permission +acl|list".to_owned(),
-        ];
+        );
     }
-    Vec::new()
+    warnings
 }
 
 /// Describes how one user differs between the nodes, if it does.

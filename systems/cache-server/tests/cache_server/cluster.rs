@@ -16,7 +16,7 @@ use crate::running::{PATIENCE, Running, until};
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Running>,
-    flags: Vec<Vec<String>>,
+    pub(crate) flags: Vec<Vec<String>>,
     /// The ports for the other nodes, and those for health and metrics.
     peers: Vec<Port>,
     admin: Vec<Port>,

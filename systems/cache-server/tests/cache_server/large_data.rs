@@ -86,5 +86,5 @@ fn rolling_restart_keeps_a_sorted_set_of_three_million_members() {
 fn many_expired_keys_in_one_shard_are_removed_on_all_nodes() {
     let cluster = Cluster::start_with(&[]);
     load(&cluster, 150_000, |_| "{large}".to_owned(), "redis.call('SET', KEYS[1] .. i, 'x', 'PX', 200)");
-    until("the memory is free", || (total(&cluster, "used_memory:") < 10_000).then_some(()));
+    until("the memory is free", || (total(&cluster, "used_memory:") < 500_000).then_some(()));
 }

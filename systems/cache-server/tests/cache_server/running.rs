@@ -11,6 +11,9 @@ use tempfile::TempDir;
 /// The timeout for every wait. Nothing takes nearly as long.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 
+/// If a node's directory has a socket with this name, the node notifies that socket as it would notify systemd.
+pub(crate) const NOTIFY_SOCKET: &str = "notify";
+
 /// A running process that accepts connections.
 pub(crate) struct Running {
     pub(crate) address: SocketAddr,
@@ -84,11 +87,13 @@ pub(crate) fn try_ask(address: SocketAddr, bytes: &[u8]) -> io::Result<String> {
 /// Starts a process, and waits until it accepts connections.
 fn spawn(address: SocketAddr, folder: &TempDir, flags: &[String]) -> Process {
     let port = ["--port".to_owned(), address.port().to_string()];
+    let notify_socket = folder.path().join(NOTIFY_SOCKET);
     let launch = Launch {
         program: env!("CARGO_BIN_EXE_cache-server").into(),
         arguments: port.iter().chain(flags).map(Into::into).collect(),
         stdout: folder.path().join("stdout"),
         stderr: folder.path().join("stderr"),
+        environment: vec![("NOTIFY_SOCKET".into(), notify_socket.exists().then(|| notify_socket.into()))],
         ..Launch::default()
     };
     let process = Supervisor::start().unwrap().spawn(launch).unwrap();

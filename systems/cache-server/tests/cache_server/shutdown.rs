@@ -1,10 +1,12 @@
 //! Tests of signals, and of what the log says about lost data. The tests of `cache::policy` cover when a node exits.
 
+use std::os::unix::net::UnixDatagram;
+
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
-use crate::running::{Running, until};
+use crate::running::{NOTIFY_SOCKET, Running, until};
 
 fn terminate(node: &Running) {
     kill(Pid::from_raw(node.process.pid().try_into().unwrap()), Signal::SIGTERM).unwrap();
@@ -46,4 +48,30 @@ fn second_signal_forces_the_exit_and_logs_what_is_lost() {
     terminate(node);
     wait_for_exit(node);
     assert!(has_error(node, "it received a second signal; 1 key in"), "{}", node.log());
+}
+
+#[test]
+fn restarted_node_is_not_ready_while_its_cluster_rejects_it() {
+    let mut cluster = Cluster::start_with(&[]);
+    let socket = UnixDatagram::bind(cluster.nodes[0].folder.path().join(NOTIFY_SOCKET)).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let notification = || socket.recv(&mut [0; 16]).ok();
+
+    cluster.flags[0].push("--requirepass=typo".to_owned());
+    cluster.nodes[0].process.kill().unwrap();
+    cluster.restart(0);
+    cluster.nodes[0].until_logged("hasn't rejoined its cluster");
+    assert_eq!(notification(), None);
+
+    cluster.flags[0].pop();
+    cluster.nodes[0].process.kill().unwrap();
+    cluster.restart(0);
+    until("the node is ready", notification);
+
+    // The first node of a stopped cluster can't register, but it must not keep the operator from starting the others.
+    for node in &mut cluster.nodes {
+        node.process.kill().unwrap();
+    }
+    cluster.restart(0);
+    until("the first node is ready", notification);
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use raft::NodeId;
 
 use super::Policy;
-use crate::map::Incarnation;
+use crate::map::{Incarnation, Shard};
 use crate::replication::Node;
 
 /// How long a node waits for an impossible handover to become possible, for example because a peer is restarting.
@@ -172,6 +172,15 @@ impl Policy {
         }
         let stopping_for = shutdown.all_stopping_for.unwrap_or_default() + step;
         shutdown.all_stopping_for = is_cluster_stopping.then_some(stopping_for);
+    }
+
+    /// True if this node is shutting down, and the shard has enough copies without it.
+    pub(super) fn may_drop_copy(&self, node: &Node, shard: &Shard, now: Duration) -> bool {
+        // A member that crashed just before the signal isn't silent yet, so count only those that have responded since.
+        let confirmed = shard.members.iter().filter(|member| node.knows_of_stop(**member));
+        self.shutdown.is_some()
+            && confirmed.count() >= node.map().min_in_sync
+            && !self.is_cluster_stopping(node, now)
     }
 
     /// True if this node will soon exit as a member of its shards. It should stop leading them first, because the last

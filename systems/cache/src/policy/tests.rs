@@ -185,7 +185,8 @@ impl TestCluster {
         }
         let primary = self.processes.get_mut(&NodeId(self.leader(0))).unwrap();
         for number in 0..keys {
-            let key = [b"{", &self.keys[0][..], format!("}}{number:length$}").as_bytes()].concat();
+            let key =
+                [b"{", &self.keys[0][..], format!("}}{number}{}", "k".repeat(length)).as_bytes()].concat();
             primary.node.execute(Command::IncrBy(key.into(), 1), Millis(0), &mut Vec::new());
         }
         self.run(100);
@@ -260,6 +261,22 @@ fn large_copy_survives_a_short_stall_of_its_receiver() {
     cluster.processes.get_mut(&receiver).unwrap().is_paused = false;
     cluster.run(12_000);
     assert_eq!(cluster.smallest(), 3);
+}
+
+#[test]
+fn copy_waits_longer_for_a_piece_that_cannot_be_split() {
+    let mut cluster = TestCluster::new(0);
+    cluster.fill_shard(1, 4 << 20);
+    cluster.restart(NodeId(3));
+    let is_copying = |cluster: &TestCluster| cluster.processes[&NodeId(1)].node.is_mid_copy(0);
+    while !is_copying(&cluster) {
+        cluster.step();
+    }
+    cluster.processes.get_mut(&NodeId(3)).unwrap().is_paused = true;
+    cluster.run(8_000);
+    assert!(is_copying(&cluster));
+    cluster.run(4_000);
+    assert!(!is_copying(&cluster));
 }
 
 /// The node cannot know that it is itself the reason for the silence of its peers. A peer that becomes silent a moment

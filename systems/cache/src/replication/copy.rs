@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft::NodeId;
 
 use super::replica::MAX_BACKLOG_PER_BATCH;
-use super::window::Window;
+use super::window::{Window, transfer_allowance};
 use super::{Action, Data, Holding, Joining, Node, Update};
 use crate::bug::Bug;
 use crate::map::{Change, Incarnation};
@@ -21,6 +21,9 @@ use crate::map::{Change, Incarnation};
 pub(super) const MAX_IN_FLIGHT: usize = 16 << 20;
 /// The limit for the cost of the pieces in one batch. Neither side serves clients while it processes a batch.
 const MAX_PER_BATCH: usize = 1 << 20;
+/// How much the cost of the writes during a copy may exceed the cost of the pieces so far. Further writes have to wait,
+/// because the receiver must buffer all of them.
+const MAX_WRITES_AHEAD: usize = 32 << 20;
 
 impl Node {
     /// Starts to copy a shard to a node that is not a member (D4). The copy has the content at the end of the pass in
@@ -96,6 +99,11 @@ impl Node {
     /// Returns the bytes that have been sent for the copies that are in progress.
     pub(crate) fn copied_bytes(&self) -> usize {
         self.copies().map(|(_, joining)| joining.bytes).sum()
+    }
+
+    /// Returns the extra time that a peer may need for the pieces that are on their way to it.
+    pub(crate) fn copy_allowance(&self, peer: NodeId) -> Duration {
+        transfer_allowance(self.peers.get(&peer).map_or(0, |peer| peer.window.largest_piece()))
     }
 
     /// Iterates over the copies that are in progress, each with its shard.
@@ -187,6 +195,7 @@ impl Joining {
             pieces: 0,
             sent: 0,
             bytes: 0,
+            cost: 0,
             backlog: 0,
             is_whole: false,
             is_proposed: false,
@@ -197,6 +206,12 @@ impl Joining {
     /// True if the first piece has been sent, but not the last.
     pub(super) fn is_mid_copy(&self) -> bool {
         self.pieces > 0 && !self.is_whole
+    }
+
+    /// True if writes to the shard must wait for the copy to advance. This only changes at the end of a pass, so it
+    /// can't interrupt a transaction.
+    pub(super) fn throttles_writes(&self) -> bool {
+        self.is_mid_copy() && self.backlog > self.cost + MAX_WRITES_AHEAD
     }
 
     /// True if the receiver has been sent all pieces, and enough batches to work off its backlog.
@@ -225,6 +240,7 @@ impl Joining {
         let piece = Action::Copy { seq: self.seq, piece: self.pieces, content, last: self.is_whole };
         self.pieces += 1;
         self.bytes += size;
+        self.cost += cost;
         (piece, cost)
     }
 }

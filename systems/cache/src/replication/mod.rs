@@ -69,6 +69,7 @@ pub use message::{Action, Frame, Hello, Parcel, Update};
 pub use primary::{Outcome, Progress, Wait};
 pub use replica::Refused;
 pub use router::{Refusal, common_slot};
+pub use window::transfer_allowance;
 
 use crate::bug::{Bug, Bugs};
 use crate::effect::Changes;
@@ -203,6 +204,8 @@ struct Joining {
     sent: u64,
     /// The total size of the pieces so far.
     bytes: usize,
+    /// The total [cost](Mutation::cost) of the pieces so far.
+    cost: usize,
     /// The [cost](Mutation::cost) of the records that the receiver has buffered during the copy and may not have
     /// applied yet.
     backlog: usize,

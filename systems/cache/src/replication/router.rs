@@ -3,7 +3,7 @@
 //! All changes of a shard in one pass are one record. So commands that are executed without a flush between them, as
 //! those of a transaction or a script, reach every copy together or not at all.
 
-use super::{Node, Outcome, Wait};
+use super::{Joining, Node, Outcome, Wait};
 use crate::bug::{AddedBug, Bug};
 use crate::command::table::{self, Combine, Spec};
 use crate::command::{Command, options};
@@ -26,7 +26,7 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 pub enum Refusal {
     /// The client gets this error.
     Error(String),
-    /// Its shard is being handed over. Retry it when the map has changed.
+    /// Its shard is being handed over, or a copy of the shard has to catch up. Retry it after the next tick.
     Later,
 }
 
@@ -223,7 +223,7 @@ impl Node {
         if lead.is_stalled {
             return error("CLUSTERDOWN The replicas of this slot do not answer");
         }
-        if lead.is_paused() {
+        if lead.is_paused() || writes && lead.joining.as_ref().is_some_and(Joining::throttles_writes) {
             return Some(Refusal::Later);
         }
         if writes && known.members.len() < self.map.min_in_sync {

@@ -38,8 +38,13 @@ impl Node {
 
     /// True if the peer has announced its shutdown, and was still running when this process announced its own.
     pub(crate) fn stops_together_with(&self, peer: NodeId) -> bool {
+        self.is_stopping(peer) && self.knows_of_stop(peer)
+    }
+
+    /// True if the peer has acknowledged this process's stop notice.
+    pub(crate) fn knows_of_stop(&self, peer: NodeId) -> bool {
         let Some(peer) = self.peers.get(&peer) else { return false };
-        peer.is_stopping && peer.stop_notice.is_some_and(|batch| batch <= peer.acked)
+        peer.stop_notice.is_some_and(|batch| batch <= peer.acked)
     }
 
     /// Adds the stop notices that are due to the next batch.

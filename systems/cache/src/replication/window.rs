@@ -19,6 +19,12 @@ const QUEUE_DELAY: Duration = Duration::from_millis(60);
 /// The longest round trip to aim for. It leaves a margin below the failure detector's timeouts.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 
+/// Returns the extra time that a message of this size gets before its link counts as broken. A copy can't split a hash
+/// field or a list element, so one piece can be as large as the largest value. This assumes a link of 4 Mbit/s.
+pub fn transfer_allowance(bytes: usize) -> Duration {
+    Duration::from_secs((bytes / (512 << 10)) as u64)
+}
+
 /// The unacknowledged pieces that were sent to a peer, and their limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Window {
@@ -47,6 +53,11 @@ impl Default for Window {
 impl Window {
     pub(super) fn in_flight(&self) -> usize {
         self.in_flight
+    }
+
+    /// Returns the cost of the largest unacknowledged piece.
+    pub(super) fn largest_piece(&self) -> usize {
+        self.pieces.iter().map(|piece| piece.cost).max().unwrap_or(0)
     }
 
     /// Returns how much more may be sent now.

@@ -24,6 +24,11 @@ use crate::command::Expires;
 const DUE: usize = 36;
 /// A part with fewer places never shrinks.
 const SMALL: usize = 64;
+/// A table with one part is split when it reaches this many keys. Most shards stay smaller, but a shard with a million
+/// keys in one part would pause for so long when it grows that its node would look silent.
+const SPLIT_KEYS: usize = 50_000;
+/// The number of parts after a split.
+const SPLIT_PARTS: usize = 128;
 
 /// A hash table of keys and values.
 #[derive(Clone)]
@@ -171,6 +176,9 @@ impl Table {
         value: &[u8],
         expires: Expires,
     ) -> Option<Millis> {
+        if matches!(&self.parts[..], [only] if only.len() >= SPLIT_KEYS) {
+            self.split();
+        }
         let (hash, now) = (self.hash(key), self.now);
         let part = self.part(hash);
         let Table { parts, entries, hasher, .. } = self;
@@ -211,6 +219,19 @@ impl Table {
         }
         self.note_expiry(hash, before, after);
         after
+    }
+
+    /// Spreads the keys over [`SPLIT_PARTS`] parts.
+    #[cold]
+    fn split(&mut self) {
+        let old = std::mem::replace(&mut self.parts, vec![HashTable::new(); SPLIT_PARTS]);
+        let hash_of = |place: &Place| self.hasher.hash_one(self.entries.get(*place).key());
+        for place in old.into_iter().flatten() {
+            let hash = hash_of(&place);
+            let part = self.part(hash);
+            self.parts[part].insert_unique(hash, place, hash_of);
+        }
+        self.index = self.parts.iter().map(HashTable::allocation_size).sum();
     }
 
     /// Removes an entry that the table does not refer to any more.

@@ -333,3 +333,14 @@ fn expired_keys_make_room_under_every_policy() {
         assert!((0..100).all(|key| has(&store, key)) && store.evicted() == 0, "{policy}");
     }
 }
+
+#[test]
+fn large_shard_is_split_into_parts_and_keeps_its_keys() {
+    let mut store = Store::default();
+    (0..60_000).for_each(|key| assert!(set(&mut store, NOW, key, 1, None)));
+    assert!(store.keys.entries_of(0).unwrap().count() < 1_000);
+    assert!((0..60_000).all(|key| has(&store, key)));
+    // A cluster scans each shard with a single call like this one.
+    let scan = run(&mut store, &mut Vec::new(), NOW, &[b"SCAN", b"0", b"COUNT", b"9223372036854775807"]);
+    assert!(scan.starts_with("*2\r\n$1\r\n0\r\n*60000\r\n"));
+}

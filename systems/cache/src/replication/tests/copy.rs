@@ -102,3 +102,20 @@ fn receiver_works_off_its_backlog_in_steps_before_it_is_proposed() {
     }
     assert_eq!(cluster.nodes[&3].digest(0), cluster.nodes[&1].digest(0));
 }
+
+#[test]
+fn writes_wait_when_they_outrun_a_copy() {
+    let mut cluster = TestCluster::new();
+    cluster.change(1, 1, &[1, 2], None);
+    (1..=3).for_each(|node| cluster.learn(node));
+    cluster.answer(1, "SET a 12345678");
+    cluster.nodes.get_mut(&1).unwrap().copy_to(0, NodeId(3));
+    cluster.flush(1);
+
+    let write = format!("SET hot {}", "v".repeat(1 << 20));
+    (0..32).for_each(|_| _ = cluster.ask(1, &write));
+    assert_eq!(cluster.nodes[&1].admit(0, true), Err(Refusal::Later));
+    assert_eq!(cluster.nodes[&1].admit(0, false), Ok(()));
+    cluster.settle();
+    assert_eq!(cluster.answer(1, &write), "+OK\r\n");
+}
