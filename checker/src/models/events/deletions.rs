@@ -117,6 +117,11 @@ impl<'a> Deletions<'a> {
 
 /// Whether an op on a stream has this answer in this state. The facts agree already which event has which revision.
 fn explains(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
+    // A soft delete is only a `$tb` in the metadata. Stores differ in whether later metadata can lower it.
+    explains_exactly(facts, state, op, ret) || explains_exactly(facts, &state.with_lasting_delete(), op, ret)
+}
+
+fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
     let is_unexpected = |expected, last| {
         // A store may take a stream that only has metadata for a missing one.
         let may_refuse = !state.allows(expected) || expected == Expected::Exists && state.last.is_none();
@@ -282,6 +287,13 @@ mod tests {
     #[test]
     fn deleted_stream_hides_its_events_and_can_be_written_again() {
         assert_eq!(sentence(valid()), "");
+    }
+
+    #[test]
+    fn deleted_events_may_stay_hidden_after_a_metadata_write() {
+        let set = ("k", (Op::SetMetadata { event: 3, metadata: KEEP_ONE }, appended(1, 3)));
+        let ops = vec![set, ("k", read(&[])), read_all(&[seen(3, 1, 3, "$$k")])];
+        assert_eq!(sentence(after_deletion(ops)), "");
     }
 
     #[test]

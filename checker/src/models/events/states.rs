@@ -63,6 +63,12 @@ impl State {
         first.min(if self.is_over { next.saturating_sub(1) } else { next })..next
     }
 
+    /// Returns this state for a store in which later metadata can't make deleted events visible again.
+    pub(super) fn with_lasting_delete(mut self) -> State {
+        self.metadata.truncate_before = self.metadata.truncate_before.max(Some(self.since));
+        self
+    }
+
     /// Whether the first of the visible events may be too old by now.
     pub(super) fn has_age(&self) -> bool {
         self.metadata.max_age.is_some()
