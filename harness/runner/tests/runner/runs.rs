@@ -61,7 +61,6 @@ async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report
     }
 }
 
-/// `.ci/nightly` lets no quota excuse a message that begins with `false alarm:`.
 #[track_caller]
 fn assert_no_false_alarm(report: &Report) {
     assert!(report.verdict != "invalid", "false alarm: {}", reasons_and_notes(report));
