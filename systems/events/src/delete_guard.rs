@@ -13,6 +13,7 @@ use bytes::{BufMut as _, Bytes};
 
 use crate::command::{ENABLE_DELETE_GUARD, begin};
 use crate::event::Event;
+use crate::expected::State;
 use crate::metadata::{Rules, described};
 use crate::store::{Store, TOMBSTONE};
 use crate::view::View;
@@ -51,7 +52,11 @@ pub fn was_undeleted(view: &View, event: &Event) -> bool {
 impl View {
     /// The first revision after a stream's last soft delete, or 0 if the stream was never deleted.
     fn deleted_before(&self, stream: &[u8]) -> u64 {
-        self.streams.get(stream).map_or(0, |row| row.since)
+        match self.state(stream) {
+            // A client can write the deletion marker before the events that it hides, so `since` may not cover them yet.
+            State::Deleted(last) => last + 1,
+            _ => self.streams.get(stream).map_or(0, |row| row.since),
+        }
     }
 
     /// The revision before which a stream's events were deleted and are still hidden.

@@ -12,6 +12,7 @@ use raft::machine::Attachment;
 use crate::access::AccessControl;
 use crate::append::Write;
 use crate::bug::{Bug, Bugs};
+use crate::delete_guard;
 use crate::event::Event;
 use crate::expected::{Expected, State};
 use crate::file::{Archive, Damaged, Files, Stored, Writing};
@@ -468,7 +469,10 @@ impl View {
         self.keep(event, previous);
         if let Some(stream) = described(&event.stream) {
             let rules = Rules::of(&event.sent.data);
-            if rules.is_deleted()
+            // The marker that this event replaces has also deleted any events that were added after it.
+            let was_deleted =
+                delete_guard::is_enabled(self) && self.rules(stream).is_some_and(Rules::is_deleted);
+            if (rules.is_deleted() || was_deleted)
                 && let Some((_, row)) = self.streams.find_mut(stream)
             {
                 row.since = row.revision + 1;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use events::access::{AuthStore, Caller};
 use events::cursor::{Begin, Request, Source};
-use events::{Append, Command, Expected, Reply, Write, delete_guard};
+use events::{Append, Command, Expected, Refusal, Reply, Write, delete_guard};
 use proptest::prelude::*;
 use proptest::sample::select;
 use raft::StateMachine as _;
@@ -20,6 +20,8 @@ const UNRESTRICTED: &[&str] =
 #[derive(Clone, Debug)]
 enum Op {
     Append,
+    /// Writes the deletion marker and then an event, in one command.
+    AppendAfterMarker,
     Delete,
     /// Writes several versions of the metadata in one command.
     SetMetadata {
@@ -59,6 +61,7 @@ fn op() -> impl Strategy<Value = Op> {
     let write = (prop::collection::vec(metadata, 1..3), any::<bool>());
     prop_oneof![
         8 => Just(Op::Append),
+        2 => Just(Op::AppendAfterMarker),
         3 => Just(Op::Delete),
         6 => write.prop_map(|(versions, is_multi_append)| Op::SetMetadata { versions, is_multi_append }),
         2 => any::<bool>().prop_map(|is_final| Op::DeleteMetadata { is_final }),
@@ -100,6 +103,14 @@ impl Model {
                 let link = format!("{}@user-1", self.appended);
                 node.append(&[("user-1", "noted", &payload(self.appended)), ("links", "$>", &link)]);
                 self.appended += 1;
+            }
+            Op::AppendAfterMarker => {
+                let data = payload(self.appended);
+                let append = node.events(&[("$$user-1", "$metadata", DELETED), ("user-1", "noted", &data)]);
+                if let Reply::Done { .. } = node.apply(&append.encode(None)) {
+                    self.appended += 1;
+                    self.set_metadata(Metadata::Deleted);
+                }
             }
             Op::Delete => {
                 assert!(matches!(node.remove_stream("user-1", false), Reply::Done { .. }));
@@ -182,6 +193,26 @@ proptest! {
             model.execute(&mut node, op);
             model.check(&node);
         }
+    }
+}
+
+#[test]
+fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
+    for has_guard in [false, true] {
+        let mut node = Node::new(100);
+        node.append(&[("$$a", "$metadata", DELETED)]);
+        node.append(&[("a", "t", "1"), ("a", "t", "2")]);
+        if has_guard {
+            node.apply(&delete_guard::enable_command());
+        }
+        node.append(&[("$$a", "$metadata", "{}"), ("$$a", "$metadata", "{}")]);
+        assert_eq!(node.payloads(stream("a")).len(), if has_guard { 0 } else { 2 });
+
+        // The start of the stream is replicated state, which an old log must reproduce.
+        let append = Append { writes: Vec::new(), checks: vec![("a".into(), Expected::NoStream)] };
+        let reply = node.apply(&Command::Append(append).encode());
+        let Reply::Refused(Refusal::Unexpected { since, .. }) = reply else { panic!("{reply:?}") };
+        assert_eq!(since, if has_guard { 2 } else { 0 });
     }
 }
 
