@@ -3,19 +3,39 @@
 //! Some clients silently drop a link that has no target. They never acknowledge it, so enough of these links fill the
 //! consumer's buffer and stall the group. A group that resolves links therefore never delivers one without a target:
 //!
-//! - If the target is missing, hidden or erased, the link is skipped.
+//! - If the target is deleted, hidden or erased, the link is skipped.
 //! - If the target is a soft delete, a consumer that may read the stream but not its metadata gets only the `$tb`.
-//! - If the consumer may not read the target's stream, the link takes the place of its target. Skipping it would silently
-//!   lose an event, and stopping would let any writer block the group with a single link.
+//! - If the target isn't stored yet, or the consumer may not read its stream, the link takes the place of its target.
+//!   Skipping it would silently lose an event, and stopping would let any writer block the group with a single link.
 
 use bytes::Bytes;
+use raft::Wall;
 
 use crate::access::Caller;
 use crate::cursor::Source;
 use crate::event::Event;
+use crate::links::deletions::deleted_stream;
 use crate::links::{self, Item, Target};
 use crate::metadata::{DELETED, METADATA_TYPE, Rules};
 use crate::view::View;
+
+/// True if the group skips an item whichever consumer it is assigned to.
+pub(super) fn skips_for_everyone(view: &View, item: &Item) -> bool {
+    match item.target {
+        Target::Gone => true,
+        // A client chose this target, so skipping the link could tell it about a stream that it may not read.
+        Target::Removed => !view.access().is_enabled(),
+        Target::Unresolved | Target::NotStored | Target::Found(_) => false,
+    }
+}
+
+/// True if the group skips the computed link to `cause` when the consumer may not read it, instead of stopping.
+///
+/// A group only stops for an event that can still be read from its stream. Stopping for a tombstoned stream would be
+/// permanent, because its ACL can't be changed.
+pub(super) fn skips_if_forbidden(view: &View, cause: &Event, now: Wall) -> bool {
+    deleted_stream(&cause.stream, &cause.sent).is_some() || !links::is_visible(view, cause, now)
+}
 
 /// Returns an item as this caller receives it, or `None` if the group skips it.
 pub(super) fn for_consumer(view: &View, caller: &Caller, mut item: Item) -> Option<Item> {
@@ -27,9 +47,12 @@ pub(super) fn for_consumer(view: &View, caller: &Caller, mut item: Item) -> Opti
             deletion.sent.data = Rules::default().truncated(DELETED);
             deletion.sent.metadata = Bytes::new();
         }
-        Target::Gone if may_follow(view, caller, &item.event) => return None,
-        // Both cases look the same, so that a link doesn't reveal which revisions a forbidden stream has.
-        Target::Found(_) | Target::Gone => item.target = Target::Found(Box::new(item.event.clone())),
+        Target::Gone => return None,
+        Target::Removed if may_follow(view, caller, &item.event) => return None,
+        // These cases look the same, so that a link doesn't reveal which revisions a forbidden stream has.
+        Target::Found(_) | Target::Removed | Target::NotStored => {
+            item.target = Target::Found(Box::new(item.event.clone()));
+        }
     }
     Some(item)
 }

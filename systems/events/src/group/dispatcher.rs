@@ -18,7 +18,7 @@ use crate::event::{Event, EventId};
 use crate::file::{Archive, Damaged, Files};
 use crate::filter::{BadFilter, Filter};
 use crate::links::deletions::deleted_stream;
-use crate::links::{self, Item, Resolver, Target};
+use crate::links::{self, Item, Resolver};
 use crate::metadata::described;
 use crate::recent::hash;
 use crate::view::View;
@@ -255,17 +255,11 @@ impl Dispatcher {
         let mut size = 0;
         for ((Unfinished { place, .. }, retries), event) in unsent.into_iter().zip(events) {
             let forbidden_stream = self.forbidden_stream_of(view, caller, &event);
-            let item = match self.resolver.item(view, archive, (place, event), now.wall) {
-                Ok(item) => item,
-                Err(why) if deliveries.is_empty() => return Err(why),
-                Err(_) => break,
-            };
-            // The target may have been deleted since the link was read.
-            if self.skips_for_everyone(view, &item) {
-                self.skip(consumer);
-                continue;
-            }
             if forbidden_stream.is_some() {
+                if self.cursor.is_computed() && delivery::skips_if_forbidden(view, &event, now.wall) {
+                    self.skip(consumer);
+                    continue;
+                }
                 // As with a damaged event, deliver the events before it first. The next call reports the error.
                 if !deliveries.is_empty() {
                     break;
@@ -273,6 +267,11 @@ impl Dispatcher {
                 self.forbidden_stream = forbidden_stream;
                 return Ok(Err(AccessError::Denied));
             }
+            let item = match self.resolver.item(view, archive, (place, event), now.wall) {
+                Ok(item) => item,
+                Err(why) if deliveries.is_empty() => return Err(why),
+                Err(_) => break,
+            };
             let Some(item) = delivery::for_consumer(view, caller, item) else {
                 self.skip(consumer);
                 continue;
@@ -297,12 +296,6 @@ impl Dispatcher {
         }
         let stream = deleted_stream(&event.stream, &event.sent).unwrap_or(&event.stream);
         Some(Bytes::copy_from_slice(stream))
-    }
-
-    /// True if an item is a link without a target that no consumer would receive. For a stored link, that can depend on
-    /// the consumer's permissions. See [`delivery`].
-    fn skips_for_everyone(&self, view: &View, item: &Item) -> bool {
-        item.target == Target::Gone && (self.cursor.is_computed() || !view.access().is_enabled())
     }
 
     fn skip(&mut self, consumer: ConsumerId) {
@@ -376,7 +369,7 @@ impl Dispatcher {
     }
 
     fn add(&mut self, view: &View, key: Key, place: u64, item: &Item) {
-        if self.skips_for_everyone(view, item) {
+        if delivery::skips_for_everyone(view, item) {
             return;
         }
         let Event { position, ref sent, .. } = item.event;

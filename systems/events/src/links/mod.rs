@@ -40,8 +40,12 @@ pub struct Item {
 pub(crate) enum Target {
     /// The event is no valid link, or the reader does not resolve links.
     Unresolved,
-    /// The target does not exist, or is hidden or deleted.
+    /// The event that caused a computed link is hidden, deleted or erased, or the reader may not see the target.
     Gone,
+    /// A stored link names an event that is hidden, deleted or erased.
+    Removed,
+    /// A stored link names an event that hasn't been written yet, or a computed link.
+    NotStored,
     Found(Box<Event>),
 }
 
@@ -55,7 +59,7 @@ impl Item {
     pub fn into_parts(self) -> (Option<Event>, Option<Event>) {
         match self.target {
             Target::Unresolved => (Some(self.event), None),
-            Target::Gone => (None, Some(self.event)),
+            Target::Gone | Target::Removed | Target::NotStored => (None, Some(self.event)),
             Target::Found(target) => (Some(*target), Some(self.event)),
         }
     }
@@ -64,7 +68,7 @@ impl Item {
     pub(crate) fn resolved(&self) -> &Event {
         match &self.target {
             Target::Found(target) => target,
-            Target::Unresolved | Target::Gone => &self.event,
+            Target::Unresolved | Target::Gone | Target::Removed | Target::NotStored => &self.event,
         }
     }
 
@@ -72,7 +76,7 @@ impl Item {
     pub(crate) fn size(&self) -> usize {
         match &self.target {
             Target::Found(target) => self.event.size() + target.size(),
-            Target::Unresolved | Target::Gone => self.event.size(),
+            Target::Unresolved | Target::Gone | Target::Removed | Target::NotStored => self.event.size(),
         }
     }
 }
@@ -199,11 +203,13 @@ fn link_content(selection: &Selection, cause: &Event) -> (String, String) {
 fn look_up(view: &View, archive: &Archive<impl Files>, link: &Event, now: Wall) -> Result<Target, Damaged> {
     let Some((revision, stream)) = parse(link) else { return Ok(Target::Unresolved) };
     if view.revision(stream.as_bytes()).is_none_or(|last| revision > last) {
-        return Ok(Target::Gone);
+        let is_tombstoned = view.state(stream.as_bytes()) == State::Tombstoned;
+        return Ok(if is_tombstoned { Target::Removed } else { Target::NotStored });
     }
     let position = view.places(archive, stream.as_bytes(), (revision, revision), 1)?;
     let target = view.events(archive, &position, 1, false)?.pop();
-    Ok(target.map_or(Target::Gone, |target| if_visible(view, target, now)))
+    let visible = target.filter(|target| is_visible(view, target, now));
+    Ok(visible.map_or(Target::Removed, |target| Target::Found(Box::new(target))))
 }
 
 /// A link must not show an event that a reader of its own stream cannot see.

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use events::access::{AccessError, AuthStore, Caller, Change, StoredSettings};
 use events::cursor::Source;
+use events::group::{self, Definition, Dispatcher, GroupId, Settings};
+use events::links::deletions;
 use events::{Command, Delete, EventId, Expected, Reply, Store};
-use raft::StateMachine as _;
+use raft::{Now, StateMachine as _};
 
 use crate::testing::Node;
 
@@ -216,4 +218,60 @@ fn scavenge_keeps_users_and_acls() {
     assert_eq!(new.store.access(), old.store.access());
     assert!(new.may_read("app", "public"));
     assert!(!new.may_read("app", "private"));
+}
+
+/// Creates a node on which `app` may read every stream except `job-secret`, which has one event.
+fn with_forbidden_stream() -> Node {
+    let mut node = Node::with_users();
+    node.apply(&deletions::enable_command());
+    node.append(&[
+        ("$settings", "t", r#"{"$userStreamAcl": {"$r": "app"}, "$systemStreamAcl": {"$r": "app"}}"#),
+        ("$$job-secret", "$metadata", r#"{"$acl": {"$r": "hr"}}"#),
+        ("job-secret", "t", "secret"),
+    ]);
+    node
+}
+
+/// Creates a group, and returns the data of the first page that `app` receives from it.
+fn consume(node: &mut Node, source: &str, resolves_links: bool) -> Result<Vec<Bytes>, AccessError> {
+    let id = GroupId::new(source, if resolves_links { "targets" } else { "links" });
+    let mut settings = Settings::default();
+    settings.resolves_links = resolves_links;
+    let definition = Definition::new(id.clone(), settings);
+    node.apply(&group::Change::Create { definition, start: 0 }.encode());
+
+    let view = node.store.view();
+    let mut dispatcher = Dispatcher::new(&view, view.group(&id).unwrap(), 1).unwrap();
+    let consumer = dispatcher.connect(100).unwrap();
+    dispatcher.step(&view, &node.archive, Now::default()).unwrap();
+    let page =
+        dispatcher.take_as(&node.login("app"), consumer, &view, &node.archive, Now::default()).unwrap()?;
+    Ok(page.into_iter().map(|delivery| delivery.item.into_parts().0.unwrap().sent.data).collect())
+}
+
+#[test]
+fn forbidden_stream_does_not_stall_a_group_once_it_is_deleted() {
+    for is_final in [false, true] {
+        let mut node = with_forbidden_stream();
+        node.append(&[("job-secret", "$>", "0@job-1")]);
+        assert_eq!(consume(&mut node, "$et-t", true), Err(AccessError::Denied));
+        node.remove_stream("job-secret", is_final);
+        node.append(&[("job-1", "t", "public")]);
+        assert_eq!(consume(&mut node, "$ce-job", true).unwrap(), ["public"]);
+        assert_eq!(consume(&mut node, "$ce-job", false).unwrap(), ["0@job-1"]);
+        assert_eq!(consume(&mut node, "$et-$deleted", true), Ok(Vec::new()));
+    }
+}
+
+#[test]
+fn group_does_not_reveal_the_revisions_of_a_forbidden_stream() {
+    let mut node = with_forbidden_stream();
+    node.remove_stream("job-secret", false);
+    node.append(&[("job-secret", "t", "secret")]);
+    // The targets are deleted, visible and not written yet.
+    let targets = ["0@job-secret", "1@job-secret", "2@job-secret"];
+    node.append(&targets.map(|target| ("links-1", "$>", target)));
+    for source in ["links-1", "$ce-links"] {
+        assert_eq!(consume(&mut node, source, true).unwrap(), targets, "{source}");
+    }
 }

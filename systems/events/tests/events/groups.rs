@@ -565,7 +565,7 @@ fn stored_formats_of_groups_are_read() {
 }
 
 #[test]
-fn links_without_a_target_are_skipped() {
+fn links_to_deleted_events_are_skipped() {
     for source in ["links", "$ce-job"] {
         let mut leader = Leader::new(definition(source, |_| {}));
         for (stream, data) in [("job-1", "a"), ("job-2", "b"), ("job-3", "c")] {
@@ -586,5 +586,17 @@ fn links_without_a_target_are_skipped() {
         assert_eq!(data(&leader.receive(consumer)), "c");
         leader.wait(10);
         assert_eq!(leader.node.store.view().group(&leader.id).unwrap().checkpoint(), Some(1));
+    }
+}
+
+#[test]
+fn link_to_an_unwritten_or_computed_event_is_its_own_target() {
+    for source in ["links-1", "$ce-links"] {
+        let mut leader = Leader::new(definition(source, |_| {}));
+        leader.node.append(&[("job-1", "job", "a")]);
+        leader.node.remove_stream("tombstoned", true);
+        let targets = ["0@later", "1@job-1", "0@$ce-job", "9@tombstoned"];
+        leader.node.append(&targets.map(|target| ("links-1", "$>", target)));
+        assert_eq!(leader.receive_anew(), targets[..3].concat(), "{source}");
     }
 }

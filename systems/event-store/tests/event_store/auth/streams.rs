@@ -264,7 +264,8 @@ async fn consumer_gets_only_events_that_it_may_read() {
     assert!(!show("admin").contains("access denied"));
 
     // The links without a target would fill the consumer's buffer twice.
-    for target in ["0@order-missing"; 20].into_iter().chain(["0@salary", "9@salary"]) {
+    admin.append("$$order-1", r#"{"$tb":1}"#).await.unwrap();
+    for target in ["0@order-1"; 20].into_iter().chain(["0@salary", "9@salary"]) {
         append_link(&shop, "order-links", target).await;
     }
     let mut consumer = Consumer::connect(&shop, "order-links").await.unwrap();
