@@ -1,7 +1,10 @@
 //! `event-store acl`: shows or changes the `$acl` in a stream's metadata.
 
+use std::io::Write as _;
+
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use history::printable;
 use serde_json::value::to_raw_value;
 use serde_json::{Map, Value};
 
@@ -67,11 +70,21 @@ enum Permission {
 
 impl Acl {
     pub(crate) async fn run(self) -> Result<String, Failure> {
+        // `event-store read` accepts such a pattern, but an ACL would only protect a stream with that exact name.
+        if self.stream.ends_with('*') {
+            return Err(Failure::wrong(format!(
+                "`{}` is a pattern, but an ACL applies to one stream; use `$streamPrefixAcls` in `$settings` instead",
+                self.stream
+            )));
+        }
         for (permission, field, roles) in self.fields() {
             if !roles.is_empty() && self.inherit.contains(&permission) {
                 return Err(Failure::wrong(format!(
                     "`{field}` can't be both set and inherited; remove one of the flags"
                 )));
+            }
+            for role in roles {
+                warn_of_likely_typo(role);
             }
         }
         let mut client = connect(&self.node).await?;
@@ -113,4 +126,17 @@ impl Acl {
         }
         Ok(Value::Object(acl).to_string())
     }
+}
+
+/// Warns about a role that probably matches nobody. It isn't an error, because a group can have any name.
+fn warn_of_likely_typo(role: &str) {
+    let problem = if role.contains(',') {
+        "is treated as a single role; repeat the flag to list several roles"
+    } else if role.starts_with('$') && !["$all", "$admins", "$ops"].contains(&role) {
+        "is not a built-in role; those are `$all`, `$admins` and `$ops`"
+    } else {
+        return;
+    };
+    // The command works even if the warning can't be printed.
+    let _ = writeln!(std::io::stderr(), "warning: `{}` {problem}", printable(role));
 }

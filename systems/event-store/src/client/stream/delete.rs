@@ -6,7 +6,7 @@ use tonic::Status;
 use wire::event_store::client::Empty;
 use wire::event_store::client::streams::{DeleteReq, TombstoneReq, delete_req, tombstone_req};
 
-use super::{Client, connect, no_stream, stream_name, write_failure};
+use super::{Client, connect, is_exception, no_stream, reject_virtual, stream_name, write_failure};
 use crate::client::events::name;
 use crate::client::{Failure, Node};
 
@@ -37,6 +37,7 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(self) -> Result<String, Failure> {
+        reject_virtual(&self.stream, "delete")?;
         let mut client = connect(&self.node).await?;
         let result = if self.tombstone {
             self.write_tombstone(&mut client).await
@@ -82,8 +83,4 @@ impl Delete {
             result => result.map(drop),
         }
     }
-}
-
-fn is_exception(status: &Status, exception: &str) -> bool {
-    status.metadata().get("exception").is_some_and(|name| name == exception)
 }

@@ -7,15 +7,17 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 use tokio::time::Instant;
+use tonic::Code;
 use wire::event_store::client::Empty;
 use wire::event_store::client::streams::append_req::options::ExpectedStreamRevision;
+use wire::event_store::client::streams::append_resp::success::CurrentRevisionOption;
 use wire::event_store::client::streams::read_req::options::{CountOption, FilterOption, StreamOption};
 use wire::event_store::client::streams::read_req::stream_options::RevisionOption;
 use wire::event_store::client::streams::read_req::{self, ReadDirection};
-use wire::event_store::client::streams::read_resp::{Content, RecordedEvent};
+use wire::event_store::client::streams::read_resp::{Content, ReadEvent, RecordedEvent};
 use wire::event_store::client::streams::{ReadReq, append_resp};
 
-use super::{Client, write_failure};
+use super::{Client, is_exception, tombstoned, write_failure};
 use crate::client::events::{append_requests, name};
 use crate::client::{Failure, PATIENCE, told};
 
@@ -26,8 +28,11 @@ pub(super) type Metadata = BTreeMap<String, Box<RawValue>>;
 pub(super) enum Last {
     /// The stream doesn't exist, or is soft-deleted.
     NoStream,
+    Tombstoned,
     /// The stream exists, but all of its events are hidden.
-    Hidden,
+    Hidden {
+        revision: u64,
+    },
     Event(Box<RecordedEvent>),
 }
 
@@ -41,21 +46,63 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
         read_direction: ReadDirection::Backwards.into(),
         count_option: Some(CountOption::Count(1)),
         filter_option: Some(FilterOption::NoFilter(Empty {})),
+        // This makes the response end with the last revision, even if that event is hidden.
+        control_option: Some(read_req::ControlOption { compatibility: 1 }),
         ..read_req::Options::default()
     };
-    let response = client.read(ReadReq { options: Some(options) }).await.map_err(|status| told(&status))?;
-    let first = response.into_inner().message().await.map_err(|status| told(&status))?;
-    Ok(match first.and_then(|message| message.content) {
-        Some(Content::StreamNotFound(_)) => Last::NoStream,
-        Some(Content::Event(read)) => read.event.map_or(Last::Hidden, |event| Last::Event(Box::new(event))),
-        _ => Last::Hidden,
-    })
+    let first = match client.read(ReadReq { options: Some(options) }).await {
+        Ok(response) => response.into_inner().message().await,
+        Err(status) => Err(status),
+    };
+    match first.map(|message| message.and_then(|message| message.content)) {
+        Ok(Some(Content::StreamNotFound(_))) => Ok(Last::NoStream),
+        Ok(Some(Content::LastStreamPosition(revision))) => Ok(Last::Hidden { revision }),
+        Ok(Some(Content::Event(ReadEvent { event: Some(event), .. }))) => Ok(Last::Event(Box::new(event))),
+        Ok(_) => Err(format!("the node didn't report the last revision of `{stream}`").into()),
+        Err(status) if is_exception(&status, "stream-deleted") => Ok(Last::Tombstoned),
+        Err(status) => Err(told(&status).into()),
+    }
+}
+
+/// True if a stream is soft-deleted. A read can't tell that from a missing stream, but an append without events can.
+async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Failure> {
+    let requests = append_requests(stream, ExpectedStreamRevision::NoStream(Empty {}), "", Vec::new());
+    let response = client.append(futures_util::stream::iter(requests)).await;
+    match response.map(|response| response.into_inner().result) {
+        Ok(Some(append_resp::Result::Success(success))) => {
+            Ok(matches!(success.current_revision_option, Some(CurrentRevisionOption::CurrentRevision(_))))
+        }
+        Err(status) if status.code() != Code::PermissionDenied => Err(told(&status).into()),
+        // Another client has just created the stream, or this user may not write it. Either way, a write is rejected too.
+        _ => Ok(false),
+    }
+}
+
+/// Explains why a stream's metadata is reported as tombstoned. The tombstone can be in either stream.
+async fn explain_tombstone(client: &mut Client, stream: &str) -> Failure {
+    match read_last(client, stream).await {
+        Ok(Last::Tombstoned) => tombstoned(stream),
+        Ok(_) => tombstoned(&format!("$${stream}")),
+        Err(_) => format!("`{stream}` or its metadata stream is tombstoned").into(),
+    }
 }
 
 /// Returns a stream's metadata, and the expectation that holds until the metadata changes.
 async fn read(client: &mut Client, stream: &str) -> Result<(Metadata, ExpectedStreamRevision), Failure> {
-    let Last::Event(event) = read_last(client, &format!("$${stream}")).await? else {
-        return Ok((Metadata::new(), ExpectedStreamRevision::NoStream(Empty {})));
+    let metadata_stream = format!("$${stream}");
+    let event = match read_last(client, &metadata_stream).await? {
+        Last::Event(event) => event,
+        Last::Tombstoned => return Err(explain_tombstone(client, stream).await),
+        Last::NoStream if !is_soft_deleted(client, &metadata_stream).await? => {
+            return Ok((Metadata::new(), ExpectedStreamRevision::NoStream(Empty {})));
+        }
+        Last::NoStream | Last::Hidden { .. } => {
+            return Err(format!(
+                "`{metadata_stream}` is deleted, so the metadata of `{stream}` still applies but can't be read; find it \
+                 in `$all`, and append it to `{metadata_stream}` again"
+            )
+            .into());
+        }
     };
     let metadata = serde_json::from_slice(&event.data)
         .map_err(|why| format!("the metadata of `{stream}` is not a JSON object: {why}"))?;

@@ -22,10 +22,32 @@ async fn connect(node: &Node) -> Result<Client, Failure> {
 
 /// Parses the name of a stream. A metadata stream has no metadata of its own, so naming one is a mistake.
 fn stream_name(name: &str) -> Result<String, &'static str> {
+    if name.is_empty() {
+        return Err("the name of a stream can't be empty");
+    }
     if name.starts_with("$$") {
         return Err("this is a metadata stream; name the stream itself, without the `$$`");
     }
     Ok(name.to_owned())
+}
+
+/// Rejects a stream that has no events of its own. The command could otherwise report success and hide nothing.
+fn reject_virtual(stream: &str, command: &str) -> Result<(), Failure> {
+    let has_virtual_prefix = ["$ce-", "$et-", "$idx-"].iter().any(|prefix| stream.starts_with(prefix));
+    if has_virtual_prefix || stream == "$all" || stream == "$streams" {
+        return Err(Failure::wrong(format!(
+            "`{stream}` shows the events of other streams; {command} those streams instead"
+        )));
+    }
+    Ok(())
+}
+
+fn is_exception(status: &Status, exception: &str) -> bool {
+    status.metadata().get("exception").is_some_and(|name| name == exception)
+}
+
+fn tombstoned(stream: &str) -> Failure {
+    format!("`{stream}` is tombstoned, so it can't be read or changed").into()
 }
 
 fn no_stream(stream: &str) -> Failure {

@@ -5,7 +5,7 @@ use history::printable;
 use serde_json::value::to_raw_value;
 
 use super::metadata::{self, Last};
-use super::{connect, no_stream, stream_name};
+use super::{connect, no_stream, reject_virtual, stream_name, tombstoned};
 use crate::client::{Failure, Node};
 
 const AFTER_HELP: &str = "\
@@ -35,21 +35,22 @@ pub(crate) struct Truncate {
 impl Truncate {
     pub(crate) async fn run(self) -> Result<String, Failure> {
         let Truncate { stream, before, node } = self;
-        // Metadata has no effect on these streams, so the command would report success and hide nothing.
-        let has_virtual_prefix = ["$ce-", "$et-", "$idx-"].iter().any(|prefix| stream.starts_with(prefix));
-        if has_virtual_prefix || stream == "$all" || stream == "$streams" {
-            return Err(Failure::wrong(format!(
-                "`{stream}` shows the events of other streams; truncate those streams instead"
-            )));
-        }
+        reject_virtual(&stream, "truncate")?;
 
         let mut client = connect(&node).await?;
         let label = printable(&stream);
         let last = match metadata::read_last(&mut client, &stream).await? {
             Last::NoStream => return Err(no_stream(&stream)),
-            Last::Hidden => return Ok(format!("{label}: all events are already hidden")),
+            Last::Tombstoned => return Err(tombstoned(&stream)),
+            // Events that only `$maxCount` or `$maxAge` hides would return with a higher limit, so `$tb` is still needed.
+            Last::Hidden { revision } => revision,
             Last::Event(event) => event.stream_revision,
         };
+        if before == 0 {
+            return Ok(format!(
+                "{label}: nothing was changed, because there are no events before revision 0"
+            ));
+        }
         if before > last + 1 {
             return Err(Failure::wrong(format!(
                 "`{stream}` ends at revision {last}, so --before {before} would hide future events; use at most {}",

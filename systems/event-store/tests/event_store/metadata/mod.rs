@@ -3,6 +3,7 @@
 use std::process::Output;
 
 use serde_json::{Value, json};
+use wire::event_store::client::streams::{DeleteReq, delete_req};
 
 use super::*;
 
@@ -33,6 +34,8 @@ async fn commands_match_their_transcript_and_keep_other_metadata() {
     assert!(actual == expected, "the transcript differs:\n{actual}");
     let metadata = r#"{"$acl":{"$d":"hr","$r":["sales","ann"]},"$tb":9223372036854775807,"price":1.10}"#;
     assert_eq!(stored_metadata(&server, "user-1").await, metadata);
+    // The trailing space passes an empty name.
+    assert_eq!(server.run("delete ", "").status.code(), Some(254));
 }
 
 #[tokio::test]
@@ -62,4 +65,45 @@ async fn concurrent_commands_do_not_overwrite_each_other() {
         let acl = json!({"$r": ["r"], "$w": ["w"], "$d": ["d"], "$mr": ["mr"], "$mw": ["mw"]});
         assert_eq!(metadata, json!({"$tb": 1, "$acl": acl}));
     }
+}
+
+#[tokio::test]
+async fn events_that_a_limit_hides_can_be_truncated() {
+    let server = Running::start();
+    let mut client = server.client().await;
+    for (stream, limit) in [("a", "$maxCount"), ("b", "$maxAge")] {
+        append(&mut client, stream, vec![event(1, "1"), event(2, "2")]).await.unwrap();
+        server.answer(&format!(r#"append $${stream} $metadata {{"{limit}":0}}"#));
+        assert_eq!(server.run(&format!("truncate {stream} --before 3"), "").status.code(), Some(254));
+        server.answer(&format!("truncate {stream} --before 2"));
+        assert_eq!(stored_metadata(&server, stream).await, format!(r#"{{"{limit}":0,"$tb":2}}"#));
+    }
+}
+
+#[tokio::test]
+async fn commands_fail_if_the_metadata_stream_is_deleted() {
+    let server = Running::start();
+    let mut client = server.client().await;
+    server.answer("append a noted 1");
+    server.answer("acl a --read hr");
+    let assert_commands_fail = |expected: &str| {
+        for arguments in ["acl a", "acl a --write hr", "truncate a --before 1"] {
+            let output = server.run(arguments, "");
+            assert_eq!(output.status.code(), Some(1), "{arguments}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");
+        }
+    };
+
+    let options = delete_req::Options {
+        stream_identifier: Some(name("$$a")),
+        expected_stream_revision: Some(delete_req::options::ExpectedStreamRevision::Any(Empty {})),
+    };
+    client.delete(DeleteReq { options: Some(options) }).await.unwrap();
+    assert_commands_fail("`$$a` is deleted");
+
+    server.answer(r#"append $$a $metadata {"$acl":{"$r":"hr"}}"#);
+    assert_eq!(server.answer("acl a").trim(), r#"{"$r":"hr"}"#);
+
+    deletions::tombstone(&mut client, "$$a").await;
+    assert_commands_fail("`$$a` is tombstoned");
 }
