@@ -61,7 +61,7 @@ pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
             Users::Forbidden => forbidden.push(node),
             Users::LoginRejected => rejected.push(node),
             Users::Failed => {
-                warnings.push(format!("the users of {node} were not compared, because ACL LIST failed"))
+                warnings.push(format!("the users of {node} were not compared, because ACL LIST failed"));
             }
             Users::Unknown => {}
         }

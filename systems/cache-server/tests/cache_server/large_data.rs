@@ -47,7 +47,7 @@ fn restart_under_load(cluster: &mut Cluster) {
             try_ask(addresses[element % addresses.len()], request.as_bytes())
                 .is_ok_and(|reply| reply.starts_with(':'))
         };
-        (0..).take_while(|_| !restarts.is_finished()).filter(push).collect()
+        (0..usize::MAX).take_while(|_| !restarts.is_finished()).filter(push).collect()
     });
 
     let list = cluster.ask(b"LRANGE {large}:log 0 -1\r\n");

@@ -17,9 +17,9 @@ use crate::view::View;
 /// The losses of all groups of a store. Pass every event of the store to [`add`](Losses::add), in order.
 #[derive(Debug, Default)]
 pub struct Losses {
-    on_streams: FxHashMap<Bytes, Vec<Tally>>,
-    on_links: FxHashMap<Bytes, LinkStream>,
-    on_all: Vec<(Option<Filter>, Tally)>,
+    streams: FxHashMap<Bytes, Vec<Tally>>,
+    link_streams: FxHashMap<Bytes, LinkStream>,
+    all: Vec<(Option<Filter>, Tally)>,
 }
 
 /// A stream of computed links, and its groups.
@@ -53,13 +53,13 @@ impl Losses {
             let source = group.definition.id.source();
             if let Some((name, selection)) = Resolver::new(&source, group.is_computed, false).computed {
                 let empty = LinkStream { selection, next_revision: 0, groups: Vec::new() };
-                losses.on_links.entry(name).or_insert(empty).groups.push(tally);
+                losses.link_streams.entry(name).or_insert(empty).groups.push(tally);
             } else if let Source::Stream(name) = source {
-                losses.on_streams.entry(name).or_default().push(tally);
+                losses.streams.entry(name).or_default().push(tally);
             } else {
                 // If this build can't compile the filter, warn about too many events rather than too few.
                 let filter = group.definition.filter.as_ref().map(FilterText::compile).and_then(Result::ok);
-                losses.on_all.push((filter, tally));
+                losses.all.push((filter, tally));
             }
         }
         losses
@@ -68,7 +68,7 @@ impl Losses {
     /// Counts the next event. `is_erased` is true if this scavenge erases it.
     pub fn add(&mut self, view: &View, event: &Event, is_erased: bool) {
         // A link's revision is the number of links before it, so the events that are kept count here too.
-        for links in self.on_links.values_mut().filter(|links| links.selection.has_link_to(view, event)) {
+        for links in self.link_streams.values_mut().filter(|links| links.selection.has_link_to(view, event)) {
             if is_erased {
                 for tally in &mut links.groups {
                     tally.add_erased(links.next_revision);
@@ -79,10 +79,10 @@ impl Losses {
         if !is_erased {
             return;
         }
-        for tally in self.on_streams.get_mut(&event.stream).into_iter().flatten() {
+        for tally in self.streams.get_mut(&event.stream).into_iter().flatten() {
             tally.add_erased(event.revision);
         }
-        for (filter, tally) in &mut self.on_all {
+        for (filter, tally) in &mut self.all {
             if !is_of_a_group(event) && filter.as_ref().is_none_or(|filter| filter.wants(event)) {
                 tally.add_erased(event.position);
             }
@@ -91,9 +91,9 @@ impl Losses {
 
     /// Returns each group that loses events, and their number, ordered by group.
     pub fn by_group(&self) -> Vec<(&GroupId, u64)> {
-        let on_links = self.on_links.values().flat_map(|links| &links.groups);
-        let on_all = self.on_all.iter().map(|(_, tally)| tally);
-        let tallies = self.on_streams.values().flatten().chain(on_links).chain(on_all);
+        let link_streams = self.link_streams.values().flat_map(|links| &links.groups);
+        let all = self.all.iter().map(|(_, tally)| tally);
+        let tallies = self.streams.values().flatten().chain(link_streams).chain(all);
         let mut losses: Vec<_> =
             tallies.filter(|tally| tally.lost > 0).map(|tally| (&tally.id, tally.lost)).collect();
         losses.sort_unstable();

@@ -10,7 +10,7 @@ fn run(store: &mut Store, command: &str) -> String {
     let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
     let mut reply = Vec::new();
     Context::plain(Millis(1), &mut reply, |context| {
-        store.run(table::find(&words).unwrap(), &words, context, None)
+        store.run(table::find(&words).unwrap(), &words, context, None);
     });
     String::from_utf8(reply).unwrap()
 }
