@@ -22,6 +22,7 @@ from .shell import Output, quote
 NEED_IDLE_MACHINE = (
     "auth::lifecycle::token_that_is_used_only_for_reads_stays_valid",
     "cluster_collections::million_members_are_copied_without_a_failover",
+    "large_data::rolling_restart_",
 )
 
 
