@@ -2,16 +2,23 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
 use crate::layers::packages;
 
-/// The names of a crate's programs of integration tests.
+fn test_targets(package: &Value) -> impl Iterator<Item = &Value> {
+    package["targets"].as_array().unwrap().iter().filter(|target| target["kind"] == json!(["test"]))
+}
+
+fn root_file(target: &Value) -> PathBuf {
+    fs::canonicalize(target["src_path"].as_str().unwrap()).unwrap()
+}
+
+/// The names of a crate's integration test binaries. A target that builds another crate's unit tests doesn't count.
 fn test_programs(package: &Value) -> Vec<&str> {
-    let targets = package["targets"].as_array().unwrap().iter();
-    let tests = targets.filter(|target| target["kind"] == json!(["test"]));
+    let tests = test_targets(package).filter(|target| !root_file(target).ends_with("src/lib.rs"));
     tests.map(|target| target["name"].as_str().unwrap()).collect()
 }
 
@@ -60,11 +67,14 @@ fn has_doctests(source: &str) -> bool {
 #[test]
 fn libraries_are_tested_exactly_if_they_have_tests() {
     let mut wrong = Vec::new();
-    for package in packages() {
+    let packages = packages();
+    let tested_elsewhere: Vec<PathBuf> = packages.iter().flat_map(test_targets).map(root_file).collect();
+    for package in packages {
         let mut targets = package["targets"].as_array().unwrap().iter();
         let Some(library) = targets.find(|target| target["kind"] == json!(["lib"])) else { continue };
         let source = sources(Path::new(library["src_path"].as_str().unwrap()).parent().unwrap());
-        for (key, is_needed) in [("test", has_unit_tests(&source)), ("doctest", has_doctests(&source))] {
+        let needs_tests = has_unit_tests(&source) && !tested_elsewhere.contains(&root_file(library));
+        for (key, is_needed) in [("test", needs_tests), ("doctest", has_doctests(&source))] {
             if library[key] != is_needed {
                 wrong.push(format!("{}: set `{key} = {is_needed}` under [lib]", package["manifest_path"]));
             }
