@@ -16,6 +16,8 @@ from .checks import DEFAULT_ATTEMPTS, Check, Result, SetupError, Status, exclude
 from .shell import Output, Shell
 
 EXIT_CODES = {"valid": 0, "invalid": 1, "unknown": 2}
+# These doubts are bugs in the harness, whatever the system under test did.
+HARNESS_BUGS = ("the harness has failed", "the final check did not confirm a violation")
 
 
 @dataclass(frozen=True)
@@ -74,6 +76,8 @@ class Demonstration:
             return Result(Status.FAILED, f"exit code {output.code} without a verdict")
         if code != output.code:
             return Result(Status.FAILED, f"exit code {output.code} with the verdict {report['verdict']}")
+        if problem := _harness_bug(report):
+            return Result(Status.FAILED, problem)
         return self._judge_valid(report) if self.valid else self._judge_invalid(report)
 
     def _judge_valid(self, report: dict[str, Any]) -> Result:
@@ -90,13 +94,16 @@ class Demonstration:
         if unexpected:
             return Result(Status.FAILED, "\n".join(f"unexpected finding: {found}" for found in unexpected))
         if report["verdict"] == "valid":
+            if findings:
+                return Result(Status.FAILED, f"the verdict is valid despite the finding {findings[0]}")
             return Result(Status.UNLUCKY, "the bug did not appear")
+        # A side effect such as a failed restart makes the verdict unknown instead of invalid.
+        if findings and not expected:
+            return Result(Status.UNLUCKY, f"the run found only {findings[0]}")
         if report["verdict"] == "unknown":
             return self._judge_unknown(report)
         if expected:
             return Result(Status.PASSED)
-        if findings:
-            return Result(Status.UNLUCKY, f"the run found only {findings[0]}")
         return Result(Status.FAILED, "the verdict is invalid, but there is no finding")
 
     def _judge_unknown(self, report: dict[str, Any]) -> Result:
@@ -114,6 +121,14 @@ def parse(text: str) -> list[Demonstration]:
         return [Demonstration(**entry) for entry in tomllib.loads(text)["demonstration"]]
     except (tomllib.TOMLDecodeError, TypeError) as error:
         raise SetupError(f"demonstrations.toml: {error}") from error
+
+
+def _harness_bug(report: dict[str, Any]) -> str | None:
+    """Describes a failure of the harness itself, if the report has one."""
+    if failure := report.get("harness_failure"):
+        return f"the harness has failed: {failure}"
+    names = [doubt.get("name") for doubt in report.get("doubts", []) if isinstance(doubt, dict)]
+    return next((bug for bug in HARNESS_BUGS if bug in names), None)
 
 
 def _findings(report: dict[str, Any]) -> list[Finding]:

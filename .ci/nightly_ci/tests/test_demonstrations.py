@@ -37,6 +37,19 @@ class Demonstrations(unittest.TestCase):
     def test_miss_or_side_effect_alone_is_bad_luck(self):
         self.expect(Status.UNLUCKY, LOSS, output("valid"), output("invalid", "history: stale read"))
 
+    def test_side_effect_that_leaves_the_verdict_unknown_is_bad_luck(self) -> None:
+        crash = Demonstration("harness run", finds=["crash: *"], also=["the cluster did not recover"])
+        self.expect(Status.UNLUCKY, crash, output("unknown", "the cluster did not recover", doubts=["undecided"]))
+
+    def test_valid_verdict_with_a_finding_is_final(self) -> None:
+        self.expect(Status.FAILED, LOSS, output("valid", "history: lost write"))
+
+    def test_bug_in_the_harness_is_final(self) -> None:
+        self.expect(Status.FAILED, LOSS, output("invalid", "history: lost write", harness_failure="a disk panicked"))
+        disagreement = {"kind": "undecided", "name": "the final check did not confirm a violation"}
+        report = {"verdict": "unknown", "doubts": [{"kind": "inconclusive"}, disagreement]}
+        self.expect(Status.FAILED, LOSS, Output(EXIT_CODES["unknown"], json.dumps(report), ""))
+
     def test_unknown_is_bad_luck_only_if_the_run_tested_too_little(self):
         for demonstration in [LOSS, VALID]:
             self.expect(Status.UNLUCKY, demonstration, output("unknown", doubts=["inconclusive"]))
