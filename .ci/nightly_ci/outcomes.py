@@ -5,12 +5,14 @@ import re
 from .checks import Result, Status
 from .shell import Output
 
-SKIP = re.compile(r"skipped: |containers were not tested")
+SKIP = re.compile(r"skipped: |not run: |containers were not tested")
 # Nightly CI installs everything else that the tests need, so any other skip is a failure.
 UNAVOIDABLE_SKIP = re.compile(r"containers were not tested|its registry is unreachable$")
 TEST_HEADING = re.compile(r"---- (\S+) stdout ----")
 PANIC_MESSAGE = re.compile(r"^thread .* panicked at .*:\n(.*)", re.MULTILINE)
 FAILED_TEST = re.compile(r"^test \S+ .*\.\.\. FAILED$", re.MULTILINE)
+# The summary of Rust's or Python's test runner, if it ran at least one test.
+TESTS_RAN = re.compile(r"^(test result: ok\. [1-9]\d* passed;|Ran [1-9]\d* tests? in )", re.MULTILINE)
 PANIC_EXIT_CODE = 101
 
 
@@ -24,6 +26,13 @@ def judge_command(output: Output) -> Result:
         is_unavoidable = all(UNAVOIDABLE_SKIP.search(skip) for skip in skips)
         return Result(Status.SKIPPED if is_unavoidable else Status.FAILED, "\n".join(skips), output.log)
     return Result(Status.PASSED, log=output.log)
+
+
+def judge_suite(output: Output) -> Result:
+    """Judges `cargo test` or `unittest`, which can also exit with 0 if they find no tests."""
+    if output.code == 0 and not TESTS_RAN.search(output.text):
+        return Result(Status.FAILED, "no test ran", output.log)
+    return judge_command(output)
 
 
 def judge_test(output: Output) -> Result:

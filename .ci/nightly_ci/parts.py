@@ -12,7 +12,7 @@ from . import demonstrations, installs, rust_tests
 from .checks import DEFAULT_ATTEMPTS, Check, Result, Status
 from .context import Context, Part
 from .demonstrations import Demonstration
-from .outcomes import judge_command
+from .outcomes import judge_command, judge_suite
 from .rust_tests import Group, ordinary_tests, single_tests
 from .shell import path_with, quote
 
@@ -40,6 +40,16 @@ def prepare_machine(context: Context) -> None:
 
 def succeeds(context: Context, name: str, command: str, **env: str) -> Check:
     return Check(name, lambda: judge_command(context.shell.run(command, env=env)))
+
+
+def passes(context: Context, name: str, command: str, **env: str) -> Check:
+    """Returns a check for a command that runs a test suite."""
+    return Check(name, lambda: judge_suite(context.shell.run(command, env=env)))
+
+
+def random_cases() -> dict[str, str]:
+    """Returns the variables that make random tests try new cases. The first line of each log has the seed."""
+    return {"PROPTEST_RNG_ALGORITHM": "cc", "PROPTEST_RNG_SEED": str(random.getrandbits(32))}
 
 
 @functools.cache
@@ -92,19 +102,19 @@ def features(context: Context) -> Iterator[Check]:
 
 def properties(context: Context) -> Iterator[Check]:
     """all tests except whole runs, with every simulator seed, more cases and a random seed"""
-    # The first line of each log has the seed.
-    env = {"PROPTEST_RNG_ALGORITHM": "cc", "PROPTEST_RNG_SEED": str(random.getrandbits(32))}
+    env = random_cases()
     yield from ordinary_tests(context, **env)
 
     # The profile of the tests does not optimize this crate.
     brute_force = "cargo test --release --locked --package transactions --lib brute_force::"
     cases = "100000" if context.is_long else "20000"
-    yield succeeds(context, "transactions against brute force", brute_force, TRANSACTIONS_CASES=cases, **env)
+    yield passes(context, "transactions against brute force", brute_force, TRANSACTIONS_CASES=cases, **env)
 
 
 def permissions(context: Context) -> Iterator[Check]:
     """raft-node allows and denies the same requests as a recent etcd"""
-    yield from single_tests(context, Group.NEEDS_RECENT_ETCD, RECENT_ETCD=str(installs.recent_etcd(context)))
+    etcd = str(installs.recent_etcd(context))
+    yield from single_tests(context, Group.NEEDS_RECENT_ETCD, max_attempts=1, RECENT_ETCD=etcd, **random_cases())
 
 
 def programs(context: Context) -> Iterator[Check]:
@@ -215,7 +225,7 @@ def interop(context: Context) -> Iterator[Check]:
     binaries = ["harness", "raft-node", "cache-server", "event-store"]
     env = {name.upper().replace("-", "_"): str(context.target / "debug" / name) for name in binaries}
     command = "cargo test --locked --no-fail-fast --manifest-path harness/interop/Cargo.toml -- --show-output"
-    yield succeeds(context, "harness/interop", command, **env)
+    yield passes(context, "harness/interop", command, **env)
 
 
 def tls(context: Context) -> Iterator[Check]:
@@ -228,8 +238,8 @@ def tls(context: Context) -> Iterator[Check]:
         "PYTHONPATH": str(context.root / "harness/cli/tests/cli/tls"),
         "PATH": f"{os.environ['PATH']}{os.pathsep}{kubernetes}",
     }
-    yield succeeds(context, "kube-apiserver", "unshare --map-root-user --net python3 -B -m unittest kubernetes", **env)
-    yield succeeds(context, "kurrentdbclient", f"{python} -B -m unittest kurrentdb", **env)
+    yield passes(context, "kube-apiserver", "unshare --map-root-user --net python3 -B -m unittest kubernetes", **env)
+    yield passes(context, "kurrentdbclient", f"{python} -B -m unittest kurrentdb", **env)
 
 
 def packages(context: Context) -> Iterator[Check]:

@@ -18,11 +18,12 @@ from .context import Context
 from .outcomes import judge_command, judge_test
 from .shell import Output, quote
 
-# Tests of the servers that time out when other tests compete for the CPU.
+# Tests that time out, or miss a fixed schedule, when other tests compete for the CPU.
 NEED_IDLE_MACHINE = (
     "auth::lifecycle::token_that_is_used_only_for_reads_stays_valid",
     "cluster_collections::million_members_are_copied_without_a_failover",
     "large_data::rolling_restart_",
+    "runs::recorded_faults_show_the_same_bug_again",
 )
 
 

@@ -3,7 +3,7 @@
 import unittest
 
 from ..checks import Status
-from ..outcomes import judge_command, judge_test
+from ..outcomes import judge_command, judge_suite, judge_test
 from ..shell import Output
 
 
@@ -35,6 +35,15 @@ class Outcomes(unittest.TestCase):
 
     def test_filter_that_matches_no_test_fails(self):
         self.assertIs(judge_test(passing()).status, Status.FAILED)
+
+    def test_suite_must_run_a_test(self) -> None:
+        self.assertIs(judge_suite(passing()).status, Status.FAILED)
+        self.assertIs(judge_suite(passing(a="")).status, Status.PASSED)
+        self.assertIs(judge_suite(Output(0, "", "Ran 0 tests in 0.000s")).status, Status.FAILED)
+        self.assertIs(judge_suite(Output(0, "", "Ran 1 test in 9.000s")).status, Status.PASSED)
+
+    def test_unsupported_architecture_is_not_a_pass(self) -> None:
+        self.assertIs(judge_command(Output(0, "not run: it needs x86-64", "")).status, Status.FAILED)
 
     def test_every_skipped_test_is_named(self):
         result = judge_command(passing(a="containers were not tested", b="", c="skipped: its registry is unreachable"))
