@@ -23,6 +23,14 @@ def checkout_revision(root: Path) -> str:
     return f"{commit}+changes.{short_hash(changes)}" if changes else commit
 
 
+def untracked_sources(root: Path, target: Path) -> list[str]:
+    """Returns the files that a build or a test could read, although the revision doesn't cover them."""
+    command = ["git", "ls-files", "-z", "--others", "--exclude-standard", "--exclude=__pycache__"]
+    names = subprocess.check_output(command, cwd=root, text=True).split("\0")
+    # The top level has no source code, and is where logs such as nohup.out end up.
+    return [name for name in names if "/" in name and not (root / name).is_relative_to(target)]
+
+
 def short_hash(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:12]
 

@@ -15,12 +15,14 @@ from pathlib import Path
 
 from .checks import SetupError
 from .context import Context, Part
-from .ledger import Ledger, checkout_revision, short_hash
+from .ledger import Ledger, checkout_revision, short_hash, untracked_sources
 from .runner import CheckoutChangedError, Runner
 from .shell import Shell, StoppedError
 from .table import RED, print_table
 
 ROOT = Path(__file__).resolve().parents[2]
+# These variables make tests accept any output, test a different program, or print their skips in mid-line.
+TEST_OVERRIDES = ("UPDATE_GOLDENFILES", "HARNESS", "RAFT_NODE", "TOXIPROXY_URL", "RUST_TEST_NOCAPTURE")
 
 
 def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Path = ROOT) -> int:
@@ -43,6 +45,7 @@ def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Pa
         _stop_on_signals(context.shell)
         runner = Runner(context, ledger, checkout, arguments.retry_failed)
         try:
+            _exclude_outside_inputs(context)
             prepare(context)
             for name in names:
                 runner.run_part(parts[name])
@@ -54,6 +57,14 @@ def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Pa
             print(f"error: {error}", file=sys.stderr)
             return RED
     return print_table(ledger, names, is_whole=len(names) == len(parts))
+
+
+def _exclude_outside_inputs(context: Context) -> None:
+    """Keeps untracked files and the user's variables from deciding a result that is recorded for the commit."""
+    if untracked := untracked_sources(context.root, context.target):
+        raise SetupError(f"{untracked[0]} is untracked; add or remove the files that `git status` lists")
+    for name in TEST_OVERRIDES:
+        os.environ.pop(name, None)
 
 
 def _variant(is_long: bool) -> str:

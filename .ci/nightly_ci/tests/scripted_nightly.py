@@ -17,6 +17,7 @@ COMMANDS = {
     "pass": "true",
     "fail": "false",
     "skip": "echo containers were not tested",
+    "compare": "sh -c '! printenv UPDATE_GOLDENFILES'",
     "edit": "sh -c 'echo more >>tracked'",
     "interrupt": f"sh -c 'kill -TERM {os.getpid()}; exec sleep 300'",
     "kill": f"sh -c 'kill -KILL {os.getpid()}'",

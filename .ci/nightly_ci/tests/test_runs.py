@@ -7,6 +7,7 @@ import sys
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from ..main import ROOT
 from ..table import GREEN, INCOMPLETE, RED
@@ -78,6 +79,19 @@ class Runs(unittest.TestCase):
         self.nightly(INCOMPLETE, "--status")
         self.git("commit -a -m second")
         self.assertIn("scripted: not started", self.nightly(INCOMPLETE, "--status"))
+
+    def test_untracked_source_file_prevents_a_run(self) -> None:
+        self.write_scripts(a="pass")
+        (self.root / "src").mkdir()
+        (self.root / "src/forgotten.rs").touch()
+        self.nightly(RED)
+        self.git("add src")
+        self.nightly(GREEN)
+
+    def test_checks_do_not_inherit_overrides(self) -> None:
+        self.write_scripts(a="compare")
+        with mock.patch.dict(ENVIRONMENT, UPDATE_GOLDENFILES="1"):
+            self.nightly(GREEN)
 
     def test_result_is_dropped_if_the_checkout_changes(self):
         self.write_scripts(a="edit")
