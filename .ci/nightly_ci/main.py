@@ -43,7 +43,7 @@ def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Pa
         print(f"logs: {out}", flush=True)
         context = Context(root, target, out, Shell(root, out), arguments.long)
         _stop_on_signals(context.shell)
-        runner = Runner(context, ledger, checkout, arguments.retry_failed)
+        runner = Runner(context, ledger, checkout, arguments.retry_failed, arguments.only)
         try:
             _exclude_outside_inputs(context)
             prepare(context)
@@ -94,6 +94,7 @@ def _parse_arguments(parts: dict[str, Part]) -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("parts", nargs="*", metavar="PART", help="the parts to run (default: all)")
+    parser.add_argument("--only", default="", metavar="TEXT", help="run only the checks whose names contain TEXT")
     parser.add_argument("--status", action="store_true", help="print what hasn't passed yet, and run nothing")
     parser.add_argument("--long", action="store_true", help="run longer soak tests and wider seed sweeps")
     parser.add_argument("--retry-failed", action="store_true", help="repeat failed checks, after fixing the machine")

@@ -21,6 +21,8 @@ class Runner:
     # The revision of the checkout when the run started.
     checkout: str
     retry_failed: bool
+    # Only checks whose names contain this string run.
+    only: str
 
     def run_part(self, part: Part) -> None:
         progress = self.ledger.progress(part.name)
@@ -29,7 +31,9 @@ class Runner:
             return
         print(f"\n== {part.name}", flush=True)
         began = time.monotonic()
-        due = [check for check in self._plan(part) if self._is_due(progress.status(check.name))]
+        # The plan records all checks, so those that `only` leaves out keep the pass incomplete.
+        selected = [check for check in self._plan(part) if self.only in check.name]
+        due = [check for check in selected if self._is_due(progress.status(check.name))]
 
         with ThreadPoolExecutor(part.threads) as pool:
             futures = [pool.submit(self._decide, part, check, progress.attempts.get(check.name, [])) for check in due]

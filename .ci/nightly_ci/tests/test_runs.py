@@ -97,6 +97,11 @@ class Runs(unittest.TestCase):
         self.write_scripts(a="edit")
         self.assertIn("NOT RUN  a", self.nightly(INCOMPLETE))
 
+    def test_selected_check_counts_but_does_not_complete_its_part(self) -> None:
+        self.write_scripts(mysql="pass fail", redis="pass")
+        self.assertIn("1 passed, 1 not finished", self.nightly(INCOMPLETE, "--only", "sql"))
+        self.nightly(GREEN)
+
     def test_skipped_check_is_listed_and_runs_again(self):
         self.write_scripts(a="skip pass")
         self.assertIn("SKIPPED  a", self.nightly(INCOMPLETE))
