@@ -240,9 +240,12 @@ impl Reader {
         }
     }
 
-    /// Reads one page of events, starting at the cursor.
-    async fn page(self, caller: Caller, cursor: Cursor) -> Result<Read, Error> {
-        let view = self.view(false).await?;
+    /// Reads one page of events, starting at the cursor. `view` defaults to this node's current state.
+    async fn page(self, caller: Caller, cursor: Cursor, view: Option<View>) -> Result<Read, Error> {
+        let view = match view {
+            Some(view) => view,
+            None => self.view(false).await?,
+        };
         view.authorize_read(&caller, cursor.source())?;
         // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it has
         // delivered the remaining events.
@@ -303,7 +306,8 @@ impl Reader {
             (Begin::At(checkpoint), None) if view.has_gaps() => Some(checkpoint),
             _ => None,
         };
-        let (opened, last) = self.shelf.read(&mut Open { request, view }).await?;
+        let mut open = Open { request, view };
+        let (opened, last) = self.shelf.read(&mut open).await?;
         if let Some(checkpoint) = checkpoint
             && last < Some(checkpoint)
         {
@@ -329,11 +333,20 @@ impl Reader {
                 (Some(first), Some(cursor), Some(follower))
             }
         };
-        // Produce the pages lazily, so that the client sets the pace.
+        // A read's bounds and its first page must come from the same view. Otherwise a concurrent append and truncation
+        // could hide every event within the bounds, although the stream was never empty.
+        let first_page = match &cursor {
+            Some(cursor) if !cursor.follows() => {
+                Some(self.clone().page(caller.clone(), cursor.clone(), Some(open.view)).await)
+            }
+            _ => None,
+        };
+        // Produce the other pages lazily, so that the client sets the pace.
         let reading = cursor.map(|cursor| Reading {
             reader: self,
             caller,
             cursor,
+            first_page,
             ahead: None,
             follower,
             ids_in_halves,
@@ -378,6 +391,8 @@ struct Reading {
     reader: Reader,
     caller: Caller,
     cursor: Cursor,
+    /// The first page of a plain read, until it is sent.
+    first_page: Option<Result<Read, Error>>,
     /// The task that prefetches the next page while the current page is sent.
     ahead: Option<AbortOnDropHandle<Result<Read, Error>>>,
     /// The subscription state, or `None` for a plain read.
@@ -426,15 +441,18 @@ impl Reading {
         if let Some(follower) = &mut self.follower {
             follower.news.mark_unchanged();
         }
-        self.reader.clone().page(self.caller.clone(), self.cursor.clone())
+        self.reader.clone().page(self.caller.clone(), self.cursor.clone(), None)
     }
 
     /// Returns the next responses, and a flag that is true if more may follow.
     async fn next(&mut self) -> Result<(Messages, bool), Error> {
         loop {
-            let read = match self.ahead.take() {
-                Some(ahead) => ahead.await.map_err(|why| broken(&why))?,
-                None => self.read().await,
+            let read = if let Some(page) = self.first_page.take() {
+                page
+            } else if let Some(ahead) = self.ahead.take() {
+                ahead.await.map_err(|why| broken(&why))?
+            } else {
+                self.read().await
             };
             let Read { items: events, is_last, cursor, now, end } = read?;
             self.cursor = cursor;

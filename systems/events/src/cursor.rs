@@ -1,4 +1,7 @@
 //! Reads in pages. Each page is read from a new view, so a slow reader keeps no old state in memory.
+//!
+//! A read ignores the events that are appended after it opens, so those don't count toward `$maxCount` either. Otherwise
+//! a read of a stream with `$maxCount: 1` could return nothing: the old event would be hidden, and the new one too recent.
 
 use std::collections::VecDeque;
 
@@ -65,6 +68,8 @@ pub struct Cursor {
     next: u64,
     /// The last position or revision to read; none if the cursor follows new events.
     end: Option<u64>,
+    /// The last position or revision of the source when a read opened it; none if the cursor follows new events.
+    last_at_open: Option<u64>,
     /// How many more events may be returned.
     left: u64,
     /// The positions of the next events, as far as they were looked up.
@@ -119,13 +124,14 @@ pub struct Page {
     pub is_last: bool,
 }
 
-/// The first and the last visible revision of a stream. A subscription also sees a permanently deleted stream, up to
-/// its tombstone.
-fn shown(view: &View, stream: &[u8], follows: bool) -> Option<(u64, u64)> {
+/// Returns the first and the last visible revision of a stream. A read sees the stream as if it ended at `last_at_open`.
+/// A subscription has no such limit, and also sees a permanently deleted stream, up to its tombstone.
+fn shown(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Option<(u64, u64)> {
     let (last, is_over) = match view.state(stream) {
-        State::Tombstoned if follows => (view.streams.get(stream)?.revision, true),
+        State::Tombstoned if last_at_open.is_none() => (view.streams.get(stream)?.revision, true),
         state => (state.last()?, false),
     };
+    let last = last_at_open.map_or(last, |at_open| at_open.min(last));
     let first = view.first_visible(stream, last);
     // The tombstone is visible even if the stream had been deleted before.
     let first = if is_over { first.min(last) } else { first };
@@ -181,7 +187,7 @@ impl Cursor {
             Source::Stream(name) => match view.state(name) {
                 State::Missing | State::Deleted(_) => return Err(Absent::Missing),
                 State::Tombstoned => return Err(Absent::Tombstoned),
-                State::Present(_) => shown(view, name, false).ok_or(Absent::Missing)?,
+                State::Present(last) => shown(view, name, Some(last)).ok_or(Absent::Missing)?,
             },
         };
         Ok(Cursor::within(bounds, view, source, (begin, is_back), most, filter))
@@ -214,6 +220,7 @@ impl Cursor {
             is_back,
             next,
             end: Some(end),
+            last_at_open: Some(last),
             left,
             ahead,
             resolver,
@@ -244,6 +251,7 @@ impl Cursor {
             is_back: false,
             next,
             end: None,
+            last_at_open: None,
             left,
             ahead,
             resolver,
@@ -391,7 +399,7 @@ impl Cursor {
     /// Drops positions that were looked up for an earlier page, and whose events have been hidden since.
     fn forget_hidden(&mut self, view: &View) {
         let (Source::Stream(name), None) = (&self.source, &self.resolver.computed) else { return };
-        let left = match shown(view, name, self.follows()) {
+        let left = match shown(view, name, self.last_at_open) {
             Some((first, _)) if self.next >= first && self.is_back => self.next - first + 1,
             Some((first, _)) if self.next >= first => u64::MAX,
             _ => 0,
@@ -419,7 +427,7 @@ impl Cursor {
     fn find(&self, view: &View, archive: &Archive<impl Files>) -> Result<Vec<u64>, Damaged> {
         let bounds = match (&self.source, &self.resolver.computed) {
             (Source::All, _) => Some((1, view.position())),
-            (Source::Stream(name), None) => shown(view, name, self.follows()),
+            (Source::Stream(name), None) => shown(view, name, self.last_at_open),
             (Source::Stream(_), Some((_, selection))) => {
                 archive.count(view, selection, view.position())?.checked_sub(1).map(|last| (0, last))
             }

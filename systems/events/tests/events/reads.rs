@@ -205,3 +205,23 @@ fn event_files_do_not_depend_on_snapshots() {
     assert!(files.0.len() > 20 && files == others, "{} and {} files", files.0.len(), others.0.len());
     assert_eq!(one, other);
 }
+
+#[test]
+fn appends_during_a_read_do_not_hide_its_events() {
+    // A metadata stream shows only its last event, as if it had a `$maxCount` of 1.
+    for stream in ["limited", "$$other"] {
+        for (begin, is_back) in [(Begin::Start, false), (Begin::End, true)] {
+            let mut node = crate::testing::Node::new(100);
+            node.append(&[("$$limited", "$metadata", r#"{"$maxCount":1}"#)]);
+            node.append(&[(stream, "noted", "{}"), (stream, "noted", "{}")]);
+            let source = Source::Stream(stream.into());
+            let mut cursor = Cursor::read(&node.store.view(), source, begin, is_back, 10, None).unwrap();
+
+            node.append(&[(stream, "noted", "{}")]);
+
+            let revisions: Vec<u64> =
+                node.pages(&mut cursor).iter().map(|item| item.event().revision).collect();
+            assert_eq!(revisions, [1], "{stream} from {begin:?}");
+        }
+    }
+}
