@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod schema;
+mod unary;
 
 /// The etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and one call of `Auth`, clients and servers.
 pub mod etcdserverpb {

@@ -108,7 +108,6 @@ pub mod persistent_subscriptions_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/List",
             );
@@ -120,7 +119,7 @@ pub mod persistent_subscriptions_client {
                         "List",
                     ),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, req, path).await
         }
     }
 }
@@ -220,48 +219,13 @@ pub mod persistent_subscriptions_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::ListReq> for ListSvc<T> {
-                        type Response = super::ListResp;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListReq>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let settings = crate::unary::Settings {
+                        accepted_encodings: self.accept_compression_encodings,
+                        sent_encodings: self.send_compression_encodings,
+                        max_request_size: self.max_decoding_message_size,
+                        max_response_size: self.max_encoding_message_size,
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(&self.inner, settings, req, |inner, request| T::list(inner, request))
                 }
                 _ => {
                     Box::pin(async move {

@@ -755,14 +755,13 @@ pub mod streams_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/event_store.client.streams.Streams/Delete",
             );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("event_store.client.streams.Streams", "Delete"));
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, req, path).await
         }
         /// Such a stream cannot.
         pub async fn tombstone(
@@ -777,7 +776,6 @@ pub mod streams_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/event_store.client.streams.Streams/Tombstone",
             );
@@ -786,7 +784,7 @@ pub mod streams_client {
                 .insert(
                     GrpcMethod::new("event_store.client.streams.Streams", "Tombstone"),
                 );
-            self.inner.unary(req, path, codec).await
+            crate::unary::call(&mut self.inner, req, path).await
         }
         pub async fn batch_append(
             &mut self,
@@ -1035,90 +1033,22 @@ pub mod streams_server {
                     Box::pin(fut)
                 }
                 "/event_store.client.streams.Streams/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: Streams>(pub Arc<T>);
-                    impl<T: Streams> tonic::server::UnaryService<super::DeleteReq>
-                    for DeleteSvc<T> {
-                        type Response = super::DeleteResp;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteReq>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Streams>::delete(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let settings = crate::unary::Settings {
+                        accepted_encodings: self.accept_compression_encodings,
+                        sent_encodings: self.send_compression_encodings,
+                        max_request_size: self.max_decoding_message_size,
+                        max_response_size: self.max_encoding_message_size,
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(&self.inner, settings, req, |inner, request| T::delete(inner, request))
                 }
                 "/event_store.client.streams.Streams/Tombstone" => {
-                    #[allow(non_camel_case_types)]
-                    struct TombstoneSvc<T: Streams>(pub Arc<T>);
-                    impl<T: Streams> tonic::server::UnaryService<super::TombstoneReq>
-                    for TombstoneSvc<T> {
-                        type Response = super::TombstoneResp;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TombstoneReq>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Streams>::tombstone(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TombstoneSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let settings = crate::unary::Settings {
+                        accepted_encodings: self.accept_compression_encodings,
+                        sent_encodings: self.send_compression_encodings,
+                        max_request_size: self.max_decoding_message_size,
+                        max_response_size: self.max_encoding_message_size,
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(&self.inner, settings, req, |inner, request| T::tombstone(inner, request))
                 }
                 "/event_store.client.streams.Streams/BatchAppend" => {
                     #[allow(non_camel_case_types)]

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use tonic_prost_build::{Builder, configure};
 
 mod schema;
+mod unary;
 
 const SOURCES: [&str; 14] = [
     "election.proto",
@@ -60,6 +61,9 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
 
     let etcd = files.get_mut("etcdserverpb.rs").context("rpc.proto has that package")?;
     add_default(etcd, "DefragmentRequest")?;
+    for code in files.values_mut() {
+        unary::share(code)?;
+    }
     Ok(files)
 }
 
