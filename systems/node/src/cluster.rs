@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use raft::{NodeId, SessionId};
 use tokio::time::{Instant, sleep};
 use tonic::transport::Uri;
@@ -291,6 +292,30 @@ async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> R
     }
 }
 
+/// Finds the place of a node, after adding the node to the cluster if necessary and allowed.
+///
+/// The body of an `async fn` is compiled in each crate that awaits it. Boxing keeps this gRPC client out of the servers.
+#[inline(never)]
+fn find_or_add<'a>(
+    cluster: &'a Cluster,
+    start: &'a place::Start,
+    security: &'a Security,
+) -> BoxFuture<'a, Result<Place, JoinError>> {
+    Box::pin(async move {
+        let place = match find(start, cluster.adds_itself, security).await {
+            Err(Misplaced::NotAdded { url, .. }) if cluster.adds_itself => {
+                let others = cluster.members.iter().filter(|member| member.name != cluster.name);
+                let others: Vec<String> = others.map(|member| member.peer_urls[0].clone()).collect();
+                let added = joining::add_member(&url, &others, &cluster.detours, security).await;
+                added.map_err(|why| JoinError::Refused { url, why })?;
+                place::find_secured(start, security).await?
+            }
+            found => found?,
+        };
+        Ok(place)
+    })
+}
+
 /// Determines the node's place in its cluster, opens its ports, and starts it on the current runtime. `tune`
 /// may change the settings before.
 ///
@@ -348,16 +373,7 @@ pub async fn join_secured<M: Machine>(
         detours: cluster.detours.clone(),
         data_dir: data_dir.to_owned(),
     };
-    let place = match find(&start, cluster.adds_itself, security).await {
-        Err(Misplaced::NotAdded { url, .. }) if cluster.adds_itself => {
-            let others = cluster.members.iter().filter(|member| member.name != cluster.name);
-            let others: Vec<String> = others.map(|member| member.peer_urls[0].clone()).collect();
-            let added = joining::add_member(&url, &others, &cluster.detours, security).await;
-            added.map_err(|why| JoinError::Refused { url, why })?;
-            place::find_secured(&start, security).await?
-        }
-        found => found?,
-    };
+    let place = find_or_add(cluster, &start, security).await?;
     let bind = |address| crate::listen(address).map_err(|source| JoinError::Listen { address, source });
     // The port opens only now: other nodes that start at the same time ask this one for members, and get a
     // quick refusal while it is not listening.

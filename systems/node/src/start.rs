@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use replica::{Effects, Replica};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -199,7 +200,13 @@ impl Tasks {
     /// Runs a task until it is done or the node stops. If it panics, the node stops: without the task it would look
     /// healthy and miss, for example, its link to a peer.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let (stop, broken) = (self.stop.clone(), self.broken.clone());
+        // Boxing avoids compiling tokio's task code once for each kind of task in each server.
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let stop = self.stop.clone();
+        let broken = self.broken.clone();
         self.tracker.spawn(async move {
             let running = AssertUnwindSafe(task).catch_unwind();
             tokio::select! {

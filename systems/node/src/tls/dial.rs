@@ -32,10 +32,12 @@ impl Route {
     }
 
     /// Opens a connection. `tune` sets its options.
+    ///
+    /// If this function were generic, each server that calls it would compile its own HTTP/2 client.
     pub(crate) fn connect(
         &self,
         tls: Option<&Tls>,
-        tune: impl FnOnce(Endpoint) -> Endpoint,
+        tune: fn(Endpoint) -> Endpoint,
     ) -> BoxFuture<'static, Result<Channel, String>> {
         let connecting = connect(tune(Endpoint::from(self.uri.clone())), self.host.clone(), tls.cloned());
         Box::pin(async { connecting.await.map_err(|error| chain(&*error)) })
