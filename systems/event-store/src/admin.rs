@@ -14,7 +14,8 @@ use axum::http::uri::PathAndQuery;
 use axum::routing::post;
 use bytes::Bytes;
 use events::access::{AuthStore, Caller};
-use futures_util::stream;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, stream};
 use node::Handle;
 use prost::Message;
 use raft::NodeId;
@@ -82,11 +83,23 @@ where
     F: Future<Output = Result<R, Status>> + Send + 'static,
 {
     let state = Arc::clone(state);
+    let handler = move |caller, request| handler(Arc::clone(&state), caller, request).boxed();
+    boxed_route(router, path, Arc::new(handler))
+}
+
+/// A handler with its type erased. All JSON calls have the same message types, so they share tonic's and axum's code.
+type BoxedHandler<Q, R> = Arc<dyn Fn(Caller, Q) -> BoxFuture<'static, Result<R, Status>> + Send + Sync>;
+
+fn boxed_route<Q, R>(router: Router, path: &str, handler: BoxedHandler<Q, R>) -> Router
+where
+    Q: Message + Default + Send + 'static,
+    R: Message + Send + 'static,
+{
     let serve = move |request: Request| async move {
         // A stream with one message looks like a unary response, but its headers are sent immediately. The timeout of a
         // subcommand's channel ends there, so each call can have its own.
         let method = tower::service_fn(move |request: tonic::Request<Q>| {
-            let response = stream::once(handler(Arc::clone(&state), caller(&request), request.into_inner()));
+            let response = stream::once(handler(caller(&request), request.into_inner()));
             std::future::ready(Ok::<_, Status>(tonic::Response::new(response)))
         });
         let mut grpc = tonic::server::Grpc::new(ProstCodec::<R, Q>::default());
@@ -97,15 +110,19 @@ where
 
 /// Sends a call from a subcommand to a node.
 pub(crate) async fn send<C: Call>(channel: Channel, call: C) -> Result<C::Response, Status> {
-    let path = PathAndQuery::try_from(path::<C>()).expect("the name of a call is a valid path");
+    decode(&send_json(channel, path::<C>(), encode(&call), C::TIMEOUT).await?)
+}
+
+async fn send_json(channel: Channel, path: String, call: Bytes, limit: Duration) -> Result<Bytes, Status> {
+    let path = PathAndQuery::try_from(path).expect("the name of a call is a valid path");
     let mut grpc = tonic::client::Grpc::new(channel);
     let exchange = async {
         grpc.ready().await.map_err(|why| Status::from_error(why.into()))?;
-        grpc.unary(tonic::Request::new(encode(&call)), path, ProstCodec::<Bytes, Bytes>::default()).await
+        grpc.unary(tonic::Request::new(call), path, ProstCodec::<Bytes, Bytes>::default()).await
     };
-    match timeout(C::TIMEOUT, exchange).await {
-        Ok(response) => decode(response.map_err(explain_unimplemented)?.get_ref()),
-        Err(_) => Err(Status::deadline_exceeded(format!("the node did not respond within {:?}", C::TIMEOUT))),
+    match timeout(limit, exchange).await {
+        Ok(response) => Ok(response.map_err(explain_unimplemented)?.into_inner()),
+        Err(_) => Err(Status::deadline_exceeded(format!("the node did not respond within {limit:?}"))),
     }
 }
 
