@@ -1,12 +1,13 @@
 //! All that a checker can say about a complete history.
 
-use history::{Attempt, Moment, Operation, Outcome};
+use history::{Attempt, Key, Moment, Operation, Outcome};
 use serde::Serialize;
 
 use crate::evidence::draw::html::Totals;
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::names::Names;
 use crate::interface::Caveat;
+use crate::shared_sort::SharedSort as _;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
 /// A verdict, and what belongs to it.
@@ -78,8 +79,11 @@ impl Witness {
     /// The evidence that these ops break a rule, which is named by `by`. The last answer among them completes it.
     pub fn of_rule<O: Operation>(by: By, sentence: String, ops: &[&Attempt<O, O::Ret>]) -> Witness {
         let key = ops.first().and_then(|attempt| attempt.key.clone());
-        let mut ops: Vec<WitnessOp> = ops.iter().map(|attempt| witness_op(attempt)).collect();
-        ops.sort_by_key(|op| op.invoked);
+        Witness::from_ops(by, sentence, key, ops.iter().map(|attempt| witness_op(attempt)).collect())
+    }
+
+    fn from_ops(by: By, sentence: String, key: Option<Key>, mut ops: Vec<WitnessOp>) -> Witness {
+        ops.shared_sort_by_key(|op| op.invoked);
         ops.dedup_by_key(|op| op.invoked);
         let answered = ops.iter().filter(|op| op.standing != Standing::Open).filter_map(|op| op.completed);
         let prefix_ends = answered.chain(ops.iter().map(|op| op.invoked)).max().unwrap_or_default();

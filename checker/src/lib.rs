@@ -31,6 +31,7 @@ mod interface;
 mod linearizable;
 mod models;
 mod released;
+mod shared_sort;
 mod span;
 mod testing;
 pub mod testkit;

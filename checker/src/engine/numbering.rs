@@ -144,8 +144,8 @@ impl<M: Model> States for Reached<'_, '_, M> {
     fn after(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop> {
         let mut left = SmallVec::new();
         {
-            let Class { op, ret, when } = &self.numbering.classes.borrow().all[class as usize].1;
-            let state = &self.states.all[state as usize].1;
+            let Class { op, ret, when } = &self.numbering.classes.borrow().all[class as usize];
+            let state = &self.states.all[state as usize];
             self.numbering.model.step(state, op, ret.as_ref(), *when, &mut left);
         }
         let mut next = Next::new();
@@ -168,16 +168,16 @@ impl<M: Model> States for Reached<'_, '_, M> {
     }
 
     fn report(&self, states: &[StateId]) {
-        let states = states.iter().map(|&state| self.states.all[state as usize].1.clone());
+        let states = states.iter().map(|&state| self.states.all[state as usize].clone());
         self.numbering.reported.replace(states.collect());
     }
 }
 
 /// An interning table, which assigns consecutive IDs to items.
 pub(crate) struct Numbers<'m, T> {
-    /// The items and their hashes, indexed by ID.
-    all: Vec<(u64, T)>,
-    table: HashTable<u32>,
+    /// The items, indexed by ID.
+    all: Vec<T>,
+    index: Index,
     reserved: Reserved<'m>,
 }
 
@@ -187,7 +187,7 @@ impl<'m, T> Numbers<'m, T> {
     const BYTES: usize = 2 * size_of::<(u64, T)>() + 8;
 
     pub(crate) fn new(meter: &'m Meter) -> Numbers<'m, T> {
-        Numbers { all: Vec::new(), table: HashTable::new(), reserved: Reserved::none(meter) }
+        Numbers { all: Vec::new(), index: Index::default(), reserved: Reserved::none(meter) }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -195,35 +195,62 @@ impl<'m, T> Numbers<'m, T> {
     }
 
     pub(crate) fn get(&self, id: u32) -> &T {
-        &self.all[id as usize].1
+        &self.all[id as usize]
     }
 
     pub(crate) fn find(&self, hash: u64, same: impl Fn(&T) -> bool) -> Option<u32> {
-        self.table.find(hash, |&known| same(&self.all[known as usize].1)).copied()
+        self.index.table.find(hash, |&known| same(&self.all[known as usize])).copied()
     }
 
     /// Adds a new item that owns `heap` bytes of heap memory, and returns its ID.
     pub(crate) fn add(&mut self, hash: u64, item: T, heap: usize) -> Result<u32, Stop> {
         self.reserved.charge(Self::BYTES + heap)?;
-        let number = u32::try_from(self.all.len()).ok().filter(|&number| number < ID_LIMIT);
-        let number = number.ok_or_else(Stop::out_of_memory)?;
-        self.all.push((hash, item));
-        self.table.insert_unique(hash, number, |&known| self.all[known as usize].0);
+        let number = self.index.add(hash)?;
+        self.all.push(item);
         Ok(number)
     }
 
     pub(crate) fn retain(&mut self, kept: &[u32], heap: impl Fn(&T) -> usize) {
-        let mut number = 0;
-        self.all.retain(|_| {
-            number += 1;
-            kept.binary_search(&(number - 1)).is_ok()
-        });
-        self.table.clear();
-        for (number, (hash, _)) in (0..).zip(&self.all) {
-            self.table.insert_unique(*hash, number, |&known| self.all[known as usize].0);
+        self.index.retain(kept);
+        // The IDs are sorted, so no swap displaces an item that is still needed.
+        let mut left = 0;
+        for (new, &old) in kept.iter().enumerate() {
+            self.all.swap(new, old as usize);
+            left += Self::BYTES + heap(&self.all[new]);
         }
-        let left: usize = self.all.iter().map(|(_, item)| Self::BYTES + heap(item)).sum();
+        self.all.truncate(kept.len());
         self.reserved.release(self.reserved.bytes - left);
+    }
+}
+
+/// Finds IDs by hash. It doesn't depend on the type of the items, so the hash table is compiled only once.
+#[derive(Default)]
+struct Index {
+    /// The hash of each item, indexed by ID.
+    hashes: Vec<u64>,
+    table: HashTable<u32>,
+}
+
+impl Index {
+    fn add(&mut self, hash: u64) -> Result<u32, Stop> {
+        let number = u32::try_from(self.hashes.len()).ok().filter(|&number| number < ID_LIMIT);
+        let number = number.ok_or_else(Stop::out_of_memory)?;
+        self.hashes.push(hash);
+        self.insert(number);
+        Ok(number)
+    }
+
+    fn retain(&mut self, kept: &[u32]) {
+        assert!(kept.is_sorted_by(|one, next| one < next), "the IDs must be sorted and distinct");
+        self.hashes = kept.iter().map(|&old| self.hashes[old as usize]).collect();
+        self.table.clear();
+        for number in (0..).take(kept.len()) {
+            self.insert(number);
+        }
+    }
+
+    fn insert(&mut self, number: u32) {
+        self.table.insert_unique(self.hashes[number as usize], number, |&known| self.hashes[known as usize]);
     }
 }
 

@@ -8,6 +8,7 @@ use history::{Attempt, Operation};
 
 use crate::evidence::shrink::Contradiction;
 use crate::interface::{Model, RetOf};
+use crate::shared_sort::SharedSort as _;
 use crate::span::{Span, all_spans};
 use crate::verdict::{Standing, WitnessOp};
 
@@ -124,7 +125,7 @@ fn list(
     statement: &dyn Fn(usize) -> String,
 ) -> Option<Explanation> {
     let mut others = contradiction.needed.clone();
-    others.sort_by_key(|&op| end(op));
+    others.shared_sort_by_key(|&op| end(op));
     let last = others.pop()?;
     let (last_answer, count) = (statement(last), others.len());
     // If there are too many, those that ended last are listed.

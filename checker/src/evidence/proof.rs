@@ -53,17 +53,25 @@ fn missing_successes<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 
 /// Whether clients have hidden events, and no read of all events shows which.
 fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
-    let is_of_all = |attempt: &&Attempt<O, O::Ret>| {
-        attempt.key.as_ref().is_some_and(|key| key.as_str() == ALL) && attempt.ret().is_some()
-    };
-    if history.attempts.iter().filter(is_of_all).any(|attempt| attempt.op.ask().value.is_null()) {
-        return None;
+    for attempt in &history.attempts {
+        let is_of_all = matches!(&attempt.key, Some(key) if key.as_str() == ALL);
+        if is_of_all && attempt.ret().is_some() && attempt.op.ask().value.is_null() {
+            return None;
+        }
     }
-    // Other data types have other ops, so few of theirs are looked at.
-    let names = history.attempts.iter().map(|attempt| attempt.op.ask().f);
-    let mut names = names.take_while(|f| ["append", "read", "delete", "set-metadata"].contains(&f.as_str()));
-    let change = names.find(|f| f == "delete" || f == "set-metadata")?;
-    Some(format!("`{change}` can hide events, and no read of `{ALL}`, which shows them, returned"))
+    for attempt in &history.attempts {
+        match attempt.op.ask().f.as_str() {
+            "append" | "read" => {}
+            change @ ("delete" | "set-metadata") => {
+                return Some(format!(
+                    "`{change}` can hide events, and no read of `{ALL}`, which shows them, returned"
+                ));
+            }
+            // This is not the history of an event store.
+            _ => return None,
+        }
+    }
+    None
 }
 
 /// Which sorts of ops there are.
@@ -132,10 +140,33 @@ impl Tally {
     }
 }
 
-/// The line that answers this op, and whether the op has written.
-fn acknowledged<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<(u64, bool)> {
-    let (ret, at) = attempt.ret().zip(attempt.completed)?;
-    Some((at.index, attempt.op.is_write() && !attempt.op.is_refused(ret)))
+/// The facts about an op that the rule for faults needs. They have no type parameters, so the rule is compiled only once.
+struct Timing {
+    node: Option<history::NodeId>,
+    invoked: u64,
+    /// The line that ends the op, or `u64::MAX` if there is none.
+    completed: u64,
+    is_acknowledged: bool,
+    has_written: bool,
+}
+
+impl Timing {
+    fn from_attempt<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Timing {
+        let mut timing = Timing {
+            node: attempt.node,
+            invoked: attempt.invoked.index,
+            completed: u64::MAX,
+            is_acknowledged: false,
+            has_written: false,
+        };
+        let Some(end) = attempt.completed else { return timing };
+        timing.completed = end.index;
+        if let Some(ret) = attempt.ret() {
+            timing.is_acknowledged = true;
+            timing.has_written = attempt.op.is_write() && !attempt.op.is_refused(ret);
+        }
+        timing
+    }
 }
 
 /// A fault that took effect on line `from`, and whose end was requested on line `to`.
@@ -194,19 +225,28 @@ pub const BY_COMMAND: &str = "command";
 const ELECTION_TIME: u64 = 2_000_000_000;
 
 fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
-    let roles = roles(&history.nemesis).unwrap_or_else(|| vec![nodes(history)]);
-    let mut windows = windows(&history.nemesis, history.lines);
-    // A fault that lasted while no op was in progress says nothing about the system. It is reported
-    // elsewhere.
-    windows.retain(|window| history.attempts.iter().any(|attempt| overlaps(attempt, window)));
+    let windows = windows(&history.nemesis, history.lines);
     if windows.is_empty() {
         return None;
     }
-    let acknowledged: Vec<(u64, bool)> = history.attempts.iter().filter_map(acknowledged).collect();
+    let mut ops = Vec::with_capacity(history.attempts.len());
+    for attempt in &history.attempts {
+        ops.push(Timing::from_attempt(attempt));
+    }
+    idle_in_windows(&ops, &history.nemesis, windows)
+}
+
+fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Window>) -> Option<String> {
+    let roles = roles(nemesis).unwrap_or_else(|| vec![nodes(ops, nemesis)]);
+    // A fault that lasted while no op was in progress says nothing about the system. It is reported
+    // elsewhere.
+    windows.retain(|window| ops.iter().any(|op| op.invoked < window.to && op.completed > window.from));
+    if windows.is_empty() {
+        return None;
+    }
     // An op that was invoked earlier may have been served before the fault took effect.
     let served = |window: &Window| {
-        let mut later = history.attempts.iter().filter(|attempt| attempt.invoked.index > window.from);
-        later.any(|attempt| self::acknowledged(attempt).is_some_and(|(at, _)| at < window.to))
+        ops.iter().any(|op| op.is_acknowledged && op.invoked > window.from && op.completed < window.to)
     };
     if windows.iter().any(served) {
         return None;
@@ -223,7 +263,7 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
             "no op was acknowledged while a fault lasted, though `{fault}` left a majority of the nodes"
         ));
     }
-    let writes = || acknowledged.iter().filter(|(_, write)| *write).map(|(at, _)| *at);
+    let writes = || ops.iter().filter(|op| op.has_written).map(|op| op.completed);
     let between_writes =
         |window: &Window| writes().any(|at| at < window.from) && writes().any(|at| at > window.to);
     let outage = windows.last().filter(|_| !windows.iter().any(between_writes))?;
@@ -234,10 +274,6 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     };
     let fault = &outage.cause;
     Some(format!("no op was acknowledged during `{fault}`, and no write {when} it: {what}"))
-}
-
-fn overlaps<O: Operation>(attempt: &Attempt<O, O::Ret>, window: &Window) -> bool {
-    attempt.invoked.index < window.to && attempt.completed.is_none_or(|at| at.index > window.from)
 }
 
 /// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
@@ -255,10 +291,10 @@ fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
 }
 
 /// Every node that clients asked or that a fault names.
-fn nodes<O: Operation>(history: &History<O, O::Ret>) -> Nodes {
-    let asked: BTreeSet<_> = history.attempts.iter().filter_map(|one| one.node).collect();
+fn nodes(ops: &[Timing], nemesis: &[NemesisOp]) -> Nodes {
+    let asked: BTreeSet<_> = ops.iter().filter_map(|op| op.node).collect();
     let asked = asked.iter().filter_map(|node| node.to_string().parse::<NodeId>().ok());
-    let named = history.nemesis.iter().filter_map(fault).flat_map(|fault| fault.nodes());
+    let named = nemesis.iter().filter_map(fault).flat_map(|fault| fault.nodes());
     asked.chain(named).collect()
 }
 

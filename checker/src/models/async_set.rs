@@ -34,6 +34,7 @@ use crate::evidence::proof;
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::interned::{self, Shown};
 use crate::models::{bad_value, fields, unique_values};
+use crate::shared_sort::SharedSort as _;
 use crate::span::{Span, by_key};
 use crate::verdict::{By, Verdict, Witness};
 
@@ -168,7 +169,7 @@ impl Checker<Op, Ret> for AsyncSet {
         let span =
             |attempt| Span::new(attempt, Attempted::ret(attempt).and(attempt.completed).map(|at| at.index));
         let mut shown: Vec<Span<'_, Op>> = ops.into_iter().map(span).collect();
-        shown.sort_by_key(Span::from);
+        shown.shared_sort_by_key(Span::from);
         let witness = Witness {
             sentence,
             key,
@@ -362,7 +363,7 @@ fn check_count<'a>(
     // A node redirects clients to others, so the history does not say which process has answered.
     let runs = |add: &&&Attempted| last_end.is_none_or(|end| end < add.invoked.index);
     let mut lost: Vec<&Attempted> = missing.lost.iter().filter(runs).copied().collect();
-    lost.sort_by_key(|add| add.invoked.index);
+    lost.shared_sort_by_key(|add| add.invoked.index);
     let (all, known) = (missing.lost.len() as u64, lost.len() as u64);
     let sentence = if window == 0 && all > 0 {
         format!("{all} acknowledged writes were lost, but none may be")

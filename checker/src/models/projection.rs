@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::models::ordered::{self, Clash, EVERY};
 use crate::models::{bad, fields, unique_values};
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::Verdict;
 
@@ -369,7 +370,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
             _ => None,
         })
         .collect();
-    asked.sort_unstable();
+    asked.shared_sort_by(Ord::cmp);
     let shown = shown(spans);
     let mut transfers = order.iter().peekable();
     let mut sums: FxHashMap<&Key, i64> = FxHashMap::default();

@@ -23,6 +23,7 @@ use crate::evidence::draw::html::Totals;
 use crate::evidence::draw::impact::{Loss, key_of, succeeded};
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::names::Names;
+use crate::shared_sort::SharedSort as _;
 use crate::verdict::{By, Witness};
 
 pub(crate) const LOST_WRITE: &str = "lost write";
@@ -98,7 +99,7 @@ impl<'a, O: Operation> Evidence<'a, O> {
         let stale = self.best(misses.iter().filter(|miss| miss.fate == Fate::Survived));
         let undecided = if loss.is_some() { None } else { self.undecided(&misses) };
         let mut others: Vec<&Miss> = stale.into_iter().chain(undecided).collect();
-        others.sort_by_key(|miss| (!self.is_in_witness(miss), miss.read));
+        others.shared_sort_by_key(|miss| (!self.is_in_witness(miss), miss.read));
         if self.isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {
             others.clear();
         }

@@ -7,6 +7,7 @@ use crate::evidence::draw::text::label;
 use crate::evidence::draw::timeline::tip;
 use crate::evidence::draw::words::client_at;
 use crate::evidence::names::Names;
+use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
 /// More ops would push the faults and log lines off the first screen.
@@ -25,10 +26,10 @@ pub(super) fn figure<O: Operation>(
     // Keep the ops that the contradiction needs, and of those the latest.
     let culprit = witness.culprit().map(|op| op.invoked);
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
-    ops.sort_by_key(|op| (Some(op.invoked) == culprit, op.needed, op.named, op.invoked));
+    ops.shared_sort_by_key(|op| (Some(op.invoked) == culprit, op.needed, op.named, op.invoked));
     let omitted = ops.len().saturating_sub(MAX_OPS);
     ops.drain(..omitted);
-    ops.sort_by_key(|op| op.invoked);
+    ops.shared_sort_by_key(|op| op.invoked);
 
     let rows = ops.into_iter().filter_map(|op| {
         let attempt = history.attempts.iter().find(|attempt| attempt.invoked.index == op.invoked)?;

@@ -8,6 +8,7 @@ use history::{Attempt, History, Kind, Line, Moment, NodeId, Observation, Operati
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Sorts;
+use crate::shared_sort::SharedSort as _;
 
 /// Collects the part of a history that [`unproven`](super::unproven) needs.
 pub struct Excerpt<O: Operation> {
@@ -92,7 +93,7 @@ impl<O: Operation> Excerpt<O> {
     /// The ops that were kept, those that are still open, and all lines of the nemesis.
     pub fn finish(mut self) -> History<O, O::Ret> {
         self.kept.attempts.extend(self.open.into_values().map(|(attempt, _)| attempt));
-        self.kept.attempts.sort_by_key(|attempt| attempt.invoked.index);
+        self.kept.attempts.shared_sort_by_key(|attempt| attempt.invoked.index);
         self.kept
     }
 }

@@ -4,6 +4,7 @@ use history::{History, Moment};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Op, Ret};
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The effect of a line on the holds of its client.
@@ -67,7 +68,7 @@ pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> 
 /// Earlier holds end first. Then each client in turn has the holds that both begin and end at this timestamp. Holds that
 /// last longer begin last.
 fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, usize)> {
-    tick.sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
+    tick.shared_sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
     let endings = tick.iter().copied().filter(|&(turn, _)| turn != Turn::Acquired);
 
     // Go backwards, to know whether a client gives up a lock again.

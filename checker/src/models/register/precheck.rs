@@ -21,6 +21,7 @@ use crate::engine::events::{Event, events};
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::engine::rules::{Precheck, Violation};
 use crate::register::{Op, Register, Ret};
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 
@@ -275,7 +276,7 @@ impl Pass<'_, '_> {
         }
 
         // Go back to a line at which no helper is in flight.
-        helpers.sort_unstable_by_key(|&op| Reverse(span(op).end()));
+        helpers.shared_sort_by_key(|&op| Reverse(span(op).end()));
         let mut others = vec![rival];
         for op in helpers {
             if span(op).end() < since {

@@ -33,6 +33,7 @@ use crate::engine::rules::{Clash, Rule, Ruling};
 use crate::interface::{Interval, Model};
 use crate::linearizable::Linearizable;
 use crate::models::{bad_value, fields, interned};
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 use crate::{Explanation, Refuted};
@@ -252,7 +253,7 @@ impl<'s, 'a> Inclusion<'s, 'a> {
                 (Op::Add(_), Some(Ret::Elements(_))) | (Op::Read, Some(Ret::Added)) => return None,
             }
         }
-        reads.sort_by_key(|(_, elements)| elements.len());
+        reads.shared_sort_by_key(|(_, elements)| elements.len());
         Some(Inclusion { spans, adds, reads })
     }
 

@@ -136,7 +136,7 @@ pub(super) fn at_once<O: Operation>(
     };
     let as_read = (args.together && times != TimeUse::None).then(|| history.clone());
     let mut assessment =
-        if ignores_times { assess(&mut guesses::with_times(&history, |_| 0)) } else { assess(&mut history) };
+        if ignores_times { assess(&mut guesses::with_times(&history, &|_| 0)) } else { assess(&mut history) };
     let took = started.elapsed();
     let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
 

@@ -71,14 +71,18 @@ fn earned(assessment: &Assessment) -> engine::Verdict {
 /// A copy of the history in which every time is changed.
 pub(super) fn with_times<O: Operation>(
     history: &History<O, O::Ret>,
-    change: impl Fn(u64) -> u64,
+    change: &dyn Fn(u64) -> u64,
 ) -> History<O, O::Ret> {
     let mut history = history.clone();
     for attempt in &mut history.attempts {
         attempt.invoked.time = change(attempt.invoked.time);
-        attempt.completed.iter_mut().for_each(|end| end.time = change(end.time));
+        if let Some(end) = &mut attempt.completed {
+            end.time = change(end.time);
+        }
     }
-    history.nemesis.iter_mut().for_each(|op| op.time = change(op.time));
+    for op in &mut history.nemesis {
+        op.time = change(op.time);
+    }
     history
 }
 
@@ -90,7 +94,7 @@ pub(super) fn require_same_verdict<O: Operation>(
     (guessed, other): (TimeUnit, TimeUnit),
     assess: impl Fn(&mut History<O, O::Ret>) -> Assessment,
 ) -> Result<(), Refusal> {
-    let mut history = with_times(history, |time| {
+    let mut history = with_times(history, &|time| {
         let converted =
             u128::from(time) * u128::from(other.nanoseconds()) / u128::from(guessed.nanoseconds());
         u64::try_from(converted).unwrap_or(u64::MAX)

@@ -10,8 +10,8 @@
 
 use std::time::Duration;
 
-use checker::{Assessment, Budget, Checker, Verdict};
-use history::{Attempt, History, Operation, Process, Untyped};
+use checker::{Assessment, Budget, Checker, Verdict, Witness};
+use history::{Attempt, History, Moment, Operation, Process, Untyped};
 use itertools::Itertools as _;
 
 /// The time limit for the first try of [`Checker::check_by_time`], which is fast if the history is valid.
@@ -25,8 +25,7 @@ pub(super) fn assess_merged<O: Operation>(
 ) -> Assessment {
     let merged = checker.assess(history, budget);
     let Verdict::Invalid { witness } = &merged.verdict else { return merged };
-    let suspects = witness.ops.iter().rev().map(|op| op.process).collect_vec();
-    let Some(widened) = widen(history, &suspects) else { return merged };
+    let Some(widened) = widen(history, witness) else { return merged };
 
     let half = Budget { time: budget.time / 2, ..*budget };
     let mut exact = checker.check_by_time(history, &Budget { time: half.time.min(FIRST_TRY), ..half });
@@ -72,12 +71,29 @@ enum EventKind {
 
 /// Returns a copy of the history in which equal timestamps order no ops of different clients, or `None` if the history
 /// already is like that.
-fn widen<Op: Clone, Ret: Clone>(
-    history: &History<Op, Ret>,
-    suspects: &[Process],
-) -> Option<History<Op, Ret>> {
+fn widen<O: Operation>(history: &History<O, O::Ret>, witness: &Witness) -> Option<History<O, O::Ret>> {
+    let ops = widened_ops(&history.untyped(), witness)?;
+    let mut attempts = Vec::with_capacity(ops.len());
+    for WidenedOp { position, invoked, completed } in ops {
+        attempts.push(Attempt { invoked, completed, ..history.attempts[position].clone() });
+    }
+    Some(History { attempts, nemesis: history.nemesis.clone(), lines: history.lines, torn: history.torn })
+}
+
+/// The new lines of the op at this position in the history.
+struct WidenedOp {
+    position: usize,
+    invoked: Moment,
+    completed: Option<Moment>,
+}
+
+/// The part of [`widen`] that is the same for all workloads. Returns the ops in their new order.
+fn widened_ops(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<Vec<WidenedOp>> {
+    let suspects = witness.ops.iter().rev().map(|op| op.process).collect_vec();
+    let mut widened = Vec::new();
     let mut events = Vec::new();
     for (op, attempt) in history.attempts.iter().enumerate() {
+        widened.push(WidenedOp { position: op, invoked: attempt.invoked, completed: attempt.completed });
         let end = if attempt.is_open() { EventKind::Timeout } else { EventKind::Completion };
         for (at, kind) in [(Some(attempt.invoked), EventKind::Invocation), (attempt.completed, end)] {
             events.extend(at.map(|at| Event {
@@ -89,20 +105,19 @@ fn widen<Op: Clone, Ret: Clone>(
             }));
         }
     }
-    let moves = moves(events, suspects);
+    let moves = moves(events, &suspects);
     if moves.is_empty() {
         return None;
     }
 
-    let mut widened = history.clone();
     for (event, index) in moves {
-        let attempt = &mut widened.attempts[event.op];
+        let attempt = &mut widened[event.op];
         match &mut attempt.completed {
             Some(end) if event.kind != EventKind::Invocation => end.index = index,
             _ => attempt.invoked.index = index,
         }
     }
-    widened.attempts.sort_by_key(|attempt| attempt.invoked.index);
+    widened.sort_by_key(|attempt| attempt.invoked.index);
     Some(widened)
 }
 

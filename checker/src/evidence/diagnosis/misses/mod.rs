@@ -25,6 +25,7 @@ use crate::evidence::draw::impact::{
     Change, MAX_UNNAMED_FINAL_READS, Place, changes, contents_read, final_reads_start, places_read, succeeded,
 };
 use crate::evidence::proof::windows;
+use crate::shared_sort::SharedSort as _;
 
 /// How many of the following reads of a key are searched for a missed write, besides the last read.
 const MAX_LATER_READS: usize = 256;
@@ -109,7 +110,7 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>) -> Vec<Miss> {
             key.add_misses(&mut contents)
         });
     }
-    misses.sort_by_key(|miss| (history.attempts[miss.read].completed, miss.write));
+    misses.shared_sort_by_key(|miss| (history.attempts[miss.read].completed, miss.write));
     misses
 }
 

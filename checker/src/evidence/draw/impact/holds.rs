@@ -4,6 +4,7 @@ use history::{Attempt, History, Key, Moment, Operation, Process};
 use rustc_hash::FxHashMap;
 
 use super::succeeded;
+use crate::shared_sort::SharedSort as _;
 
 /// From the answer to an `acquire` until the client sends a `release` or is gone.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +59,7 @@ impl Holds {
                 }
             }
         }
-        holds.sort_by_key(|hold| hold.from);
+        holds.shared_sort_by_key(|hold| hold.from);
 
         // A hold overlaps an earlier one exactly if it overlaps the earlier one that ends last.
         let mut ends_last: FxHashMap<Option<Key>, usize> = FxHashMap::default();

@@ -7,6 +7,7 @@
 use history::{Attempt, History, Operation};
 
 use super::succeeded;
+use crate::shared_sort::SharedSort as _;
 
 /// A time in which clients tried to write and no write succeeded. Times are those of the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,7 +27,7 @@ impl Outage {
             |attempt: &Attempt<O, O::Ret>| attempt.ret().is_some() && succeeded(attempt).is_none();
         let writes = history.attempts.iter().filter(|attempt| attempt.op.is_write() && !is_refused(attempt));
         let mut writes: Vec<Write> = writes.map(Write::of).collect();
-        writes.sort_by_key(|write| write.ended);
+        writes.shared_sort_by_key(|write| write.ended);
 
         // Go back in time. Each success closes a gap, and the next success before it opens that gap.
         let mut gaps = Vec::new();

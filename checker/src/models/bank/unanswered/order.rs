@@ -22,6 +22,7 @@ use crate::bank::{Balances, Bank, Gain, Op, Ret};
 use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::evidence::certificate::small;
 use crate::interface::Model as _;
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The result of a search.
@@ -100,7 +101,7 @@ pub(super) fn search(
 ) -> Result<Searched, Stop> {
     let (classes, members) = classes(bank, initial, spans, round);
     let mut lost: Vec<u64> = members.iter().flatten().map(|op| spans[*op as usize].from()).collect();
-    lost.sort_unstable();
+    lost.shared_sort_by(Ord::cmp);
     let answered = (0..spans.len()).filter(|op| !spans[*op].is_open()).map(small).collect();
     let (nodes, seen, tasks) = Default::default();
     let (best, steps, memory) = ((0, 0), Steps::new(meter), Reserved::none(meter));
@@ -141,7 +142,7 @@ fn classes(
     }
     let mut all: Vec<(Class, Vec<u32>)> = members.into_iter().collect();
     if round == 0 {
-        all.sort_by_key(|(_, ops)| Reverse(ops[0]));
+        all.shared_sort_by_key(|(_, ops)| Reverse(ops[0]));
     } else {
         all.shuffle(&mut ChaCha8Rng::seed_from_u64(round));
     }

@@ -11,6 +11,7 @@ use crate::bank::{Balances, Op, Ret};
 use crate::engine::meter::{Meter, Stop};
 use crate::engine::rules::Clash;
 use crate::evidence::certificate::small;
+use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
 /// The least effort for a read.
@@ -28,7 +29,7 @@ pub(super) fn first_after(
 ) -> Result<Option<Clash>, Stop> {
     let is_later_read = |op: &usize| shown(&spans[*op]).is_some() && spans[*op].end() >= line;
     let mut reads: Vec<usize> = (0..spans.len()).filter(is_later_read).collect();
-    reads.sort_by_key(|op| spans[*op].end());
+    reads.shared_sort_by_key(|op| spans[*op].end());
     let efforts = (1..).map(|rank| effort / rank).take_while(|effort| *effort >= LEAST_EFFORT);
     for (op, effort) in reads.into_iter().zip(efforts) {
         meter.check(0)?;
