@@ -28,17 +28,26 @@ impl<Op: Clone, Ret: Clone> History<Op, Ret> {
     /// What was known before this line.
     #[must_use]
     pub fn before(&self, line: u64) -> History<Op, Ret> {
-        let begun = self.attempts.iter().filter(|attempt| attempt.invoked.index < line);
-        let attempts = begun.cloned().map(|attempt| {
-            // That an op never happened is true at all times.
-            if attempt.failed() || attempt.completed.is_none_or(|end| end.index < line) {
-                attempt
-            } else {
-                Attempt { completed: None, outcome: Outcome::Info("no response yet".to_owned()), ..attempt }
+        // Iterator adapters would be compiled again for each workload.
+        let mut earlier = History { lines: self.lines.min(line), ..History::default() };
+        for attempt in &self.attempts {
+            if attempt.invoked.index >= line {
+                continue;
             }
-        });
-        let nemesis = self.nemesis.iter().filter(|op| op.index < line).cloned().collect();
-        History { attempts: attempts.collect(), nemesis, lines: self.lines.min(line), torn: None }
+            let mut attempt = attempt.clone();
+            // A failed op never took effect, so its outcome also holds before it was known.
+            if !attempt.failed() && attempt.completed.is_some_and(|end| end.index >= line) {
+                attempt.completed = None;
+                attempt.outcome = Outcome::Info("no response yet".to_owned());
+            }
+            earlier.attempts.push(attempt);
+        }
+        for op in &self.nemesis {
+            if op.index < line {
+                earlier.nemesis.push(op.clone());
+            }
+        }
+        earlier
     }
 }
 

@@ -17,8 +17,15 @@ const TRIES: u32 = 3;
 /// Repeats each of some ops until it succeeds. Generators use it for their last phase; it is not a generator itself.
 #[derive(Clone, Debug)]
 pub struct FinalReads<Op> {
-    due: VecDeque<Read<Op>>,
-    open: BTreeMap<Process, Read<Op>>,
+    ops: Vec<(Option<Key>, Op)>,
+    progress: Progress,
+}
+
+/// The state of the reads. It doesn't depend on their type, so it is compiled only once.
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    due: VecDeque<Read>,
+    open: BTreeMap<Process, Read>,
     /// The processes whose last read succeeded.
     served: BTreeSet<Process>,
     /// The processes whose last read failed.
@@ -29,9 +36,9 @@ pub struct FinalReads<Op> {
 }
 
 #[derive(Clone, Debug)]
-struct Read<Op> {
-    key: Option<Key>,
-    op: Op,
+struct Read {
+    /// The position of its op in [`FinalReads::ops`].
+    position: usize,
     /// How often it has failed at each node.
     failures: BTreeMap<Option<NodeId>, u32>,
 }
@@ -39,31 +46,49 @@ struct Read<Op> {
 impl<Op: Clone> FinalReads<Op> {
     /// These ops, in this order.
     pub fn new(ops: impl IntoIterator<Item = (Option<Key>, Op)>) -> FinalReads<Op> {
-        let due = ops.into_iter().map(|(key, op)| Read { key, op, failures: BTreeMap::new() }).collect();
-        FinalReads {
-            due,
-            open: BTreeMap::new(),
-            served: BTreeSet::new(),
-            failed: BTreeSet::new(),
-            last: None,
-            given_up: 0,
+        let ops: Vec<_> = ops.into_iter().collect();
+        FinalReads { progress: Progress::new(ops.len()), ops }
+    }
+
+    /// Decides what the driver does next.
+    pub fn next(&mut self, now: Now<'_>) -> Next<Op> {
+        if let Some((process, position)) = self.progress.start(now.free) {
+            let (key, op) = self.ops[position].clone();
+            return Next::Invoke { process, key, op };
+        }
+        let is_done = self.progress.due.is_empty() && self.progress.open.is_empty();
+        if is_done { Next::Done } else { Next::Wait { until: None } }
+    }
+
+    /// Takes note of a line of the history.
+    pub fn observe<Ret>(&mut self, seen: &Observation<Op, Ret>) {
+        if !matches!(seen.kind, Kind::Invoke(_)) {
+            self.progress.complete(seen.process, seen.node, matches!(seen.kind, Kind::Ok(_)));
         }
     }
 
-    /// What the driver does next.
-    pub fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        let Some(read) = self.due.front() else {
-            return if self.open.is_empty() { Next::Done } else { Next::Wait { until: None } };
-        };
-        let process =
-            if read.failures.is_empty() { in_turn(now.free, self.last) } else { self.for_retry(now.free) };
-        let Some(process) = process else { return Next::Wait { until: None } };
+    /// The number of ops that never succeeded, and were given up after three failures at one node.
+    pub fn given_up(&self) -> usize {
+        self.progress.given_up
+    }
+}
+
+impl Progress {
+    fn new(reads: usize) -> Progress {
+        let due = (0..reads).map(|position| Read { position, failures: BTreeMap::new() }).collect();
+        Progress { due, ..Progress::default() }
+    }
+
+    /// Assigns the next read to a free process, if one is suitable. Returns the process and the read's position.
+    fn start(&mut self, free: &[Process]) -> Option<(Process, usize)> {
+        let is_retry = !self.due.front()?.failures.is_empty();
+        let process = if is_retry { self.for_retry(free)? } else { in_turn(free, self.last)? };
 
         let read = self.due.pop_front().expect("a read is due");
-        let next = Next::Invoke { process, key: read.key.clone(), op: read.op.clone() };
+        let position = read.position;
         self.open.insert(process, read);
         self.last = Some(process);
-        next
+        Some((process, position))
     }
 
     /// Chooses the process for a retry. Returns `None` if it is better to wait for one that is busy.
@@ -78,31 +103,22 @@ impl<Op: Clone> FinalReads<Op> {
         if self.open.keys().any(is_promising) { None } else { in_turn(free, self.last) }
     }
 
-    /// A line of the history.
-    pub fn observe<Ret>(&mut self, seen: &Observation<Op, Ret>) {
-        if matches!(seen.kind, Kind::Invoke(_)) {
+    fn complete(&mut self, process: Process, node: Option<NodeId>, is_ok: bool) {
+        let Some(mut read) = self.open.remove(&process) else { return };
+        if is_ok {
+            self.served.insert(process);
+            self.failed.remove(&process);
             return;
         }
-        let Some(mut read) = self.open.remove(&seen.process) else { return };
-        if matches!(seen.kind, Kind::Ok(_)) {
-            self.served.insert(seen.process);
-            self.failed.remove(&seen.process);
-            return;
-        }
-        self.served.remove(&seen.process);
-        self.failed.insert(seen.process);
-        let failures = read.failures.entry(seen.node).or_default();
+        self.served.remove(&process);
+        self.failed.insert(process);
+        let failures = read.failures.entry(node).or_default();
         *failures += 1;
         if *failures < TRIES {
             self.due.push_back(read);
         } else {
             self.given_up += 1;
         }
-    }
-
-    /// The number of ops that never succeeded, and were given up after three failures at one node.
-    pub fn given_up(&self) -> usize {
-        self.given_up
     }
 }
 

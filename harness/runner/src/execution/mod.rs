@@ -2,12 +2,14 @@
 //! decides no verdict.
 
 mod aftermath;
+mod any_history;
 pub(crate) mod course;
 mod coverage;
 pub(crate) mod doubt;
 pub mod drive;
 mod effects;
 mod failover;
+pub(crate) mod final_check;
 pub(crate) mod findings;
 pub(crate) mod invariants;
 pub mod latency;

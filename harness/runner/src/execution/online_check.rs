@@ -7,6 +7,8 @@
 //! Lines wait in a queue of bounded length. If the check cannot keep up, recording waits for it: that slows the
 //! clients down and loses nothing.
 
+use std::any::Any;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
@@ -14,7 +16,22 @@ use checker::{Verdict, Witness};
 use tokio_util::sync::CancellationToken;
 
 /// How many lines may wait to be checked.
-pub(crate) const WAITING: usize = 1 << 16;
+const WAITING: usize = 1 << 16;
+
+/// A line of any workload. Erasing its type avoids compiling the channel code once per workload.
+pub(crate) type AnyLine = Box<dyn Any + Send>;
+
+/// The channels to the running checks. Dropping them tells the checks that the history is complete.
+#[derive(Default)]
+pub(crate) struct Feeds(Vec<SyncSender<AnyLine>>);
+
+impl Feeds {
+    /// Sends a copy of a line to each check.
+    pub(crate) fn send(&mut self, copy_line: &dyn Fn() -> AnyLine) {
+        // A check closes its channel when it finds a violation.
+        self.0.retain(|check| check.send(copy_line()).is_ok());
+    }
+}
 
 /// One thread for each checker of the workload.
 pub(crate) struct OnlineCheck {
@@ -32,10 +49,16 @@ impl OnlineCheck {
     }
 
     /// Starts a check, which ends at a violation or after the last line.
-    pub(crate) fn add(&mut self, check: Box<dyn FnOnce() -> Verdict + Send>) {
+    pub(crate) fn add(
+        &mut self,
+        feeds: &mut Feeds,
+        check: Box<dyn FnOnce(Receiver<AnyLine>) -> Verdict + Send>,
+    ) {
+        let (sender, lines) = sync_channel(WAITING);
+        feeds.0.push(sender);
         let (found, ending) = (Arc::clone(&self.found), self.ending.clone());
         self.threads.push(std::thread::spawn(move || {
-            if let Verdict::Invalid { witness } = check() {
+            if let Verdict::Invalid { witness } = check(lines) {
                 // If two checkers find a violation, the first one counts.
                 let _ = found.set(*witness);
                 ending.cancel();

@@ -2,7 +2,7 @@
 //!
 //! Each workload has its own operation and result types, and code that is generic over them is compiled once per
 //! workload. To keep build times down, [`OpsOf`] holds that generic code, and the rest of the runner uses it through
-//! the [`Ops`] trait object.
+//! the [`Ops`] trait object. It prefers plain loops, because every iterator adapter would be compiled once per workload.
 //!
 //! The runner gets an operation from [`Ops::next`], has a client execute it, and returns it to [`Ops::end`]. The
 //! invocation is recorded before the client starts, and the outcome after the client finishes. The recorded time
@@ -12,14 +12,11 @@
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use checker::draw::html::Totals;
-use checker::{Assessment, Budget, Checker, Fates, IsolationAnomaly, Verdict, Writes, proof};
-use history::{History, Key, Kind, Line, Observation, Operation, Outcome, Pairing, Process, Untyped};
+use checker::{Assessment, Budget, Checker, Witness, Writes};
+use history::{History, Key, Kind, Line, NemesisOp, Observation, Operation, Outcome, Pairing, Process};
 use nemesis::{NodeId, Nodes};
-use workload::application::Finding;
 use workload::registry::{Choice, Definition, OtherChecker, Translations, Visitor};
 use workload::sql::Terms;
 use workload::store::InvalidResponse;
@@ -27,9 +24,10 @@ use workload::{ClientSlots, Generator, PATIENCE, Remark, Slots, Turn, Workload};
 
 use crate::cluster::interface::protocol::PendingOp;
 use crate::error::Error;
-use crate::execution::findings::Check;
-use crate::execution::long_history::{LongHistory, Omitted};
-use crate::execution::online_check::{OnlineCheck, WAITING};
+use crate::execution::any_history::AnyHistory;
+use crate::execution::final_check::{Checkable, Checked, FinalCheck};
+use crate::execution::long_history::LongHistory;
+use crate::execution::online_check::{AnyLine, Feeds, OnlineCheck};
 use crate::execution::open_op::{Cause, Open};
 use crate::execution::read_round::ReadRound;
 use crate::execution::recorder::{Meaning, PlainLine, Recorder};
@@ -115,71 +113,6 @@ pub(crate) trait AnyOp: PendingOp + Any {
     fn ends_client(&self) -> bool;
 }
 
-/// The results of checking a whole history.
-pub(crate) struct Checked {
-    /// The verdict of each checker.
-    pub(crate) checks: Vec<Check>,
-    /// True if the system was allowed to lose data after some point in the history, and no violation occurred before
-    /// that point. Any later violation may then be due to the permitted data loss.
-    pub(crate) is_excused: bool,
-    /// The time that the checkers took.
-    pub(crate) took: Duration,
-    /// The violation that was found during the run, if any.
-    pub(crate) found_online: Option<String>,
-    /// Set if the run didn't test enough to reveal a bug. The string explains why.
-    pub(crate) unproven: Option<String>,
-    /// Set if a checker left some of the operations' results unchecked. The string explains why.
-    pub(crate) caveat: Option<String>,
-    /// The results of checking the invariants that the system file defines.
-    pub(crate) invariants: Vec<Finding>,
-    /// The number of messages that were redelivered, if the workload uses messages.
-    pub(crate) redeliveries: Option<u64>,
-    /// The history, which the report uses for its statistics, explanations and diagrams.
-    pub(crate) history: Box<dyn AnyHistory>,
-    /// Statistics for the whole history. Set only if `history` holds just a subset of the keys.
-    pub(crate) totals: Option<Totals>,
-    /// Counts of the writes that were kept and lost, if the workload's checker computes them.
-    pub(crate) fates: Option<Fates>,
-    /// For each entry of `checks`, the isolation anomaly that the checker found, if any.
-    pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
-}
-
-impl Checked {
-    /// Merges in the results for keys that were checked separately. To save memory, most keys of a long history are
-    /// checked one at a time and then evicted, so the final check doesn't see them.
-    fn including(mut self, omitted: Option<Omitted>) -> Checked {
-        let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
-        self.totals = Some(totals);
-        self.unproven = unproven;
-        self.caveat = caveat.or(self.caveat);
-        self.took += took;
-        if let Some(check) = self.checks.last_mut() {
-            check.remarks.extend(remark);
-        }
-        self
-    }
-
-    /// Returns the full result of the check at this index.
-    pub(crate) fn assessment(&self, index: usize) -> Assessment {
-        let mut assessment = Assessment::new(self.checks[index].verdict.clone(), Vec::new());
-        assessment.fates.clone_from(&self.fates);
-        assessment.totals = self.totals.clone().map(Box::new);
-        assessment.isolation_anomaly = self.isolation_anomalies.get(index).cloned().flatten();
-        assessment
-    }
-}
-
-/// A history of any workload.
-pub(crate) trait AnyHistory {
-    fn untyped(&self) -> History<Untyped<'_>, ()>;
-}
-
-impl<O: Operation> AnyHistory for History<O, O::Ret> {
-    fn untyped(&self) -> History<Untyped<'_>, ()> {
-        History::untyped(self)
-    }
-}
-
 /// Creates the [`Ops`] for the workload that these settings select.
 pub(crate) fn ops_of<'a>(settings: &Settings, recorder: &'a Recorder) -> Result<Box<dyn Ops + 'a>, Error> {
     let Settings { plan, layout, overrides, workload: choice, .. } = settings;
@@ -251,10 +184,8 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The part of the history that is in memory.
     pub(super) history: Pairing<W::Op, W::Ret>,
     /// Set if old operations may be evicted from memory.
-    long: Option<LongHistory<W::Op>>,
-    /// The channels to the checkers that run during the test. Lines are sent as `Any`, so that the channel code isn't
-    /// compiled again for each workload.
-    online: Vec<SyncSender<Box<dyn Any + Send>>>,
+    long: Option<LongHistory>,
+    online: Feeds,
     sql: Option<Terms>,
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
@@ -273,7 +204,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
         concurrency: usize,
         generator: BoxedGenerator<'a, W>,
     ) -> OpsOf<'a, W> {
-        let nodes: Vec<_> = nodes.into_iter().map(|node| history::NodeId(node.0)).collect();
+        let nodes = history_ids(nodes);
         OpsOf {
             workload: Arc::new(workload),
             translations,
@@ -283,7 +214,7 @@ impl<'a, W: Workload> OpsOf<'a, W> {
             clients: ClientSlots::new(concurrency, nodes, generator),
             history: Pairing::default(),
             long: None,
-            online: Vec::new(),
+            online: Feeds::default(),
             sql: None,
             timeout: PATIENCE,
             secrets: None,
@@ -306,12 +237,13 @@ impl<'a, W: Workload> OpsOf<'a, W> {
 
     /// Adds the pending nemesis lines to the history. Their order relative to client lines doesn't matter.
     fn push_nemesis(&mut self) {
-        self.recorder.take_nemesis().into_iter().for_each(|op| self.push(Line::Nemesis(op)));
+        for op in self.recorder.take_nemesis() {
+            self.push(Line::Nemesis(op));
+        }
     }
 
     fn push(&mut self, line: Line<W::Op, W::Ret>) {
-        // A checker closes its channel when it finds a violation, so drop the channels that are closed.
-        self.online.retain(|checker| checker.send(Box::new(line.clone())).is_ok());
+        self.online.send(&|| Box::new(line.clone()));
         match &mut self.long {
             Some(long) => long.push(line, &mut self.history),
             None => self.history.push(line),
@@ -415,8 +347,13 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 
     fn begin_read_round(&mut self, keys: &[Key], max_failures: u32) {
-        let reads: Vec<_> = keys.iter().filter_map(|key| self.workload.read_of(key)).collect();
-        let round = ReadRound::new(&reads, self.clients.count(), self.nodes, max_failures);
+        let mut reads = Vec::new();
+        for key in keys {
+            if let Some(read) = self.workload.read_of(key) {
+                reads.push(read);
+            }
+        }
+        let round = ReadRound::new(reads, self.clients.count(), self.nodes, max_failures);
         self.suspended = Some(self.clients.replace_generator(Box::new(round)));
         self.clients.reopen();
     }
@@ -456,15 +393,18 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     }
 
     fn check_online(&mut self, online: &mut OnlineCheck) {
-        for checker in self.checkers().into_iter().filter(|checker| checker.can_fail_early()) {
-            let (sender, lines) = sync_channel(WAITING);
-            self.online.push(sender);
+        for checker in self.checkers() {
+            if !checker.can_fail_early() {
+                continue;
+            }
             let budget = Budget { time: Duration::MAX, ..check_budget(0) };
-            online.add(Box::new(move || {
-                let typed =
-                    |line: Box<dyn Any + Send>| *line.downcast().expect("the lines are of this workload");
-                checker.watch(&mut lines.into_iter().map(typed), &budget, &mut |_| {})
-            }));
+            online.add(
+                &mut self.online,
+                Box::new(move |lines| {
+                    let typed = |line: AnyLine| *line.downcast().expect("the lines are of this workload");
+                    checker.watch(&mut lines.into_iter().map(typed), &budget, &mut |_| {})
+                }),
+            );
         }
     }
 
@@ -476,7 +416,7 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
     ) -> Checked {
         self.push_nemesis();
         // Closing the channels tells the online checkers that the history is complete.
-        self.online.clear();
+        self.online = Feeds::default();
         let checkers = self.checkers();
         let OpsOf { workload, history, long, recorder, .. } = *self;
         let found_online = online.conclude();
@@ -489,78 +429,58 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             history = selected;
             omitted = Some(others);
         }
-        let unproven = if omitted.is_some() { None } else { unproven(&history.untyped()) };
-
-        // Run each checker within a budget that is based on the number of operations.
         let budget = check_budget(recorder.tally().invoked);
-        let began = Instant::now();
-        let mut is_excused = may_lose_from.is_some();
-        let mut all_fates = None;
-        let mut first_caveat = None;
-        let mut checks = Vec::new();
-        let mut anomalies = Vec::new();
-        for checker in checkers {
-            let Assessment { mut verdict, remarks, caveat, fates, mut isolation_anomaly, .. } =
-                checker.assess(&history, &budget);
-            first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
-            all_fates = all_fates.or(fates);
-            // A violation after `may_lose_from` may be due to permitted data loss. Check the history before that
-            // point separately, because an earlier violation is a real bug.
-            if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
-                let before = checker.assess(&history.before(from), &budget);
-                if matches!(before.verdict, Verdict::Invalid { .. }) {
-                    verdict = before.verdict;
-                    isolation_anomaly = before.isolation_anomaly;
-                    is_excused = false;
-                }
-            }
-            anomalies.push(isolation_anomaly);
-            checks.push(Check { name: checker.name(), verdict, remarks });
-        }
-
-        // A lost commit is worse than any isolation anomaly, so report it first.
-        let lost =
-            agreed_from.filter(|_| may_lose_from.is_none()).and_then(|from| workload.lost(&history, from));
-        if let Some(witness) = lost {
-            let verdict = Verdict::Invalid { witness: Box::new(witness) };
-            checks.insert(0, Check { name: Check::DURABILITY, verdict, remarks: Vec::new() });
-            let mut anomaly = IsolationAnomaly::new("lost commit");
-            anomaly.can_follow_from_missed_write = true;
-            anomalies.insert(0, Some(anomaly));
-        }
-        let took = began.elapsed();
-        let invariants = history.nemesis.iter().flat_map(Finding::recorded_in).collect();
-        let redeliveries = workload.redeliveries(&history);
-        let history = Box::new(history);
-        let checked = Checked {
-            checks,
-            is_excused,
-            took,
-            found_online,
-            unproven,
-            caveat: first_caveat,
-            invariants,
-            redeliveries,
-            history,
-            totals: None,
-            fates: all_fates,
-            isolation_anomalies: anomalies,
-        };
-        checked.including(omitted)
+        let check = FinalCheck { budget, may_lose_from, agreed_from, found_online, omitted };
+        check.run(Box::new(Complete { workload, history, checkers }))
     }
 }
 
-/// Checks whether the run exercised enough to reveal a bug. Returns an explanation if it didn't.
-fn unproven(history: &History<Untyped<'_>, ()>) -> Option<String> {
-    let why = proof::unproven(history)?;
-    Some(match history.attempts.first().map(|first| &first.outcome) {
-        Some(Outcome::Fail(first) | Outcome::Info(first))
-            if history.attempts.iter().all(|attempt| attempt.ret().is_none()) =>
-        {
-            format!("{why}; the first one: {first}")
+/// The complete history of the workload `W`.
+struct Complete<W: Workload> {
+    workload: Arc<W>,
+    history: History<W::Op, W::Ret>,
+    checkers: Vec<Box<dyn Checker<W::Op, W::Ret>>>,
+}
+
+impl<W: Workload> Checkable for Complete<W> {
+    fn history(&self) -> &dyn AnyHistory {
+        &self.history
+    }
+
+    fn nemesis(&self) -> &[NemesisOp] {
+        &self.history.nemesis
+    }
+
+    fn into_history(self: Box<Self>) -> Box<dyn AnyHistory> {
+        Box::new(self.history)
+    }
+
+    fn checker_names(&self) -> Vec<&'static str> {
+        let mut names = Vec::new();
+        for checker in &self.checkers {
+            names.push(checker.name());
         }
-        _ => why,
-    })
+        names
+    }
+
+    fn assess(&self, checker: usize, before: Option<u64>, budget: &Budget) -> Assessment {
+        match before {
+            Some(line) => self.checkers[checker].assess(&self.history.before(line), budget),
+            None => self.checkers[checker].assess(&self.history, budget),
+        }
+    }
+
+    fn lost_commit(&self, agreed_from: u64) -> Option<Witness> {
+        self.workload.lost(&self.history, agreed_from)
+    }
+
+    fn redeliveries(&self) -> Option<u64> {
+        self.workload.redeliveries(&self.history)
+    }
+}
+
+fn history_ids(nodes: Nodes) -> Vec<history::NodeId> {
+    nodes.into_iter().map(|node| history::NodeId(node.0)).collect()
 }
 
 /// Returns the `info` outcome that the history records for an invalid response.
@@ -570,6 +490,7 @@ pub(crate) fn invalid_outcome<Ret>(response: &InvalidResponse) -> Outcome<Ret> {
 
 #[cfg(test)]
 mod tests {
+    use checker::Verdict;
     use checker::register::{Op, Ret};
     use workload::Registers;
 

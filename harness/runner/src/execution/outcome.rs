@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::doubt::Doubt;
+use super::final_check::Checked;
 use super::findings::{Failings, Program, Sent};
 use super::invariants::QueryRecord;
-use super::ops::Checked;
 use super::play::Played;
 use super::recorder::Recorder;
 use crate::cluster::failures::NodeFailure;

@@ -1,27 +1,30 @@
 //! Invokes the ops of a list at their times, in place of those that a workload would draw.
 
-use history::{Asked, Key, Observation, Operation};
+use history::{Asked, Key, Observation, Operation, Process};
 use workload::{Generator, Next, Now};
 
 use crate::error::Error;
 use crate::settings::overrides::ScriptedOp;
 
 pub(super) struct Script<O> {
-    /// The ops that are still to come: the time, the client and the key of each.
-    ops: Vec<(u64, u64, Option<Key>, O)>,
-    clients: u64,
+    ops: Vec<(Option<Key>, O)>,
+    timetable: Timetable,
 }
 
 impl<O: Operation> Script<O> {
-    pub(super) fn new(ops: &[ScriptedOp], clients: usize) -> Result<Script<O>, Error> {
-        let clients = clients as u64;
-        let read = |ScriptedOp { time, process, key, f, value }: &ScriptedOp| {
-            let op = O::read_ask(&Asked { f: f.clone(), value: value.clone() }).map_err(|why| {
-                Error::Plan(format!("the case has an op that this workload does not support: {why}"))
-            })?;
-            Ok((*time, process % clients, key.clone(), op))
-        };
-        Ok(Script { ops: ops.iter().map(read).collect::<Result<_, Error>>()?, clients })
+    pub(super) fn new(scripted: &[ScriptedOp], clients: usize) -> Result<Script<O>, Error> {
+        let mut ops = Vec::new();
+        for ScriptedOp { key, f, value, .. } in scripted {
+            match O::read_ask(&Asked { f: f.clone(), value: value.clone() }) {
+                Ok(op) => ops.push((key.clone(), op)),
+                Err(why) => {
+                    return Err(Error::Plan(format!(
+                        "the case has an op that this workload does not support: {why}"
+                    )));
+                }
+            }
+        }
+        Ok(Script { ops, timetable: Timetable::new(scripted, clients as u64) })
     }
 }
 
@@ -33,18 +36,14 @@ impl<O: Operation + Send> Generator for Script<O> {
         if self.ops.is_empty() {
             return Next::Done;
         }
-        let process_of = |client| now.free.iter().copied().find(|process| process.0 % self.clients == client);
-        let ready = self
-            .ops
-            .iter()
-            .enumerate()
-            .filter_map(|(position, (time, client, ..))| Some((*time, position, process_of(*client)?)));
-        match ready.min() {
+        match self.timetable.earliest(now.free) {
             Some((time, position, process)) if time <= now.time => {
-                let (_, _, key, op) = self.ops.remove(position);
+                self.timetable.entries.remove(position);
+                let (key, op) = self.ops.remove(position);
                 Next::Invoke { process, key, op }
             }
-            next => Next::Wait { until: next.map(|(time, ..)| time) },
+            Some((time, ..)) => Next::Wait { until: Some(time) },
+            None => Next::Wait { until: None },
         }
     }
 
@@ -52,5 +51,26 @@ impl<O: Operation + Send> Generator for Script<O> {
 
     fn conclude(&mut self) {
         self.ops.clear();
+        self.timetable.entries.clear();
+    }
+}
+
+/// The part of a script that is the same for all workloads, and so is compiled only once.
+struct Timetable {
+    /// The time and the client of each op that is still to come.
+    entries: Vec<(u64, u64)>,
+    clients: u64,
+}
+
+impl Timetable {
+    fn new(ops: &[ScriptedOp], clients: u64) -> Timetable {
+        Timetable { entries: ops.iter().map(|op| (op.time, op.process % clients)).collect(), clients }
+    }
+
+    /// Returns the time, the position and the process of the earliest op whose client is free.
+    fn earliest(&self, free: &[Process]) -> Option<(u64, usize, Process)> {
+        let process_of = |client| free.iter().copied().find(|process| process.0 % self.clients == client);
+        let entries = self.entries.iter().enumerate();
+        entries.filter_map(|(position, &(time, client))| Some((time, position, process_of(client)?))).min()
     }
 }

@@ -8,8 +8,8 @@ use history::{History, Operation};
 use nemesis::{Fault, NodeId, Time};
 
 use crate::error::Error;
+use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
-use crate::execution::ops::Checked;
 use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};

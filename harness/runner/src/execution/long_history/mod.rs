@@ -6,6 +6,8 @@
 //!
 //! The few keys that remain form an ordinary history, which goes through the usual final check and report. So the verdict
 //! and the evidence are as exact as in a short run, and memory grows only with the number of keys.
+//!
+//! Generic code is compiled once per workload, so ops keep the file's form wherever possible.
 
 mod read_back;
 mod selection;
@@ -17,11 +19,13 @@ use std::time::{Duration, Instant};
 use std::{fs, mem};
 
 use checker::draw::html::Totals;
-use checker::{Budget, Checker, Writes};
-use history::{Attempt, History, Key, Kind, Line, Operation, Outcome, Pairing, Process, Unreadable};
+use checker::{Assessment, Budget, Checker, Writes};
+use history::{Attempt, History, Key, Kind, Line, Operation, Outcome, Pairing, Process, Unreadable, Untyped};
+use itertools::Itertools as _;
 use read_back::{OpCounts, Overview, PlainOp, ReadBackError, read_keys};
 use selection::{KeyResult, Selection};
 
+use crate::execution::any_history::AnyHistory;
 use crate::execution::resources::check_budget;
 
 /// The number of lines between two looks at the size of the file.
@@ -33,11 +37,15 @@ const TIME_PER_KEY: Duration = Duration::from_secs(1);
 /// The number of nemesis lines that are enough to tell where the final reads begin.
 const LAST_NEMESIS_LINES: usize = 2;
 
-type Ops<O> = Vec<Attempt<O, <O as Operation>::Ret>>;
 type KeyChecker<O> = dyn Checker<O, <O as Operation>::Ret>;
 
+/// A function that checks one key. It gets the key's ops from the file and the positions of its ops in memory, and also
+/// returns the history that they form.
+type CheckKey<'a> =
+    &'a dyn Fn(&[PlainOp], &[usize], &Budget) -> Result<(Assessment, Box<dyn AnyHistory>), Unreadable>;
+
 /// Decides which lines of a run stay in memory, and recovers the others when they are needed.
-pub(super) struct LongHistory<O: Operation> {
+pub(super) struct LongHistory {
     path: PathBuf,
     max_resident_bytes: u64,
     /// The ops that are only in the file. `None` while the whole history is in memory.
@@ -48,16 +56,16 @@ pub(super) struct LongHistory<O: Operation> {
     /// The key of the latest client line.
     latest_key: Option<Key>,
     lines: u64,
-    pass: Option<Result<Pass<O>, ReadBackError>>,
+    pass: Option<Result<Pass, ReadBackError>>,
     took: Duration,
 }
 
 /// The result of reading the file back.
-struct Pass<O: Operation> {
+struct Pass {
     overview: Overview,
     selection: Selection,
     /// The dropped ops of the selected keys.
-    ops: Ops<O>,
+    ops: Vec<PlainOp>,
     /// The number of ops that were in memory at the time.
     resident_ops: usize,
 }
@@ -73,9 +81,9 @@ pub(super) struct Omitted {
     pub(super) took: Duration,
 }
 
-impl<O: Operation> LongHistory<O> {
+impl LongHistory {
     /// Creates the state for the history in `path`, which leaves memory once the file is larger than this.
-    pub(super) fn new(path: PathBuf, max_resident_bytes: u64) -> LongHistory<O> {
+    pub(super) fn new(path: PathBuf, max_resident_bytes: u64) -> LongHistory {
         LongHistory {
             path,
             max_resident_bytes,
@@ -90,36 +98,38 @@ impl<O: Operation> LongHistory<O> {
     }
 
     /// Adds a line, which must already be in the file, to `memory` if it belongs there.
-    pub(super) fn push(&mut self, line: Line<O, O::Ret>, memory: &mut Pairing<O, O::Ret>) {
-        let seen = match &line {
-            Line::Client(seen) => seen,
-            Line::Nemesis(_) => return memory.push(line),
-        };
+    pub(super) fn push<Op, Ret>(&mut self, line: Line<Op, Ret>, memory: &mut Pairing<Op, Ret>) {
+        let Line::Client(seen) = &line else { return memory.push(line) };
         self.lines = seen.index + 1;
         self.latest_key.clone_from(&seen.key);
-        let Some(dropped) = &mut self.dropped else {
+        if self.admit(seen.process, seen.index, matches!(seen.kind, Kind::Invoke(_))) {
             memory.push(line);
-            if !self.has_concluded && self.is_too_long() {
-                self.drop_ops(memory);
-            }
-            return;
-        };
-
-        if !matches!(seen.kind, Kind::Invoke(_)) {
-            if let Some(position) = self.resident.iter().position(|process| *process == seen.process) {
-                self.resident.swap_remove(position);
-                memory.push(line);
-            }
-        } else if self.has_concluded {
-            // A new op on a key that the pass has dropped must be checked against that key's earlier ops.
-            if self.pass.iter().flatten().any(|pass| !pass.selection.contains(&seen.key)) {
-                self.pass = None;
-            }
-            self.resident.push(seen.process);
-            memory.push(line);
-        } else {
-            dropped.add(seen.key.clone(), seen.index);
         }
+        if self.dropped.is_none() && !self.has_concluded && self.is_too_long() {
+            self.drop_ops(memory);
+        }
+    }
+
+    /// Accounts for a client line on the latest key. Returns true if the line belongs in memory.
+    fn admit(&mut self, process: Process, line: u64, is_invocation: bool) -> bool {
+        let Some(dropped) = &mut self.dropped else { return true };
+        if !is_invocation {
+            let Some(position) = self.resident.iter().position(|resident| *resident == process) else {
+                return false;
+            };
+            self.resident.swap_remove(position);
+            return true;
+        }
+        if !self.has_concluded {
+            dropped.add(self.latest_key.clone(), line);
+            return false;
+        }
+        // A new op on a key that the pass has dropped must be checked against that key's earlier ops.
+        if self.pass.iter().flatten().any(|pass| !pass.selection.contains(&self.latest_key)) {
+            self.pass = None;
+        }
+        self.resident.push(process);
+        true
     }
 
     fn is_too_long(&self) -> bool {
@@ -127,11 +137,11 @@ impl<O: Operation> LongHistory<O> {
             && fs::metadata(&self.path).is_ok_and(|file| file.len() > self.max_resident_bytes)
     }
 
-    fn drop_ops(&mut self, memory: &mut Pairing<O, O::Ret>) {
+    fn drop_ops<Op, Ret>(&mut self, memory: &mut Pairing<Op, Ret>) {
         let History { attempts, nemesis, .. } = mem::take(memory).finish();
         let dropped = self.dropped.insert(OpCounts::default());
-        for op in attempts {
-            dropped.add(op.key, op.invoked.index);
+        for op in &attempts {
+            dropped.add(op.key.clone(), op.invoked.index);
         }
         for line in nemesis {
             memory.push(Line::Nemesis(line));
@@ -149,27 +159,32 @@ impl<O: Operation> LongHistory<O> {
     }
 
     /// Returns the [keys that need another read](Writes::unsettled_keys).
-    pub(super) fn unsettled_keys(
+    pub(super) fn unsettled_keys<O: Operation + 'static>(
         &mut self,
         memory: &History<O, O::Ret>,
         checker: &KeyChecker<O>,
     ) -> Vec<(Key, Duration)> {
         // Before the final reads no key is settled, and the caller needs only one.
         if !self.has_concluded {
-            return self.latest_key.iter().map(|key| (key.clone(), Duration::ZERO)).collect();
+            let Some(key) = &self.latest_key else { return Vec::new() };
+            return vec![(key.clone(), Duration::ZERO)];
         }
         Writes::unsettled_keys(&self.selected(memory, checker).untyped())
     }
 
     /// Returns the history of the keys that the final check and the report need, and the facts about the other keys.
-    pub(super) fn finish(
+    pub(super) fn finish<O: Operation + 'static>(
         mut self,
         memory: &History<O, O::Ret>,
         checker: &KeyChecker<O>,
     ) -> (History<O, O::Ret>, Omitted) {
         let history = self.selected(memory, checker);
+        (history, self.into_omitted(&memory.untyped()))
+    }
+
+    fn into_omitted(self, memory: &History<Untyped<'_>, ()>) -> Omitted {
         let took = self.took;
-        let omitted = match self.pass.expect("selecting keys runs the pass") {
+        match self.pass.expect("selecting keys runs the pass") {
             Ok(Pass { overview: Overview { mut totals, unproven }, selection, resident_ops, .. }) => {
                 for op in &memory.attempts[resident_ops..] {
                     totals.add(op);
@@ -187,60 +202,70 @@ impl<O: Operation> LongHistory<O> {
                     Some(format!("{} could not be read back for the check: {error}", self.path.display()));
                 Omitted { totals: Totals::default(), unproven: None, caveat, remark: None, took }
             }
-        };
-        (history, omitted)
+        }
     }
 
     /// Returns all ops of the selected keys, with all nemesis lines. Reads the file back unless that has happened.
-    fn selected(&mut self, memory: &History<O, O::Ret>, checker: &KeyChecker<O>) -> History<O, O::Ret> {
+    fn selected<O: Operation + 'static>(
+        &mut self,
+        memory: &History<O, O::Ret>,
+        checker: &KeyChecker<O>,
+    ) -> History<O, O::Ret> {
+        let lines = self.lines;
+        let last_nemesis = &memory.nemesis[memory.nemesis.len().saturating_sub(LAST_NEMESIS_LINES)..];
+        let (from_file, in_memory) = self.select(&memory.untyped(), &|from_file, in_memory, budget| {
+            let attempts = join(from_file, in_memory, memory)?;
+            let history = History { attempts, nemesis: last_nemesis.to_vec(), lines, torn: None };
+            Ok((checker.assess(&history, budget), Box::new(history)))
+        });
+        let attempts = join(from_file, &in_memory, memory).expect("the pass has already converted these ops");
+        History { attempts, nemesis: memory.nemesis.clone(), lines: lines.max(memory.lines), torn: None }
+    }
+
+    /// Returns the selected keys' ops from the file, and the positions of their ops in memory.
+    fn select(&mut self, memory: &History<Untyped<'_>, ()>, check: CheckKey<'_>) -> (&[PlainOp], Vec<usize>) {
         if self.pass.is_none() {
             let began = Instant::now();
-            self.pass = Some(self.read_back(memory, checker));
+            self.pass = Some(self.read_back(memory, check));
             self.took += began.elapsed();
         }
-        let mut attempts = Vec::new();
-        if let (Some(Ok(pass)), Some(dropped)) = (&self.pass, &self.dropped) {
-            let is_selected = |key| pass.selection.contains(key) || !dropped.by_key.contains_key(key);
-            attempts.clone_from(&pass.ops);
-            attempts.extend(memory.attempts.iter().filter(|op| is_selected(&op.key)).cloned());
-        }
-        History { attempts, nemesis: memory.nemesis.clone(), lines: self.lines.max(memory.lines), torn: None }
+        let (Some(Ok(pass)), Some(dropped)) = (&self.pass, &self.dropped) else { return (&[], Vec::new()) };
+        let is_selected = |key| pass.selection.contains(key) || !dropped.by_key.contains_key(key);
+        (&pass.ops, memory.attempts.iter().positions(|op| is_selected(&op.key)).collect())
     }
 
     fn read_back(
         &self,
-        memory: &History<O, O::Ret>,
-        checker: &KeyChecker<O>,
-    ) -> Result<Pass<O>, ReadBackError> {
+        memory: &History<Untyped<'_>, ()>,
+        check: CheckKey<'_>,
+    ) -> Result<Pass, ReadBackError> {
         let dropped = self.dropped.as_ref().expect("only a history with dropped ops is read back");
-        let mut final_reads: Vec<_> = memory.attempts.iter().collect();
-        final_reads.sort_by(|one, other| one.key.cmp(&other.key));
-        let nemesis = memory.nemesis[memory.nemesis.len().saturating_sub(LAST_NEMESIS_LINES)..].to_vec();
-        let mut of_key = History { attempts: Vec::new(), nemesis, lines: self.lines, torn: None };
+        let key_at = |position: &usize| &memory.attempts[*position].key;
+        let mut final_reads: Vec<usize> = (0..memory.attempts.len()).collect();
+        final_reads.sort_by_key(key_at);
 
         let mut budget = check_budget(self.lines / 2);
         let mut selection = Selection::default();
         let mut ops = Vec::new();
-        let overview = read_keys(&self.path, dropped, &mut |plain, totals| {
+        let overview = read_keys(&self.path, dropped, &mut |from_file, totals| {
             // Join the ops from the file with the key's final reads.
-            let key = plain[0].key.clone();
-            let is_shown = plain[0].invoked.index < SHOWN_LINES || key == self.latest_key;
-            of_key.attempts = plain.into_iter().map(typed).collect::<Result<_, _>>()?;
-            let from_file = of_key.attempts.len();
-            let later = final_reads[final_reads.partition_point(|op| op.key < key)..].iter();
-            of_key.attempts.extend(later.take_while(|op| op.key == key).map(|op| (*op).clone()));
+            let key = &from_file[0].key;
+            let is_shown = from_file[0].invoked.index < SHOWN_LINES || *key == self.latest_key;
+            let start = final_reads.partition_point(|position| key_at(position) < key);
+            let end = final_reads.partition_point(|position| key_at(position) <= key);
 
             let began = Instant::now();
             let for_key = Budget { time: budget.time.min(TIME_PER_KEY), ..budget };
-            let assessment = checker.assess(&of_key, &for_key);
+            let (assessment, history) = check(&from_file, &final_reads[start..end], &for_key)?;
             budget.time = budget.time.saturating_sub(began.elapsed());
 
-            let is_unsettled = !Writes::unsettled_keys(&of_key.untyped()).is_empty();
-            let result = KeyResult { key: &key, assessment: &assessment, is_unsettled, is_shown };
+            let history = history.untyped();
+            let is_unsettled = !Writes::unsettled_keys(&history).is_empty();
+            let result = KeyResult { key, assessment: &assessment, is_unsettled, is_shown };
             if selection.add(&result, dropped.until) {
-                ops.extend(of_key.attempts.drain(..from_file));
+                ops.extend(from_file);
             } else {
-                totals.omit_key(&of_key.untyped());
+                totals.omit_key(&history);
             }
             Ok(())
         })?;
@@ -249,14 +274,25 @@ impl<O: Operation> LongHistory<O> {
     }
 }
 
-/// Converts an op from the file to the types of its workload.
-fn typed<O: Operation>(plain: PlainOp) -> Result<Attempt<O, O::Ret>, Unreadable> {
-    let Attempt { process, node, key, op, invoked, completed, outcome } = plain;
-    let op = O::read_ask(&op.0)?;
-    let outcome = match outcome {
-        Outcome::Ok(answered) => Outcome::Ok(op.read_answer(&answered)?),
-        Outcome::Fail(why) => Outcome::Fail(why),
-        Outcome::Info(why) => Outcome::Info(why),
-    };
-    Ok(Attempt { process, node, key, op, invoked, completed, outcome })
+/// Converts ops from the file to the types of their workload, and appends the ops at these positions in `memory`.
+fn join<O: Operation>(
+    from_file: &[PlainOp],
+    in_memory: &[usize],
+    memory: &History<O, O::Ret>,
+) -> Result<Vec<Attempt<O, O::Ret>>, Unreadable> {
+    let mut ops = Vec::new();
+    for plain in from_file {
+        let Attempt { process, node, invoked, completed, .. } = *plain;
+        let op = O::read_ask(&plain.op.0)?;
+        let outcome = match &plain.outcome {
+            Outcome::Ok(answered) => Outcome::Ok(op.read_answer(answered)?),
+            Outcome::Fail(why) => Outcome::Fail(why.clone()),
+            Outcome::Info(why) => Outcome::Info(why.clone()),
+        };
+        ops.push(Attempt { process, node, key: plain.key.clone(), op, invoked, completed, outcome });
+    }
+    for &position in in_memory {
+        ops.push(memory.attempts[position].clone());
+    }
+    Ok(ops)
 }

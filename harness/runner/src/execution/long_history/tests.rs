@@ -16,7 +16,7 @@ const KEYS: u64 = 900;
 struct Run {
     file: NamedTempFile,
     writer: Writer<File, Op>,
-    long: LongHistory<Op>,
+    long: LongHistory,
     memory: Pairing<Op, Ret>,
     checker: Box<dyn Checker<Op, Ret>>,
 }

@@ -1,0 +1,14 @@
+//! Lets code that is compiled only once own the history of any workload.
+
+use history::{History, Operation, Untyped};
+
+/// A history of any workload.
+pub(crate) trait AnyHistory {
+    fn untyped(&self) -> History<Untyped<'_>, ()>;
+}
+
+impl<O: Operation> AnyHistory for History<O, O::Ret> {
+    fn untyped(&self) -> History<Untyped<'_>, ()> {
+        History::untyped(self)
+    }
+}
