@@ -103,6 +103,8 @@ impl Sample {
     }
 
     /// True if CPU time has been so scarce since an earlier sample that a slow system proves nothing.
+    /// Either the cores were saturated under a high load, or the cgroup exhausted its quota in more than
+    /// half of the periods.
     pub(super) fn was_overloaded_since(&self, earlier: &Sample) -> bool {
         let was_throttled = self.quota.zip(earlier.quota).is_some_and(|(quota, before)| {
             let throttled = quota.throttled_periods.saturating_sub(before.throttled_periods);

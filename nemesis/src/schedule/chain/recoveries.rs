@@ -23,6 +23,9 @@ use crate::schedule::moment::Moment;
 use crate::span::Span;
 
 /// Adds these patterns to a chain. A slow system gets fewer of them, so that there is time for the chain's own faults.
+///
+/// If a failover takes more than 2 s, the leader of a recovered cluster is isolated only once, at the end of
+/// the chain. If the style has a recovery time, no step waits for every node, and that isolation is left out.
 pub(super) fn test_recoveries<R: Rng>(
     mut steps: Vec<AnyStep>,
     crashes: &[Harm],

@@ -62,7 +62,8 @@ impl Mix {
     }
 
     fn draw(&self, rng: &mut impl Rng, position: Option<u64>) -> Result<RunFlags, Refusal> {
-        // Most cases are far from the defaults, where rare paths are common.
+        // Most cases are far from the defaults, where rare paths are common. On average, each variation
+        // applies in about two thirds of the runs.
         let varied_percent = pick(rng, &[20, 80, 80, 80]);
         let mut of_system = RunFlags::default();
         for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
@@ -115,6 +116,7 @@ impl Mix {
             Ok(_) => 1.0,
         };
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
+        // So a third of the runs on SQL databases have no faults.
         let is_calm =
             self.system.protocol().isolates() && self.named_faults.is_none() && rng.random_ratio(1, 3);
         let kinds = if is_calm { 0 } else { pick(rng, &[1, 2, 2, 3, 3, MAX_KINDS]) };
@@ -157,6 +159,7 @@ impl Mix {
                 flags.crash_model.with_sector(pick(rng, &[Sector::Small, Sector::Small, Sector::Page]));
         }
         if !self.is_fixed("interval") {
+            // A chain has 4 to 16 faults before it is fitted to the system's speed.
             let usual = pick(rng, &[4, 8, 8, 16]);
             let fitted = self.pace.map_or(usual, |pace| pace.chain_length(usual));
             let kinds = u32::try_from(entries.len()).unwrap_or(u32::MAX);
@@ -171,6 +174,7 @@ impl Mix {
         }
         let has = |kind: Kind| flags.common.nemesis().split(',').any(|name| name == kind.name());
         if has(Kind::Partition) && self.expects_failover() {
+            // Always steer the pairs that depend on it, and half of the other runs with partitions.
             let has_pair = STEERED_PAIRS.iter().any(|pair| pair.iter().copied().all(has));
             flags.steer_elections = has_pair || rng.random_ratio(1, 2);
         }
@@ -197,7 +201,8 @@ impl Mix {
 
     /// The usual workload needs no flags.
     fn draw_workload(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
-        // In these, no later write hides a lost one.
+        // Favor `set` and `list-append`, in which no later write hides a lost one. A quarter of the runs
+        // keep the default workload.
         let weight = |name: &&str| if ["set", "list-append"].contains(name) { 4 } else { 1 };
         let Ok(name) = self.workloads.choose_weighted(rng, weight) else { return };
         if !rng.random_ratio(3, 4) {
@@ -213,7 +218,8 @@ impl Mix {
         }
     }
 
-    /// With two more nodes, two faults leave a majority. Fewer than three nodes may not be a cluster at all.
+    /// Adds two nodes in a quarter of the runs, so that two faults still leave a majority. A system with
+    /// fewer than three nodes keeps its size, because it may not be a cluster at all.
     fn draw_nodes(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
         if self.plan.nodes >= 3 && self.may_vary_nodes() && rng.random_ratio(1, 4) {
             flags.common.node_counts.push(NodeCount { role: None, count: self.plan.nodes + 2 });
