@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand, ValueEnum};
 use events::Bugs;
 use node::cluster::{Cluster, ClusterFlags};
@@ -119,6 +120,20 @@ pub(crate) enum Command {
     Cluster(ClusterCommand),
     #[command(flatten)]
     Client(Box<client::Command>),
+}
+
+/// Points a user who typed the subcommand `replay` to the commands that replay events. clap would suggest `read`.
+pub(crate) fn suggest_replay_commands(error: &mut clap::Error) {
+    let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand) else { return };
+    if unknown != "replay" {
+        return;
+    }
+    let tips = vec![
+        "to replay all events into a projection, use 'event-store projection rebuild'".into(),
+        "to redeliver the parked events of a consumer group, use 'event-store group replay'".into(),
+    ];
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
 }
 
 /// Parses a number of bytes within these limits.

@@ -73,11 +73,12 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
     node::local::exit_with_parent();
     let flags = match args::Flags::try_parse_from(arguments) {
         Ok(flags) => flags,
-        Err(said) => {
+        Err(mut error) => {
+            args::suggest_replay_commands(&mut error);
             // Help goes to standard output, errors to standard error. The exit code is the same if neither can be
             // written.
-            let _ = said.print();
-            return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
+            let _ = error.print();
+            return ExitCode::from(if error.use_stderr() { WRONG } else { 0 });
         }
     };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

@@ -43,6 +43,31 @@ async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
     server.answer("verify");
 }
 
+#[test]
+fn replay_points_to_projection_rebuild() {
+    let error_of = |arguments: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_event-store"));
+        let output = command.args(arguments.split(' ')).env("NO_COLOR", "1").output().unwrap();
+        assert_eq!(output.status.code(), Some(254), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    let expected = "\
+error: unrecognized subcommand 'replay'
+
+  tip: to replay all events into a projection, use 'event-store projection rebuild'
+  tip: to redeliver the parked events of a consumer group, use 'event-store group replay'
+
+Usage: event-store ";
+    for arguments in ["replay", "replay mails", "projection replay mails"] {
+        let error = error_of(arguments);
+        assert!(error.starts_with(expected), "{arguments}: {error}");
+    }
+
+    // Other unknown subcommands keep clap's suggestion.
+    let error = error_of("apend");
+    assert!(error.contains("'append'"), "{error}");
+}
+
 #[tokio::test]
 async fn stopped_or_unknown_projection_is_an_error() {
     let server = Running::start();
