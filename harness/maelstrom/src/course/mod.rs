@@ -7,9 +7,11 @@ mod majority;
 mod raft_node;
 mod rules;
 
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use engine::words::program;
 use frontend::exit::{Exit, Refusal};
 use frontend::recheck::{SavedFinding, Variations};
 use frontend::{bugs, flags, render};
@@ -18,7 +20,7 @@ use serde_json::json;
 pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended, has_served_without_minority};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
-use crate::seeds::variations;
+use crate::seeds::{Seeds, variations};
 use crate::test::{self, Test};
 
 /// Grade a step of the course in which you write a node.
@@ -141,7 +143,30 @@ const STEPS: [Step; 9] = [
 /// Runs `harness course`. `argv` is the command line, for the command that repeats it.
 pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let Some(name) = &args.step else { return list(args.common.output.json) };
-    test::command([test_of_step(name, args, argv)?])
+    let test = test_of_step(name, args, argv)?;
+
+    // Passing one seed, one case or one part of the seeds doesn't complete a step.
+    let is_part = test.seeds.as_ref().is_some_and(Seeds::is_part);
+    let is_full_grade = args.uses_default_seeds() && !is_part;
+
+    let exit = test::command([test])?;
+    if exit == Exit::Valid && is_full_grade && !args.common.output.json {
+        let (number, _) = find_step(name)?;
+        // This goes to standard error, because scripts expect the verdict on the last line of standard output.
+        let _ = writeln!(io::stderr(), "{}", next_step_hint(number));
+    }
+    Ok(exit)
+}
+
+/// Tells the learner how to continue after passing the step with this number.
+fn next_step_hint(passed: usize) -> String {
+    // Steps are numbered from 1, so `passed` is also the index of the next step.
+    match STEPS.get(passed) {
+        Some(Step { name, title, .. }) => {
+            format!("next: step {} ({title}): {} course {name}", passed + 1, program())
+        }
+        None => "next: part two of the course, in docs/learning/course.md".to_owned(),
+    }
 }
 
 impl CourseArgs {
@@ -158,26 +183,33 @@ impl CourseArgs {
             saved,
         )
     }
+
+    fn uses_default_seeds(&self) -> bool {
+        self.common.seed.is_none() && !self.common.seeds.chooses_runs()
+    }
+}
+
+/// Looks up a step by its name or number, and returns it with its number.
+fn find_step(name: &str) -> Result<(usize, Step), Refusal> {
+    (1_usize..)
+        .zip(STEPS)
+        .find(|(number, step)| step.name == name || number.to_string() == name)
+        .ok_or_else(|| flags::unknown("course", "step", name, &STEPS.map(|step| step.name)))
 }
 
 fn test_of_step(name: &str, args: &CourseArgs, argv: &[String]) -> Result<Test, Refusal> {
-    let mut numbered = (1_u32..).zip(&STEPS);
-    let Some((number, step)) =
-        numbered.find(|(number, step)| step.name == name || number.to_string() == name)
-    else {
-        return Err(flags::unknown("course", "step", name, &STEPS.map(|step| step.name)));
-    };
+    let (number, step) = find_step(name)?;
 
     let mut common = args.common.clone();
     common.strict = true;
-    if common.seed.is_none() && !common.seeds.chooses_runs() {
+    if args.uses_default_seeds() {
         common.seeds.seeds = Some(step.seeds.to_owned());
     }
     if common.bin.is_none() && step.name == EXAMPLE {
         common.bin = Some(std::env::current_exe().map_err(Refusal::broken)?);
         common.arguments.splice(..0, ["maelstrom", "example-node"].map(str::to_owned));
     } else if common.bin.is_none() {
-        common.bin = Some(own_file(step)?);
+        common.bin = Some(own_file(&step)?);
     }
     let mut test_args = crate::challenges::parse(step.flags);
     test_args.common = common;

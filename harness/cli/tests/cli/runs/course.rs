@@ -172,6 +172,34 @@ fn skeleton_says_what_is_missing() {
     assert!(grade(&course, "gosip").stderr.contains("did you mean `gossip`?"));
 }
 
+#[test]
+#[ignore = "night: takes long"]
+fn only_a_passed_step_names_the_next_one() {
+    if is_skipped() {
+        return;
+    }
+    let course = course();
+    let grade_echo = |flags: &str, verdict: &str| {
+        let mut harness = Command::new(HARNESS);
+        harness.args(["course", "echo", "--no-shrink", "--threads", "1"]).args(flags.split(' '));
+        // With `CARGO` set, the hint would say `cargo harness`.
+        harness.env_remove("CARGO").env("PATH", &*PYTHON_PATH);
+        let output = harness.current_dir(course.path().join("course")).output().unwrap();
+        assert!(output.stdout.ends_with(format!("verdict: {verdict}\n").as_bytes()), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    let passed = grade_echo("--bin solutions/echo.py", "valid");
+    let hint = "next: step 2 (bring every value to every node): harness course gossip\n";
+    assert!(passed.contains(hint), "{passed}");
+
+    let one_seed = grade_echo("--bin solutions/echo.py --seed 0", "valid");
+    assert!(!one_seed.contains("next:"), "{one_seed}");
+
+    let failed = grade_echo("--bin ./echo.py", "invalid");
+    assert!(!failed.contains("next:"), "{failed}");
+}
+
 /// Grades a program that builds on the solutions, in one run in which `n0` is cut off.
 fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     if is_skipped() {
