@@ -101,7 +101,7 @@ pub(super) fn search(
 ) -> Result<Searched, Stop> {
     let (classes, members) = classes(bank, initial, spans, round);
     let mut lost: Vec<u64> = members.iter().flatten().map(|op| spans[*op as usize].from()).collect();
-    lost.shared_sort_by(Ord::cmp);
+    lost.sort_unstable();
     let answered = (0..spans.len()).filter(|op| !spans[*op].is_open()).map(small).collect();
     let (nodes, seen, tasks) = Default::default();
     let (best, steps, memory) = ((0, 0), Steps::new(meter), Reserved::none(meter));
