@@ -40,6 +40,7 @@ class Demonstration:
     mentions: str = ""
     also: Sequence[str] = ()
     prints: str = ""
+    exit_code: int = EXIT_CODES["invalid"]
     unavailable: str = ""
     attempts: int = DEFAULT_ATTEMPTS
 
@@ -65,9 +66,9 @@ class Demonstration:
 
     def judge(self, output: Output) -> Result:
         if self.prints:
-            if output.code == EXIT_CODES["invalid"] and self.prints in output.stdout.splitlines():
+            if output.code == self.exit_code and self.prints in output.stdout.splitlines():
                 return Result(Status.PASSED)
-            return Result(Status.FAILED, f"expected exit code 1 and the line `{self.prints}`")
+            return Result(Status.FAILED, f"expected exit code {self.exit_code} and the line `{self.prints}`")
 
         try:
             report = json.loads(output.stdout)

@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import demonstrations, installs, rust_tests
+from . import demonstrations, ideas, installs, rust_tests
 from .checks import DEFAULT_ATTEMPTS, Check, Result, Status
 from .context import Context, Part
 from .demonstrations import Demonstration
@@ -192,9 +192,32 @@ def soak(context: Context) -> Iterator[Check]:
     yield Check("a lost write is found at the end of a long run", lambda: attempt("invalid", f"{harness} {seconds}"))
 
 
-def readme(context: Context) -> Iterator[Check]:
-    """every demonstration of the README and of docs/findings.md"""
+def listed_demonstrations(context: Context, *, in_idea_table: bool) -> list[Demonstration]:
+    """Returns the demonstrations that are in the README's table of ideas, or those that aren't."""
+    table = {step.text for step in ideas.parse((context.root / "README.md").read_text())}
     listed = demonstrations.parse((context.root / ".ci/demonstrations.toml").read_text())
+    return [demonstration for demonstration in listed if (demonstration.command in table) == in_idea_table]
+
+
+def tour(context: Context) -> Iterator[Check]:
+    """every command in the README's table of ideas"""
+    rust_tests.build(context)
+    path = path_with(context.target / "debug")
+    directory = context.out / "tour"
+    for inputs in ["systems/raft/tests/scripts", "systems/event-store/examples"]:
+        shutil.copytree(context.root / inputs, directory / inputs)
+    shutil.copy(context.root / "README.md", directory)
+
+    command = "unshare --map-root-user --net python3 -B -m nightly_ci.walkthrough"
+    env = {"PATH": path, "PYTHONPATH": str(context.root / ".ci")}
+    yield Check("each step shows its idea", lambda: judge_command(context.shell.run(command, directory, env)))
+    for demonstration in listed_demonstrations(context, in_idea_table=True):
+        yield demonstration.check(context.shell, directory, path)
+
+
+def readme(context: Context) -> Iterator[Check]:
+    """the demonstrations of the README and of docs/findings.md, except those in `tour`"""
+    listed = listed_demonstrations(context, in_idea_table=False)
     directory = context.out / "readme"
     shutil.copytree(context.root / "docs/examples", directory / "docs/examples")
     shutil.copy(context.root / "histories/corpus/bad/stale-read.jsonl", directory / "history.jsonl")
@@ -272,6 +295,7 @@ PARTS = [
     Part(book),
     Part(permissions),
     Part(tls),
+    Part(tour),
     Part(reports),
     # Real runs mostly wait, so more of them run concurrently than a small machine has cores.
     Part(timing, threads=3),
