@@ -200,6 +200,9 @@ impl Variations for RunVariations {
 }
 
 #[cfg(test)]
+mod recorded_tests;
+
+#[cfg(test)]
 mod tests {
     use itertools::Itertools as _;
 

@@ -1,4 +1,6 @@
-//! From a finding to a verified fix: the bug report of a search, `recheck`, and `search --known`.
+//! From a finding to a verified fix: a bug report, `recheck`, and `search --known`.
+//!
+//! The runs use virtual time, and the server loses all its data in every kill, so no result depends on luck.
 
 use std::fs;
 use std::path::Path;
@@ -6,38 +8,38 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::machine::PYTHON_PATH;
-use super::{EXAMPLES, Run, folder, has_namespaces};
+use super::virtual_clusters::is_skipped;
+use super::{Run, folder, is_installed};
 use crate::commands::json_keys::assert_keys;
 
 const SYSTEM: &str = r#"
-protocol = "command"
+protocol = "redis"
 nodes = 1
 templates = ["server.conf"]
-start = ["python3", "-S", "server.py", "{port}", "{data}/values.json", "--host", "{host}"]
-prepare = ["grep", "-qx", "password swordfish7", "{config}/server.conf"]
-client = ["python3", "-S", "client.py", "{host}", "{port}"]
-defaults = { concurrency = 2, rate = 20 }
+start = ["redis-server", "{config}/server.conf", "--bind", "{host}", "--port", "{port}", "--dir", "{data}"]
+prepare = ["grep", "-qx", "masterauth swordfish7", "{config}/server.conf"]
+defaults = { workload = "set", concurrency = 2, rate = 20 }
 "#;
 
-const SEARCH: &str = "search --system system.toml --virtual-time --set save-every=60 --nemesis kill --interval 1,1 \
-                      --time-limit 4 --seeds 0..2 --reduce-for 1s";
+const CONFIG: &str = "protected-mode no\nhz 1\nmasterauth swordfish7\n";
+
+const SCHEDULE: &str = "[[step]]\nat = '500ms'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'\n";
+const RUN: &str =
+    "run --system system.toml --virtual-time --schedule schedule.toml --time-limit 1.5 --seed 1";
+const FIX: &str = "--set appendonly=yes";
 
 /// Returns a project whose server loses writes in a kill, and whose `known/lost` is the bug report for that.
 fn project() -> Option<TempDir> {
-    if super::virtual_time::is_skipped() || !has_namespaces() {
+    if is_skipped() || !is_installed("redis-server") {
         return None;
     }
-    let example = |name| fs::read_to_string(format!("{EXAMPLES}/own-system/{name}")).unwrap();
-    let project = folder(&[
-        ("system.toml", SYSTEM),
-        ("server.conf", "password swordfish7\n"),
-        ("server.py", &example("server.py")),
-        ("client.py", &example("client.py")),
-    ]);
-    Run::of(&mut harness(project.path(), SEARCH)).assert_verdict("invalid");
+    let project = folder(&[("system.toml", SYSTEM), ("server.conf", CONFIG), ("schedule.toml", SCHEDULE)]);
+    Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
+    // The reducer's time is too short for any run, so the saved case doesn't depend on the machine's speed.
+    Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
+        .assert_verdict("invalid");
     fs::create_dir(project.path().join("known")).unwrap();
-    let report = project.path().join("histories/runs/latest-search/finding-1");
+    let report = project.path().join("histories/runs/latest/reduced");
     fs::rename(report, project.path().join("known/lost")).unwrap();
     Some(project)
 }
@@ -45,43 +47,50 @@ fn project() -> Option<TempDir> {
 fn harness(directory: &Path, words: &str) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness.args(words.split_whitespace()).arg("--json");
-    harness.current_dir(directory).env("PATH", &*PYTHON_PATH).stdin(Stdio::null());
+    harness.current_dir(directory).stdin(Stdio::null());
     harness
 }
 
+#[track_caller]
+fn assert_recheck(project: &TempDir, flags: &str, code: i32, status: &str) {
+    let recheck = Run::of(&mut harness(project.path(), &format!("recheck known {flags}")));
+    assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
+    assert_eq!(recheck.code, Some(code), "{recheck}");
+}
+
+/// The two checks share a bug report, because it takes about ten runs to create one.
 #[test]
-#[ignore = "night: takes long"]
-fn only_the_real_fix_is_called_fixed() {
+fn bug_report_accepts_only_a_real_fix_and_works_without_its_secret() {
     let Some(project) = project() else { return };
-    let status = |flags: &str| {
-        let recheck = Run::of(&mut harness(project.path(), &format!("recheck known {flags}")));
-        (recheck.code.unwrap(), recheck.report["findings"][0]["status"].as_str().unwrap().to_owned())
-    };
-    assert_eq!(status("--set save-every=30"), (1, "still-fails".to_owned()));
-    assert_eq!(status("--set save-every=0"), (0, "fixed".to_owned()));
+    assert_only_the_real_fix_passes(&project);
+    assert_report_works_without_the_project_and_its_password(project);
+}
+
+fn assert_only_the_real_fix_passes(project: &TempDir) {
+    assert_recheck(project, "--set appendfsync=always", 1, "still-fails");
+    assert_recheck(project, FIX, 0, "fixed");
 
     let replay =
-        Run::of(&mut harness(project.path(), "run --virtual-time --replay known/lost --set save-every=0"));
+        Run::of(&mut harness(project.path(), &format!("run --virtual-time --replay known/lost {FIX}")));
     assert_eq!(replay.report["virtual_time"]["is_recorded_run"], false, "{replay}");
     assert!(replay.report["recheck"].as_str().unwrap().ends_with("recheck known/lost"), "{replay}");
 
-    // The recheck tests the project's files, so it sees this change.
-    let rejecting =
-        "import sys\nfor _ in sys.stdin: print('{\"type\":\"fail\",\"error\":\"no\"}', flush=True)";
-    fs::write(project.path().join("client.py"), rejecting).unwrap();
-    assert_ne!(status("--set save-every=0").0, 0);
+    // A server that rejects all writes, or doesn't start, loses none. The report's copy of the file would pass.
+    for setting in ["min-replicas-to-write 1", "no-such-setting yes"] {
+        fs::write(project.path().join("server.conf"), format!("{CONFIG}{setting}\n")).unwrap();
+        assert_recheck(project, FIX, 2, "unknown");
+    }
 }
 
-#[test]
-#[ignore = "night: takes long"]
-fn bug_report_reproduces_the_bug_without_the_project_and_its_password() {
-    let Some(project) = project() else { return };
+fn assert_report_works_without_the_project_and_its_password(project: TempDir) {
     let reader = tempfile::tempdir().unwrap();
     let report = reader.path().join("report");
     fs::rename(project.path().join("known/lost"), &report).unwrap();
+    let local_path = project.path().to_str().unwrap().to_owned();
     drop(project);
     for file in fs::read_dir(&report).unwrap().map(|entry| entry.unwrap().path()) {
-        assert!(!fs::read_to_string(&file).unwrap().contains("swordfish7"), "{}", file.display());
+        let text = fs::read_to_string(&file).unwrap();
+        assert!(!text.contains("swordfish7") && !text.contains(&local_path), "{}: {text}", file.display());
     }
 
     let readme = fs::read_to_string(report.join("README.md")).unwrap();
@@ -89,20 +98,22 @@ fn bug_report_reproduces_the_bug_without_the_project_and_its_password() {
     let mut recheck = harness(&report, &format!("recheck {command}"));
     let without_secret = Run::of(&mut recheck);
     assert!(
-        without_secret.stderr.contains("set the environment variable SECRET_PASSWORD"),
+        without_secret.stderr.contains("set the environment variable SECRET_MASTERAUTH"),
         "{without_secret}"
     );
-    Run::of(recheck.env("SECRET_PASSWORD", "another")).assert_verdict("invalid");
+    Run::of(recheck.env("SECRET_MASTERAUTH", "another")).assert_verdict("invalid");
 }
 
 #[test]
-#[ignore = "night: takes long"]
+#[ignore = "night: a search repeats its new findings in real time"]
 fn known_finding_is_not_reduced_and_hides_none_with_other_faults() {
+    const SEARCH: &str = "search --system system.toml --virtual-time --nemesis kill --interval 1,1 \
+                          --time-limit 4 --seeds 0..1 --reduce-for 1ms --known known";
     let Some(project) = project() else { return };
-    let search = || Run::of(&mut harness(project.path(), &format!("{SEARCH} --known known")));
+    let search = || Run::of(&mut harness(project.path(), SEARCH));
     let known = search();
     known.assert_verdict("valid");
-    assert_eq!(known.report["known"][0]["runs"], 2, "{known}");
+    assert_eq!(known.report["known"][0]["runs"], 1, "{known}");
     assert_keys(&known.report, "known.name known.path");
     assert!(!project.path().join("histories/runs/latest-search/finding-1").exists());
 
