@@ -184,41 +184,6 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     assert_eq!(super::record(&folder, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
-#[test]
-#[ignore = "night: real runs"]
-fn errors_that_quote_a_command_contain_no_secret() {
-    const SYSTEM: &str = r#"
-        nodes = 1
-        secrets = ["password"]
-        options.password.default = "hush's-password!"
-    "#;
-    const HTTP: &str = "protocol = 'http'\nop.total.request = 'GET /total'";
-    const PROGRAM: &str = "protocol = 'command'\nop.login.arguments.password.one-of = ['hush']";
-    const START: &str = "start = ['python3', 'server.py', '{host}', '{port}', 'off']";
-    const FAILS: &str = r#"['sh', '-c', 'echo "wrong password $0"; exit 1', '{password}']"#;
-
-    let fault = format!("fault.jam = {{ nodes = 'one', begin = {FAILS}, heal = ['true'] }}");
-    let crashes = FAILS.replace("echo", "timeout 5 python3 server.py {host} {port} off; echo fatal:");
-    let responds_with_text = FAILS.replace("echo", "read op; echo");
-    for (protocol, keys, flags) in [
-        (HTTP, format!("start = {FAILS}"), ""),
-        (HTTP, format!("start = {crashes}"), ""),
-        (HTTP, format!("{START}\nprepare = {FAILS}"), ""),
-        (HTTP, format!("{START}\nsetup = {FAILS}"), ""),
-        (HTTP, format!("{START}\nready = {FAILS}"), "--start-timeout 5"),
-        (HTTP, format!("{START}\nagree = {FAILS}"), "--start-timeout 5"),
-        (HTTP, format!("{START}\n{fault}"), "--nemesis jam"),
-        (PROGRAM, format!("{START}\nclient = {responds_with_text}"), ""),
-        (PROGRAM, format!("{START}\nclient = {}", FAILS.replace("echo", "echo >&2")), ""),
-    ] {
-        let folder =
-            folder(&[("server.py", SERVER), ("system.toml", &format!("{SYSTEM}{protocol}\n{keys}"))]);
-        let output = run(&folder, &format!("--system system.toml --time-limit 10 {flags}")).to_string();
-        assert!(output.contains("wrong password secret-"), "{keys}: {output}");
-        assert!(!output.contains("hush"), "{keys}: {output}");
-    }
-}
-
 /// The worker ends after each step of its work, and the last step comes only when the invariant has been asked.
 #[test]
 fn supervised_worker_without_a_port_finishes_in_time() {
@@ -298,7 +263,7 @@ every = "100ms"
 
 #[test]
 #[ignore = "night: real run"]
-fn queries_name_their_ops_and_cannot_write() {
+fn queries_name_their_ops() {
     if !has_namespaces() || !has_postgres() {
         return;
     }
@@ -322,8 +287,15 @@ fn queries_name_their_ops_and_cannot_write() {
     assert!(run.reason().contains("violated before the run began, by (id = 0)"), "{run}");
     let run = with("SELECT 0 AS id UNION SELECT id FROM notes WHERE id = 3", "--time-limit 3");
     assert!(run.reason().ends_with("found (id = 3) on n1, besides rows from before the run"), "{run}");
+}
 
-    let run = with("SELECT id FROM notes FOR UPDATE", "");
+#[test]
+fn query_of_an_invariant_cannot_write() {
+    if !has_namespaces() || !has_postgres() {
+        return;
+    }
+    let folder = folder(&[("system.toml", &format!("{DATABASE}sql = 'SELECT id FROM notes FOR UPDATE'"))]);
+    let run = run(&folder, "--system system.toml --time-limit 1 --start-timeout 600");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");
 }
 

@@ -102,18 +102,8 @@ fn killed_harness_leaves_no_nodes_and_a_valid_history() {
 
 #[test]
 fn interrupted_harness_cleans_up_and_prints_a_verdict() {
-    assert_cleans_up(Signal::SIGINT);
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn terminated_harness_cleans_up_and_prints_a_verdict() {
-    assert_cleans_up(Signal::SIGTERM);
-}
-
-fn assert_cleans_up(asked: Signal) {
     let mut run = Run::begin();
-    signal(run.harness.id(), asked);
+    signal(run.harness.id(), Signal::SIGINT);
     let (code, printed) = run.end();
     assert_eq!(code, Some(2), "{printed}");
     assert!(printed.contains("interrupted") && printed.ends_with("verdict: unknown\n"), "{printed}");

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
 use super::processes::{await_clients, becomes_true, family, listeners, runs};
-use super::{command, folder, has_namespaces, has_postgres, is_installed, run};
+use super::{command, folder, has_namespaces, has_postgres, is_installed};
 
 /// A run whose clients have begun. It is killed when it is dropped.
 struct LongRun {
@@ -109,7 +108,7 @@ fn private_network_opens_no_port_of_the_machine() {
 
 #[test]
 #[ignore = "night: real run"]
-fn killed_harness_leaves_no_shared_memory() {
+fn postgres_of_a_killed_harness_leaves_no_shared_memory() {
     if !has_postgres() || !has_namespaces() {
         return;
     }
@@ -125,48 +124,4 @@ fn killed_harness_leaves_no_shared_memory() {
     // The fifth column is the process that created a segment.
     let segments = fs::read_to_string("/proc/sysvipc/shm").unwrap();
     assert!(segments.lines().all(|line| line.split_whitespace().nth(4) != Some(server)), "{segments}");
-}
-
-/// A system that opens a socket in its data folder, and then runs this line of Python.
-fn system_with_socket(then: &str) -> TempDir {
-    let script = format!(
-        "import os, socket, sys\nos.chdir(sys.argv[1])\nsocket.socket(socket.AF_UNIX).bind('socket')\n{then}\n"
-    );
-    let system =
-        "protocol = \"redis\"\nnodes = 1\nstart = [\"python3\", \"node.py\", \"{data}\", \"{port}\"]";
-    folder(&[("node.py", &script), ("system.toml", system)])
-}
-
-fn has_socket(folder: &TempDir) -> bool {
-    let about = fs::symlink_metadata(folder.path().join("latest/nodes/n1/data/socket"));
-    about.is_ok_and(|about| about.file_type().is_socket())
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn run_that_fails_leaves_no_socket() {
-    if !is_installed("python3") {
-        return;
-    }
-    let folder = system_with_socket("sys.exit(3)");
-    let networks = if has_namespaces() { &["proxy", "private"][..] } else { &["proxy"] };
-    for network in networks {
-        let run = run(&folder, &format!("--system system.toml --network {network}"));
-        assert!(run.stderr.contains("n1 exited during startup (exit 3)"), "{run}");
-        assert!(!has_socket(&folder), "{network}");
-    }
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn killed_harness_leaves_no_socket() {
-    if !is_installed("python3") || !is_installed("redis-server") {
-        return;
-    }
-    let redis = "os.execvp('redis-server', ['redis-server', '--bind', '127.0.0.1', '--port', sys.argv[2]])";
-    let folder = system_with_socket(redis);
-    let run = LongRun::begin(&folder, "--system system.toml");
-    assert!(has_socket(&folder));
-    drop(run);
-    assert!(!has_socket(&folder));
 }

@@ -138,10 +138,10 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
 }
 
 #[test]
-#[ignore = "night: real run"]
 fn failed_run_leaves_no_proxies() {
     let server = Toxiproxy::start();
-    let run = run(&folder(&[]), &format!("--toxiproxy {} --set election-timeout=wrong", server.url));
+    let flags = format!("--toxiproxy {} --set election-timeout=wrong --time-limit 1", server.url);
+    let run = run(&folder(&[]), &flags);
     assert!(run.report["error"].to_string().contains("exited during startup"), "{run}");
     let mut api = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();
     api.write_all(b"GET /proxies HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();

@@ -1,7 +1,8 @@
 //! Complete runs: real nodes, real faults, a verdict.
 //!
 //! The gate has one real run for each protocol, each mechanism of a fault and each kind of detection, and
-//! `.ci/budget.toml` limits their number. The others are marked `#[ignore]`, and `.ci/nightly` runs them.
+//! `.ci/budget.toml` limits their number. The others are marked `#[ignore]`, and `.ci/nightly` runs them. Tests of
+//! secrets, false fixes, cleanup and the safety of the user's data always belong in regular CI.
 //!
 //! A correct system must be *valid*, and its faults must have taken effect: see [`survives`]. Load can keep a fault from
 //! meeting any client, so a run that shows too little is repeated twice.
@@ -33,6 +34,7 @@ mod etcd;
 mod file_system;
 mod findings;
 mod footprint;
+mod leftovers;
 mod links;
 pub(crate) mod machine;
 mod maelstrom;
@@ -43,6 +45,7 @@ mod own_faults;
 mod power;
 mod private_network;
 mod processes;
+mod quoted_commands;
 mod raft_node;
 mod recheck;
 mod recovery;

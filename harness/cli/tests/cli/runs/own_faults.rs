@@ -14,7 +14,7 @@ use super::{check_again, command, decide, folder, has_namespaces, is_installed, 
 /// A fault is a file with the name of the node. It cannot be healed while the file `stuck` exists.
 const FAULTS: &str = r#"
 [fault.mark]
-begin = ["sh", "-c", "touch {node}; [ ! -e refuse ] || { echo no route to host; exit 7; }"]
+begin = ["touch", "{node}"]
 heal = ["sh", "-c", "[ ! -e stuck ] && rm -f {node}"]
 effect = ["ls", "{node}"]
 [fault.nothing]
@@ -99,28 +99,6 @@ fn faults_that_do_nothing_make_the_run_unknown() {
 }
 
 const ENDLESS_MARK: &str = "lasting = '500s'\nfault = 'mark'";
-
-#[test]
-#[ignore = "night: real run"]
-fn fault_is_healed_after_an_error_and_an_interrupt() {
-    let Some(folder) = system(&["refuse"], ENDLESS_MARK) else { return };
-    let failed = run(&folder, WITH_SCHEDULE);
-    assert!(failed.code == Some(255) && failed.stderr.contains("exit 7: no route to host"), "{failed}");
-    assert!(!is_marked(&folder));
-    fs::remove_file(folder.path().join("refuse")).unwrap();
-
-    assert_eq!(end(begin(&folder), Signal::SIGINT).0, Some(2));
-    assert!(!is_marked(&folder));
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn fault_of_a_killed_run_can_be_healed() {
-    let Some(folder) = system(&[], ENDLESS_MARK) else { return };
-    end(begin(&folder), Signal::SIGKILL);
-    assert!(is_marked(&folder));
-    assert_eq!((heal(&folder.path().join("latest"), "").code, is_marked(&folder)), (Some(0), false));
-}
 
 #[test]
 fn last_line_says_what_could_not_be_healed() {

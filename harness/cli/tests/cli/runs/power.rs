@@ -1,16 +1,13 @@
 //! Runs on faulty disks: power failures, moments, and the faults of disks for programs of others.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use super::processes::{becomes_true, children, runs};
 use super::{
-    Run, command, decided, detects, evidence, folder, folder_with_step, has_fuse, has_namespaces,
-    has_postgres, is_installed, run, survives,
+    Run, decided, detects, evidence, folder, folder_with_step, has_fuse, has_namespaces, has_postgres,
+    is_installed, run, survives,
 };
 
 /// The server of the manual syncs its file and renames it, but does not sync the folder.
@@ -227,37 +224,6 @@ fn node_can_be_paused_and_killed_during_a_stuck_sync() {
                  [[step]]\nat = '3s'\nlasting = '500ms'\nfault = 'kill'\nnodes = 'all'";
     let folder = folder_with_step(steps);
     survives(&folder, &format!("{OWN_SYSTEM} --time-limit 9"), &["slow-disk", "pause", "kill"]);
-}
-
-#[test]
-#[ignore = "night: real run"]
-fn sigkill_during_a_stuck_sync_leaves_nothing() {
-    if !has_fuse() {
-        return;
-    }
-    for _ in 0..20 {
-        let stuck = "at = '0s'\nlasting = '600s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'";
-        let folder = folder_with_step(stuck);
-        let mut harness =
-            command(folder.path(), OWN_SYSTEM).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-
-        let history = folder.path().join("latest/history.jsonl");
-        assert!(becomes_true(|| fs::read_to_string(&history).is_ok_and(|lines| lines.contains("slow-disk"))));
-        let waits_for_disk = |pid: &u32| {
-            let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-            let mut calls =
-                threads.filter_map(|thread| fs::read_to_string(thread.path().join("syscall")).ok());
-            calls.any(|call| call.starts_with(&format!("{} ", nix::libc::SYS_fsync)))
-        };
-        assert!(becomes_true(|| children(harness.id()).iter().any(waits_for_disk)));
-
-        let processes = children(harness.id());
-        kill(Pid::from_raw(harness.id().try_into().unwrap()), Signal::SIGKILL).unwrap();
-        harness.wait().unwrap();
-        assert!(becomes_true(|| !processes.iter().any(|pid| runs(*pid))));
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-        assert!(!mounts.contains(folder.path().to_str().unwrap()), "{mounts}");
-    }
 }
 
 /// The device is denied only in a mount namespace of the test.

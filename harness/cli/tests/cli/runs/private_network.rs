@@ -1,7 +1,6 @@
 //! Runs in a private network, where the machine allows one.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -151,10 +150,13 @@ fn killed_harness_leaves_not_even_a_daemon() {
             fs::read_dir("/proc").unwrap().flatten().flat_map(|entry| fs::read(entry.path().join("environ")));
         environments.filter(|all| String::from_utf8_lossy(all).contains(mark)).count()
     };
-    let mut harness = command(out.path(), "--system system.toml --rate 10");
-    let mut harness = harness.env("MARK", mark).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(harness.stderr.take().unwrap()).lines().map_while(Result::ok);
-    let before = lines.find(|line| line == "running").map(|_| marked());
+    // `setup` starts when all nodes are up, and keeps the run from ending before the kill.
+    let system = out.path().join("system.toml");
+    let setup = "\nsetup = ['sh', '-c', ': >started; exec sleep 600']";
+    fs::write(&system, fs::read_to_string(&system).unwrap() + setup).unwrap();
+    let mut harness = command(out.path(), "--system system.toml --time-limit 1 --start-timeout 600");
+    let mut harness = harness.env("MARK", mark).stderr(Stdio::null()).spawn().unwrap();
+    let before = becomes_true(|| out.path().join("started").exists()).then(marked);
     harness.kill().unwrap();
     harness.wait().unwrap();
     assert!(before > Some(3 * 4), "each node has a helper, init, a server and a daemon: {before:?}");

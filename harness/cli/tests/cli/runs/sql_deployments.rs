@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, folder, has_namespaces, has_postgres, is_installed, run};
+use super::{Run, folder, has_namespaces, has_postgres, is_installed, is_night, run};
 
 /// Starts PostgreSQL in the folder `$1` with the other arguments as flags, after it has run `init.sql` once.
 const POSTGRES: &str = r#"set -e
@@ -44,6 +44,9 @@ exec mariadbd "$@" --socket=/tmp/socket --init-file=/tmp/init.sql --innodb-lock-
 "#;
 
 const SHORT_RUN: &str = "--system system.toml --time-limit 2 --rate 200";
+/// A short run with timeouts that only a hang reaches.
+const PATIENT_RUN: &str =
+    "--system system.toml --time-limit 1 --rate 200 --start-timeout 600 --op-timeout 60";
 
 /// A folder with a `system.toml` that has these keys, the scripts above and an `init.sql`. None if the machine cannot
 /// run it.
@@ -137,7 +140,6 @@ start = ["sh", "-c", """
 
 /// The settings would leave transactions open that clients take for committed.
 #[test]
-#[ignore = "night: real run"]
 fn database_of_the_user_stays_as_it_was() {
     // This engine keeps its rows as text, so they can be read without a server.
     let own_table = "CREATE TABLE test.lists (id VARCHAR(64) NOT NULL, value TEXT NOT NULL) ENGINE = CSV;\n\
@@ -145,7 +147,12 @@ fn database_of_the_user_stays_as_it_was() {
     let start =
         r#"start = ["sh", "-c", 'exec sh mariadb.sh "$PWD/db" --autocommit=0 --completion-type=CHAIN']"#;
     let Some(folder) = deployment("mysql", start, own_table) else { return };
-    run(&folder, &format!("{SHORT_RUN} --isolation read-committed")).assert_verdict("valid");
+    let run = run(&folder, &format!("{PATIENT_RUN} --isolation read-committed"));
+    // A busy machine may execute too few operations for a verdict, but the run has still created its tables.
+    run.assert_harmless();
+    if is_night() {
+        run.assert_verdict("valid");
+    }
 
     assert_eq!(read(&folder, "db/test/lists.CSV"), "\"k1\",\" 900001\"\n");
     let files = fs::read_dir(folder.path().join("db/test")).unwrap();
@@ -155,7 +162,6 @@ fn database_of_the_user_stays_as_it_was() {
 }
 
 #[test]
-#[ignore = "night: real run"]
 fn user_who_may_write_to_a_replica_is_refused() {
     let keys = r#"nodes = 2
 start = ["sh", "-c", """
@@ -166,7 +172,7 @@ start = ["sh", "-c", """
     let Some(folder) = deployment("mysql", keys, "") else { return };
     let follow = "CHANGE MASTER TO MASTER_HOST = 'n1', MASTER_USER = 'root', MASTER_CONNECT_RETRY = 1;\nSTART SLAVE;\n";
     fs::write(folder.path().join("follow.sql"), follow).unwrap();
-    assert_refused(&run(&folder, SHORT_RUN), "n2 is read-only, but the user `root` may write to it");
+    assert_refused(&run(&folder, PATIENT_RUN), "n2 is read-only, but the user `root` may write to it");
 }
 
 #[test]
