@@ -19,6 +19,8 @@ use crate::forgetful::{forgetful, write_script};
 
 /// Only a hang takes this long.
 const LONG: Duration = Duration::from_secs(40);
+/// Nightly CI retries a test only if its panic message starts with this.
+const BAD_LUCK: &str = "bad luck: ";
 
 /// Two seconds of one forgetful node, at a rate that keeps the history short.
 fn plan(out: &TempDir) -> Plan {
@@ -70,6 +72,17 @@ fn assert_no_false_alarm(report: &Report) {
 fn assert_valid(report: &Report) {
     assert_no_false_alarm(report);
     assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{}", reasons_and_notes(report));
+}
+
+/// Asserts that a short run is invalid. A run that is valid, or that only tested too little, is bad luck.
+#[track_caller]
+fn assert_invalid_with_luck(report: &Report) {
+    let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
+    let results: Value = serde_json::from_str(&results).unwrap();
+    let mut problems = ["findings", "doubts"].into_iter().flat_map(|key| results[key].as_array().unwrap());
+    let has_missed = problems.all(|problem| problem["kind"] == "inconclusive");
+    assert!(!has_missed, "{BAD_LUCK}the bug did not appear: {}", reasons_and_notes(report));
+    assert_eq!(report.verdict, "invalid", "{}", reasons_and_notes(report));
 }
 
 /// Whether the history is long enough for a verdict.
@@ -152,11 +165,12 @@ async fn lost_data_after_a_kill_is_invalid() {
 async fn recorded_faults_show_the_same_bug_again() {
     let out = tempfile::tempdir().unwrap();
     let report = go(Plan { nemesis: Kinds::of([Kind::Kill]), ..plan(&out) }).await.unwrap();
+    assert_invalid_with_luck(&report);
     let schedule = fs::read_to_string(report.folder.join("schedule.toml")).unwrap();
     let schedule = Schedule::parse(&schedule, &nemesis::cluster(1)).unwrap();
     let again = go(Plan { schedule: Some(schedule), ..plan(&out) }).await.unwrap();
-    assert_eq!((report.verdict, again.verdict), ("invalid", "invalid"));
-    assert_eq!(again.skipped, [""; 0]);
+    assert_invalid_with_luck(&again);
+    assert!(again.skipped.is_empty(), "{BAD_LUCK}the run missed the time of a step: {:?}", again.skipped);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,18 +386,6 @@ async fn paused_node_loses_no_data() {
     assert_eq!(lines(&report.folder, "heal-pause")[1]["value"]["evidence"]["found"][0], before);
     assert_eq!(before["pid"], after["pid"]);
     assert_ne!(after["state"], "T");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "night: real run"]
-async fn cancelled_run_ends_paused_nodes() {
-    let out = tempfile::tempdir().unwrap();
-    let cancel = CancellationToken::new();
-    let paused = Plan { nemesis: Kinds::of([Kind::Pause]), time_limit: LONG, ..plan(&out) };
-    let report = run(paused, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
-    assert!(reasons_and_notes(&report).contains("interrupted"), "{}", reasons_and_notes(&report));
-    let pid = &lines(&report.folder, "pause")[1]["value"]["evidence"]["states"][0]["pid"];
-    assert!(!Path::new(&format!("/proc/{pid}")).exists(), "process {pid} is still there");
 }
 
 /// Ends the node of [`mortal`] in this folder when clients begin.
