@@ -70,7 +70,10 @@ fn find(portable: &str, report: &Path) -> Option<PathBuf> {
     }
     let relative = portable.strip_prefix("./").unwrap_or(portable);
     let bases = report.ancestors().skip(1).map(Path::to_owned).chain(env::current_dir().ok());
-    bases.filter(|base| base != report).map(|base| base.join(relative)).find(|file| file.exists())
+    // `reduce` writes its report into the run directory, whose `system.toml` is only a redacted copy.
+    let is_run = |base: &Path| base.join("run.json").exists() && base.join(super::FILE).exists();
+    let bases = bases.filter(|base| base != report && !is_run(base));
+    bases.map(|base| base.join(relative)).find(|file| file.exists())
 }
 
 impl ReportFiles {

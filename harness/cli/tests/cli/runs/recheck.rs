@@ -38,6 +38,8 @@ fn project() -> Option<TempDir> {
     // The reducer's time is too short for any run, so the saved case doesn't depend on the machine's speed.
     Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
         .assert_verdict("invalid");
+    // The run directory around the report has a `system.toml` too, but only the project's file can start a node.
+    Run::of(&mut harness(project.path(), "recheck latest")).assert_verdict("invalid");
     fs::create_dir(project.path().join("known")).unwrap();
     let report = project.path().join("histories/runs/latest/reduced");
     fs::rename(report, project.path().join("known/lost")).unwrap();
