@@ -25,6 +25,7 @@
 
 #[cfg(feature = "bench")]
 mod benchmarks;
+mod classifier;
 mod clients;
 pub mod cluster;
 mod containers;
@@ -55,6 +56,8 @@ pub use exports::{etcd, kurrent, protocol, redis, system};
 pub use report::again;
 pub use settings::plan;
 
+#[doc(hidden)]
+pub use classifier::Classifier;
 pub use cluster::leaders::LeaderChange;
 pub use cluster::places::Capabilities;
 pub use cluster::places::traced::VIRTUAL_FAULTS;

@@ -11,20 +11,14 @@ use std::collections::BTreeMap;
 use std::env;
 
 use frontend::exit::Refusal;
-use runner::Password;
 use runner::system::FROM_ENVIRONMENT;
+use runner::{Classifier, Password};
 use serde::Deserialize;
 
 use super::Case;
 use crate::args::Setting;
 
 pub(crate) const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
-/// A setting is a secret if its name ends in one of these, without its punctuation. `token-ttl` and `max-keys` are not.
-const SECRET_ENDINGS: [&str; 9] =
-    ["auth", "credential", "credentials", "key", "pass", "passphrase", "passwd", "pwd", "token"];
-/// It is also a secret if its name contains one of these, as `secret_key_base` does.
-const SECRET_WORDS: [&str; 2] = ["password", "secret"];
-const SWITCHES: [&str; 7] = ["", "on", "off", "yes", "no", "true", "false"];
 
 /// The part of a run's `run.json` that has its settings.
 #[derive(Deserialize)]
@@ -39,17 +33,7 @@ pub(crate) fn variable_for(setting: &str) -> String {
 }
 
 fn looks_secret(Setting { name, value }: &Setting) -> bool {
-    let letters = name.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "");
-    let has_secret_name = SECRET_ENDINGS.iter().any(|ending| letters.ends_with(ending))
-        || SECRET_WORDS.iter().any(|word| letters.contains(word));
-    let is_plain_value = !SWITCHES.contains(&value.as_str()) && !value.starts_with(FROM_ENVIRONMENT);
-    has_secret_name && is_plain_value || has_url_with_password(value)
-}
-
-/// True if the value has the form `scheme://user:password@host`, or a parameter `password=`.
-fn has_url_with_password(value: &str) -> bool {
-    let login = value.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
-    login.is_some_and(|(login, _)| login.contains(':')) || value.to_lowercase().contains("password=")
+    Classifier::default().scan_value(name, value)
 }
 
 impl Case {

@@ -134,7 +134,7 @@ impl Project {
         let is_used =
             |secret: &String| whole.contains(Value::from(secret.as_str()).to_string().trim_matches('"'));
         compose.secrets.retain(is_used);
-        compose.secrets = secrets::of_services(&services.values().collect::<Vec<_>>(), compose.secrets);
+        compose.secrets = secrets::of_services(&services.values().collect::<Vec<_>>(), &compose.secrets);
         let directory_name = || directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         Ok(Project {
             name: text(&config["name"]).unwrap_or_else(directory_name),

@@ -7,14 +7,13 @@ use std::path::Path;
 
 use toml::{Table, Value};
 
+use crate::classifier::{Classifier, for_each_named_value, text_of};
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::settings::secrets::{Secrets, is_credential_name};
+use crate::settings::secrets::Secrets;
 
 const FILE: &str = "system.toml";
 const REDACTED: &str = "[redacted]";
-/// These keys never hold a secret, even if a password has the same value, as `postgres` often does.
-const PUBLIC_KEYS: [&str; 4] = ["protocol", "system", "user", "database"];
 
 /// Writes a redacted copy of the system file at `path` into the run's directory.
 pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<(), Error> {
@@ -27,94 +26,26 @@ pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<()
 
 fn redacted(mut file: Table, secrets: &Secrets) -> Table {
     // A secret may also be used where nothing marks it, such as in a command. So collect them all first.
-    let mut found = Vec::new();
-    for (key, value) in &mut file {
-        for_each_scalar(value, &mut vec![key], &mut |keys, value| {
-            found.extend(secrets_in(keys, value, secrets));
-        });
-    }
-    found.retain(|secret| !secret.is_empty());
-    found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    let mut classifier = Classifier::new(secrets.names.clone());
+    classifier.scan_system_file(file.clone());
+    let everywhere = classifier.distinctive(true);
 
-    for (key, value) in &mut file {
-        for_each_scalar(value, &mut vec![key], &mut |keys, value| {
-            if is_secret(keys, value, secrets) {
-                *value = REDACTED.into();
-            } else if let Value::String(text) = value
-                && !keys.last().is_some_and(|key| PUBLIC_KEYS.contains(key))
-            {
-                let replaced = found.iter().fold(text.clone(), |text, secret| text.replace(secret, REDACTED));
-                *text = secrets.concealed(&replaced);
+    for_each_named_value(&mut file, &secrets.names, &mut |name, value| {
+        if classifier.is_suspect(name, &text_of(value)) {
+            *value = REDACTED.into();
+        } else if let Value::String(text) = value {
+            for secret in &everywhere {
+                *text = text.replace(secret, REDACTED);
             }
-        });
-    }
+            // A trivial password is replaced only where it is used as a password.
+            for (name, secret) in &classifier.found {
+                *text = text.replace(&format!(":{secret}@"), &format!(":{REDACTED}@"));
+                *text = text.replace(&format!("{name}={secret}"), &format!("{name}={REDACTED}"));
+            }
+            *text = secrets.concealed(text);
+        }
+    });
     file
-}
-
-/// True if the keys that lead to a value say that all of it is secret.
-fn is_secret(keys: &[&str], value: &Value, secrets: &Secrets) -> bool {
-    // These say where a secret comes from, for example `Bearer {login.token}`, or the field of a response.
-    let is_placeholder = |word: &str| word.starts_with('{') && word.ends_with('}');
-    let is_reference = value
-        .as_str()
-        .is_some_and(|text| text.split(' ').skip_while(|word| *word == "Bearer").all(is_placeholder));
-    if is_reference || keys.contains(&"take") || value.is_bool() {
-        return false;
-    }
-    // The `key` of an invariant is the name of an argument.
-    let is_credential =
-        |key: &&str| *key != "key" && (is_credential_name(key) || key.eq_ignore_ascii_case("cookie"));
-    keys.last().is_some_and(is_credential) || keys.iter().any(|key| secrets.is_named(key))
-}
-
-/// Returns the secrets in a value: all of it, the password of a URL, or the values in `password=…`.
-fn secrets_in(keys: &[&str], value: &Value, secrets: &Secrets) -> Vec<String> {
-    let Some(text) = value.as_str() else { return Vec::new() };
-    if is_secret(keys, value, secrets) {
-        return vec![text.to_owned()];
-    }
-    let mut found = Vec::new();
-
-    // A password may contain an unescaped `@` or `/`. Redis also accepts one without a user.
-    if let Some((login, _)) = text.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')) {
-        found.push(login.split_once(':').map_or(login, |(_, password)| password));
-    }
-    let assignments = text.split(['?', '&', ' ']).filter_map(|word| word.split_once('='));
-    let assignments = assignments.filter(|(name, _)| is_credential_name(name) || secrets.is_named(name));
-    found.extend(assignments.map(|(_, value)| value));
-    found.into_iter().filter(|secret| !secret.starts_with('{')).map(str::to_owned).collect()
-}
-
-/// Calls `visit` for each string, number and other scalar, with the keys that lead to it.
-fn for_each_scalar<'a>(
-    value: &'a mut Value,
-    keys: &mut Vec<&'a str>,
-    visit: &mut dyn FnMut(&[&str], &mut Value),
-) {
-    match value {
-        Value::Table(table) => {
-            for (key, value) in table {
-                keys.push(key);
-                for_each_scalar(value, keys, visit);
-                keys.pop();
-            }
-        }
-        Value::Array(values) => {
-            // In a command, the word after `--password` belongs to that flag.
-            let mut flag_is_credential = false;
-            for value in values {
-                let depth = keys.len();
-                if flag_is_credential {
-                    keys.push("password");
-                }
-                flag_is_credential =
-                    value.as_str().is_some_and(|word| word.starts_with('-') && is_credential_name(word));
-                for_each_scalar(value, keys, visit);
-                keys.truncate(depth);
-            }
-        }
-        scalar => visit(keys, scalar),
-    }
 }
 
 #[cfg(test)]
@@ -134,6 +65,7 @@ mod tests {
             role.cache.addresses = "redis://hush6@localhost"
             role.app.start = ["app", "--db-password", "hush7", "--port", "{port}", "-a", "hush6", "TOKEN=hush8"]
             role.app.environment = { SECRET_KEY = "hush9", MODE = "test" }
+            role.db.environment = { MYSQL_PWD = "hush11", RABBITMQ_DEFAULT_PASS = "1", URL = "amqp://a:1@10.0.0.1" }
             login = { request = "POST /login", form = { pin = 4821 }, take.token = "access_token" }
             op.pay.arguments.pin.one-of = ["hush10"]
         "#;
@@ -143,10 +75,11 @@ mod tests {
             secrets = ["pin", "licence"]
             option.licence = { default = "[redacted]" }
             headers = { Authorization = "Bearer {login.token}", X-Api-Key = "[redacted]", Cookie = "[redacted]" }
-            role.db.addresses = "[redacted]://ann:[redacted]@localhost/shop?sslpassword=[redacted]"
+            role.db.addresses = "postgres://ann:[redacted]@localhost/shop?sslpassword=[redacted]"
             role.cache.addresses = "redis://[redacted]@localhost"
             role.app.start = ["app", "--db-password", "[redacted]", "--port", "{port}", "-a", "[redacted]", "TOKEN=[redacted]"]
             role.app.environment = { SECRET_KEY = "[redacted]", MODE = "test" }
+            role.db.environment = { MYSQL_PWD = "[redacted]", RABBITMQ_DEFAULT_PASS = "[redacted]", URL = "amqp://a:[redacted]@10.0.0.1" }
             login = { request = "POST /login", form = { pin = "[redacted]" }, take.token = "access_token" }
             op.pay.arguments.pin.one-of = ["[redacted]"]
         "#;

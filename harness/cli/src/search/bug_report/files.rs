@@ -9,6 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{self, Component, Path, PathBuf};
 
 use frontend::exit::Refusal;
+use runner::Classifier;
 
 use super::OWN_FILES;
 use super::secrets::Secrets;
@@ -19,10 +20,6 @@ const MAX_FILES: usize = 200;
 const MAX_MOUNTED_FILES: usize = 12;
 const MAY_HOLD_KEYS: &str = "it may hold keys or passwords";
 const MAX_BYTES: u64 = 1 << 20;
-const SCRIPT_ENDINGS: &str = "sh bash py js mjs cjs ts rb pl lua php";
-const KEY_ENDINGS: &str = "env key pem p8 p12 pfx jks keystore keytab kdbx gpg htpasswd";
-/// A file that is not a script holds credentials if its name contains one of these.
-const KEY_NAMES: &str = ".env .netrc .pgpass .npmrc .my.cnf id_rsa id_dsa id_ecdsa id_ed25519 credential secret passw token keyfile kubeconfig";
 
 /// The files of a system.
 #[derive(Default)]
@@ -90,9 +87,7 @@ impl SystemFiles {
         let is_small = fs::metadata(path).is_ok_and(|metadata| metadata.len() <= MAX_BYTES);
         let text =
             is_small.then(|| history::read_text(path).ok()).flatten().filter(|text| !text.contains('\0'));
-        // A link can give a key file a harmless name.
-        let has_key_name = is_key_name(path) || path.canonicalize().is_ok_and(|target| is_key_name(&target));
-        if has_key_name || text.as_ref().is_some_and(|text| text.contains("PRIVATE KEY")) {
+        if Classifier::is_credentials_file(path, text.as_deref().unwrap_or_default()) {
             self.private_texts.extend(text);
             return Err(MAY_HOLD_KEYS);
         }
@@ -165,12 +160,6 @@ impl SystemFiles {
 fn has_ending(path: &Path, endings: &str) -> bool {
     path.extension()
         .is_some_and(|ending| endings.split(' ').any(|listed| ending.eq_ignore_ascii_case(listed)))
-}
-
-fn is_key_name(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-    let is_code = has_ending(path, SCRIPT_ENDINGS) && !name.starts_with(".env");
-    has_ending(path, KEY_ENDINGS) || (!is_code && KEY_NAMES.split(' ').any(|part| name.contains(part)))
 }
 
 /// Resolves `.` and `..` without following links, as the copies have none.

@@ -8,8 +8,9 @@ use serde_json::Value;
 use system_file::{HttpRequest, Take};
 use workload::application::{part_of, text_of};
 
+use crate::classifier::is_credential_name;
 use crate::cluster::interface::pagination::Pagination;
-use crate::settings::secrets::{Secrets, for_each_scalar, is_credential_name};
+use crate::settings::secrets::{Secrets, for_each_scalar};
 
 pub(super) type Response = http::Response<String>;
 

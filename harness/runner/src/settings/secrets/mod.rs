@@ -25,7 +25,6 @@ use workload::application::text_of;
 
 pub(crate) use self::encodings::percent_encoded;
 use self::matcher::Matcher;
-pub(crate) use self::tokens::is_credential_name;
 use self::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
 
 /// The beginning of every placeholder.
@@ -36,7 +35,7 @@ const PLACEHOLDER_LENGTH: usize = PREFIX.len() + 16;
 #[derive(Default)]
 pub(crate) struct Secrets {
     /// The names of the fields and arguments whose values are secret.
-    names: BTreeSet<String>,
+    pub(crate) names: BTreeSet<String>,
     key: RandomState,
     known: Mutex<Known>,
 }

@@ -3,29 +3,10 @@
 //! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token is a leak.
 
 use super::matcher::MIN_LENGTH;
+use crate::classifier::is_credential_name;
 
 /// A shorter string is a token only if its name or the system file says so.
 pub(super) const TOKEN_LENGTH: usize = 20;
-/// The endings of names whose values are credentials, such as `access_token` or `X-Api-Key`.
-const CREDENTIAL_ENDINGS: [&str; 11] = [
-    "token",
-    "secret",
-    "password",
-    "jwt",
-    "key",
-    "session",
-    "sessionid",
-    "sid",
-    "auth",
-    "authorization",
-    "bearer",
-];
-
-/// True if a field or header with this name probably holds a credential.
-pub(crate) fn is_credential_name(name: &str) -> bool {
-    let letters = name.to_ascii_lowercase().replace(['-', '_'], "");
-    CREDENTIAL_ENDINGS.iter().any(|ending| letters.ends_with(ending))
-}
 
 /// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be truncated.
 pub(super) fn find_tokens(text: &str) -> Vec<&str> {
