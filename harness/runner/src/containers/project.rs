@@ -10,14 +10,14 @@ use serde_json::Value;
 use system_file::{ComposeSource, MAX_NODES};
 
 use super::compose::Compose;
-use super::copies::Copies;
+use super::copies::{Copied, Copies};
 use super::engine::Engine;
 use super::error::ContainerError;
 use super::images::{self, Image};
 use super::mounts::Source;
 use super::secrets;
 use super::service::{Condition, Service};
-use super::yaml::{entries, text, texts};
+use super::yaml::{self, entries, text, texts};
 
 const TOP_LEVEL_KEYS: [&str; 7] =
     ["configs", "name", "networks", "secrets", "services", "version", "volumes"];
@@ -45,7 +45,7 @@ pub(crate) struct Project {
     files: Vec<PathBuf>,
     /// The top-level `secrets`, which builds can refer to.
     pub(super) build_secrets: Value,
-    prepared: OnceLock<Prepared>,
+    pub(super) prepared: OnceLock<Prepared>,
     /// Held while the project is being prepared, so that concurrent runs build only once.
     preparing: Mutex<()>,
 }
@@ -167,16 +167,29 @@ impl Project {
         Ok(inactive.find(|(_, service)| !service["build"].is_null()).map(|(name, _)| name.clone()))
     }
 
-    /// Returns the files and directories that a copy of the project needs, each with true if it is a secret.
+    /// Returns the files and directories that the project uses, each with true if it holds secrets or data.
     pub(crate) fn paths(&self) -> Vec<(PathBuf, bool)> {
         let mut paths: Vec<_> = self.files.iter().map(|file| (file.clone(), false)).collect();
-        paths.push((self.files[0].with_file_name(".env"), true));
+        // The output of Compose has only the variables of an `env_file`, and not its path.
+        let documents =
+            self.files.iter().filter_map(|file| yaml::parse(&history::read_text(file).ok()?).ok());
+        let names = documents.flat_map(|document| env_files(&document, false)).chain([".env".to_owned()]);
+        paths.extend(names.map(|name| (self.files[0].with_file_name(name), true)));
+
         for service in self.services.values() {
             paths.extend(images::dockerfile(service).map(|file| (file, false)));
             for mount in &service.mounts {
-                if let Source::Path(path) = &mount.source {
-                    paths.push((path.clone(), mount.is_secret));
-                }
+                let Source::Path(path) = &mount.source else { continue };
+                let copy =
+                    self.prepared.get().and_then(|prepared| prepared.copies.replacement(&mount.source));
+                let is_data = matches!(copy, Some(Copied::Directory { is_data: true, .. }));
+                paths.push((path.clone(), mount.is_secret || is_data));
+                // A data directory often holds the configuration file too.
+                let named =
+                    service.words.iter().filter_map(|word| Path::new(word).strip_prefix(&mount.target).ok());
+                paths.extend(
+                    named.map(|name| (path.join(name), mount.is_secret)).filter(|(file, _)| file.is_file()),
+                );
             }
         }
         paths
@@ -201,6 +214,17 @@ impl Project {
         let images = images::provide(self, &engine, known_images)?;
         let copies = Copies::collect(&self.services, &images, run_directories)?;
         Ok(self.prepared.get_or_init(|| Prepared { engine, images, copies }))
+    }
+}
+
+/// Returns the strings below every `env_file` key. Its value can be a path, a list of paths or a list of mappings.
+fn env_files(value: &Value, is_below_key: bool) -> Vec<String> {
+    match value {
+        Value::String(path) if is_below_key => vec![path.clone()],
+        Value::Array(items) => items.iter().flat_map(|item| env_files(item, is_below_key)).collect(),
+        _ => entries(value)
+            .flat_map(|(key, value)| env_files(value, is_below_key || key == "env_file"))
+            .collect(),
     }
 }
 

@@ -154,6 +154,23 @@ fn passwords_are_secrets_unless_they_are_public_anyway() {
 }
 
 #[test]
+fn environment_files_and_data_directories_are_private() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().canonicalize().unwrap();
+    fs::create_dir(root.join("state")).unwrap();
+    fs::write(root.join("state/db.conf"), "").unwrap();
+    let written = "{ x-base: { env_file: envs/web }, services: { db: { env_file: [one, { path: two }] } } }";
+    fs::write(root.join("compose.yaml"), written).unwrap();
+    let config = "services: { db: { image: db, command: [db, /data/db.conf], volumes: ['./state:/data'] } }";
+    let project = project_in(&root, config).unwrap();
+    project.prepared.set(prepared(&project).unwrap()).unwrap();
+
+    let private = ["envs/web", "one", "two", ".env", "state"].map(|name| (root.join(name), true));
+    let public = ["compose.yaml", "state/db.conf"].map(|name| (root.join(name), false));
+    assert_eq!(BTreeMap::from_iter(project.paths()), private.into_iter().chain(public).collect());
+}
+
+#[test]
 fn missing_read_only_source_is_not_created() {
     let error =
         prepared(&project("services: { app: { image: app, volumes: ['./conf:/conf:ro'] } }")).unwrap_err();

@@ -107,7 +107,7 @@ impl Layout {
         self.containers.is_some()
     }
 
-    /// Returns the files and directories of the Compose project, each with true if it holds secrets.
+    /// Returns the files and directories of the Compose project, each with true if it holds secrets or data.
     pub fn compose_paths(&self) -> Vec<(PathBuf, bool)> {
         self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
     }

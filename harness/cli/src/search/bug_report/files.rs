@@ -1,7 +1,7 @@
 //! Collects the files that a system file needs, and copies them into a bug report.
 //!
 //! A file is needed if the system file names it, or if a script that is needed names or imports it. Only small text files
-//! are copied, and never one that holds keys or an environment.
+//! are copied, and never one that holds keys, an environment or data.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -19,7 +19,13 @@ const MAX_FILES: usize = 200;
 /// A directory that a Compose file mounts is copied if it has at most this many entries.
 const MAX_MOUNTED_FILES: usize = 12;
 const MAY_HOLD_KEYS: &str = "it may hold keys or passwords";
+const MAY_HOLD_DATA: &str = "it may hold data";
 const MAX_BYTES: u64 = 1 << 20;
+const SOURCE_ENDINGS: &str = "sh bash py js mjs cjs ts rb pl lua php go rs java sql cql acl cfg cnf conf config hcl ini \
+    properties template toml xml yaml yml";
+const DATA_ENDINGS: &str = "csv tsv jsonl ndjson ldif log aof dump bak";
+/// The output of `pg_dump` or `mysqldump` has one of these before the rows of a table.
+const DUMP_MARKERS: [&str; 2] = ["-- Data for Name:", "-- Dumping data for table"];
 
 /// The files of a system.
 #[derive(Default)]
@@ -37,7 +43,7 @@ pub(super) struct SystemFiles {
 }
 
 impl SystemFiles {
-    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it is a secret.
+    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it holds secrets or data.
     pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, Refusal> {
         let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
         let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
@@ -46,18 +52,31 @@ impl SystemFiles {
         let text = history::read_text(&system).map_err(|error| wrong(&error))?;
         let mut pending = VecDeque::from(named_files(&system, &text, &home));
         files.texts.insert(system.clone(), text);
-        for (path, is_secret) in compose_paths {
+        let mut data_directories = Vec::new();
+        let mut unrecognized = Vec::new();
+        let mut configuration = Vec::new();
+        for (path, is_private) in compose_paths {
             let path = normalized(path);
-            if *is_secret && path.is_file() {
+            if *is_private && path.is_file() {
                 files.private_texts.extend(history::read_text(&path));
                 files.omitted.insert(path, MAY_HOLD_KEYS);
+            } else if *is_private && !home.starts_with(&path) {
+                data_directories.push(path);
             } else if path.starts_with(&home) && path != home {
-                pending.extend(files_at(&path));
+                let (sources, others): (Vec<_>, Vec<_>) =
+                    files_at(&path).into_iter().partition(|file| *file == path || is_source(file));
+                configuration.extend(sources);
+                unrecognized.extend(others);
             }
         }
+        pending.extend(configuration.iter().cloned());
 
         while let Some(path) = pending.pop_front() {
             if files.texts.contains_key(&path) || files.omitted.contains_key(&path) {
+                continue;
+            }
+            if data_directories.iter().any(|data| path.starts_with(data)) && !configuration.contains(&path) {
+                files.omitted.insert(path, MAY_HOLD_DATA);
                 continue;
             }
             match files.read(&path) {
@@ -66,6 +85,13 @@ impl SystemFiles {
                     files.texts.insert(path, text);
                 }
                 Err(why) => drop(files.omitted.insert(path, why)),
+            }
+        }
+        // These come last, because a configuration file or script may have named them.
+        for path in unrecognized {
+            if !files.texts.contains_key(&path) && !files.omitted.contains_key(&path) {
+                let why = files.read(&path).err().unwrap_or(MAY_HOLD_DATA);
+                files.omitted.insert(path, why);
             }
         }
 
@@ -87,9 +113,13 @@ impl SystemFiles {
         let is_small = fs::metadata(path).is_ok_and(|metadata| metadata.len() <= MAX_BYTES);
         let text =
             is_small.then(|| history::read_text(path).ok()).flatten().filter(|text| !text.contains('\0'));
-        if Classifier::is_credentials_file(path, text.as_deref().unwrap_or_default()) {
+        let content = text.as_deref().unwrap_or_default();
+        if Classifier::is_credentials_file(path, content) || is_environment(path, content) {
             self.private_texts.extend(text);
             return Err(MAY_HOLD_KEYS);
+        }
+        if has_ending(path, DATA_ENDINGS) || DUMP_MARKERS.iter().any(|marker| content.contains(marker)) {
+            return Err(MAY_HOLD_DATA);
         }
         if self.texts.len() >= MAX_FILES {
             return Err("the report has too many files");
@@ -160,6 +190,24 @@ impl SystemFiles {
 fn has_ending(path: &Path, endings: &str) -> bool {
     path.extension()
         .is_some_and(|ending| endings.split(' ').any(|listed| ending.eq_ignore_ascii_case(listed)))
+}
+
+/// True for configuration or code. JSON can hold anything, so it counts only with a name such as `conf.d/db.json`.
+fn is_source(file: &Path) -> bool {
+    let names = file.iter().rev().take(2).map(|name| name.to_string_lossy()).collect::<String>();
+    let has_name = ["conf", "settings", "definitions", "package"].iter().any(|part| names.contains(part));
+    has_name || file.extension().is_none() || has_ending(file, SOURCE_ENDINGS)
+}
+
+/// Recognizes an environment file by its lines, because an included Compose file or a script can give it any name.
+fn is_environment(path: &Path, text: &str) -> bool {
+    let is_variable = |line: &str| {
+        let assignment = line.trim_start_matches("export ").split_once('=');
+        assignment
+            .is_some_and(|(name, _)| !name.contains(|letter: char| letter.is_lowercase() || letter == ' '))
+    };
+    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    !has_ending(path, SOURCE_ENDINGS) && text.contains('=') && lines.all(is_variable)
 }
 
 /// Resolves `.` and `..` without following links, as the copies have none.

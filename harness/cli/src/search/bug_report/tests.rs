@@ -122,6 +122,34 @@ fn report_has_the_needed_files_but_no_secret_and_no_local_path() {
 }
 
 #[test]
+fn compose_project_contributes_only_configuration_and_code() {
+    let project = tempfile::tempdir().unwrap();
+    for (name, content) in [
+        ("compose.yaml", "env_file: web.conf\nextends: base.yaml\nvolumes: ['./users.csv:/users.csv']"),
+        ("base.yaml", "env_file: envs/production"),
+        ("web.conf", "mode=live"),
+        ("envs/production", "# Live\nMODE=live"),
+        ("users.csv", "1,ann"),
+        ("state/db.conf", "dbfilename rows.xml"),
+        ("state/rows.xml", "<ann/>"),
+        ("init/schema.sql", "CREATE TABLE users ();"),
+        ("init/rows.sql", "-- Dumping data for table `users`"),
+        ("init/users.json", "[]"),
+    ] {
+        let path = project.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    let paths = [("web.conf", true), ("state", true), ("state/db.conf", false), ("init", false)];
+    let paths = paths.map(|(name, is_private)| (project.path().join(name), is_private));
+
+    let files = SystemFiles::collect(&project.path().join("compose.yaml"), &paths).unwrap();
+    let copied = itertools::join(files.texts.keys().map(|path| path.display()), " ");
+    assert_eq!(copied, "base.yaml compose.yaml init/schema.sql state/db.conf");
+    assert!(files.omitted.contains_key(Path::new("init/users.json")));
+}
+
+#[test]
 fn replay_tests_the_project_unless_the_copy_is_edited_or_alone() {
     let (project, report) = project_with_report();
     let system = |report: &Path| PathBuf::from(Case::read(report).unwrap().chosen.common.system());
