@@ -1,9 +1,11 @@
 //! Undoes the encodings in which a service may repeat a secret.
 //!
 //! Encoders disagree about which characters they escape, so no list of spellings is complete. Instead, the text is
-//! decoded, and each decoded byte remembers its position in the original.
+//! decoded, and the positions of its escape sequences lead back to the original.
 
 use std::ops::Range;
+
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE, Engine as _};
 
 /// How many encodings may be nested, as in a URL within HTML.
 const MAX_DEPTH: usize = 2;
@@ -19,14 +21,17 @@ enum Unescaped {
 /// Decodes the escape sequence at the start of the input, and returns its length too.
 type Decoder = fn(&[u8]) -> Option<(Unescaped, usize)>;
 
-/// Each decoder, with a byte that the input must contain for it to be worth trying.
-const DECODERS: [(u8, Decoder); 4] = [(b'%', percent), (b'+', form), (b'&', html), (b'\\', backslash)];
+/// Each decoder, with the bytes that can start its escape sequences. It is tried only if the input has the first.
+const DECODERS: [([u8; 2], Decoder); 5] =
+    [(*b"%%", percent), (*b"+%", form), (*b"&&", html), (*b"\\\\", backslash), (*b"''", apostrophe)];
 
 /// A text, after some of its encodings were undone.
 pub(super) struct Decoded<'a> {
     pub(super) bytes: &'a [u8],
-    /// The position of each byte, and of the end, in the original text. `None` if this is the original.
-    origins: Option<&'a [usize]>,
+    /// The text before the last decoding. `None` if this is the original.
+    source: Option<&'a Decoded<'a>>,
+    /// The end of each escape sequence, in these bytes and in the source.
+    escapes: &'a [(usize, usize)],
 }
 
 impl Decoded<'_> {
@@ -36,7 +41,9 @@ impl Decoded<'_> {
     }
 
     fn position(&self, index: usize) -> usize {
-        self.origins.map_or(index, |origins| origins[index])
+        let earlier = &self.escapes[..self.escapes.partition_point(|(end, _)| *end <= index)];
+        let (end, end_in_source) = earlier.last().copied().unwrap_or_default();
+        self.source.map_or(index, |source| source.position(end_in_source + index - end))
     }
 
     fn visit(&self, depth: usize, visitor: &mut dyn FnMut(&Decoded<'_>)) {
@@ -44,35 +51,50 @@ impl Decoded<'_> {
         if depth == MAX_DEPTH {
             return;
         }
-        for (_, decoder) in DECODERS.iter().filter(|(marker, _)| self.bytes.contains(marker)) {
-            let (bytes, origins) = self.decode(*decoder);
-            if bytes != self.bytes {
-                Decoded { bytes: &bytes, origins: Some(&origins) }.visit(depth + 1, visitor);
+        for (markers, decoder) in DECODERS.iter().filter(|(markers, _)| self.bytes.contains(&markers[0])) {
+            let (bytes, escapes) = self.decode(*markers, *decoder);
+            if !escapes.is_empty() {
+                Decoded { bytes: &bytes, source: Some(self), escapes: &escapes }.visit(depth + 1, visitor);
             }
         }
     }
 
-    fn decode(&self, decoder: Decoder) -> (Vec<u8>, Vec<usize>) {
+    fn decode(&self, markers: [u8; 2], decoder: Decoder) -> (Vec<u8>, Vec<(usize, usize)>) {
         let mut bytes = Vec::new();
-        let mut origins = Vec::new();
+        let mut escapes = Vec::new();
+        let mut copied = 0;
         let mut index = 0;
-        while let rest @ [first, ..] = &self.bytes[index..] {
-            let (unescaped, length) = decoder(rest).unwrap_or((Unescaped::Byte(*first), 1));
-            match unescaped {
-                Unescaped::Byte(byte) => bytes.push(byte),
-                Unescaped::Char(letter) => bytes.extend(letter.encode_utf8(&mut [0; 4]).bytes()),
+        while index < self.bytes.len() {
+            if (self.bytes[index] == markers[0] || self.bytes[index] == markers[1])
+                && let Some((unescaped, length)) = decoder(&self.bytes[index..])
+            {
+                bytes.extend_from_slice(&self.bytes[copied..index]);
+                match unescaped {
+                    Unescaped::Byte(byte) => bytes.push(byte),
+                    Unescaped::Char(letter) => bytes.extend(letter.encode_utf8(&mut [0; 4]).bytes()),
+                }
+                index += length;
+                copied = index;
+                escapes.push((bytes.len(), index));
+            } else {
+                index += 1;
             }
-            origins.resize(bytes.len(), self.position(index));
-            index += length;
         }
-        origins.push(self.position(index));
-        (bytes, origins)
+        bytes.extend_from_slice(&self.bytes[copied..]);
+        (bytes, escapes)
     }
 }
 
 /// Calls `visitor` with the text itself, and with each way to decode it.
 pub(super) fn for_each_decoding(text: &str, visitor: &mut dyn FnMut(&Decoded<'_>)) {
-    Decoded { bytes: text.as_bytes(), origins: None }.visit(0, visitor);
+    Decoded { bytes: text.as_bytes(), source: None, escapes: &[] }.visit(0, visitor);
+}
+
+/// Decodes an apostrophe within single quotes, as shells, SQL and YAML write it.
+fn apostrophe(input: &[u8]) -> Option<(Unescaped, usize)> {
+    let escape =
+        [r"'\''", r#"'"'"'"#, "''"].into_iter().find(|escape| input.starts_with(escape.as_bytes()))?;
+    Some((Unescaped::Byte(b'\''), escape.len()))
 }
 
 fn percent(input: &[u8]) -> Option<(Unescaped, usize)> {
@@ -112,7 +134,7 @@ fn backslash(input: &[u8]) -> Option<(Unescaped, usize)> {
         [b'n', ..] => b'\n',
         [b'r', ..] => b'\r',
         [b't', ..] => b'\t',
-        [byte, ..] if byte.is_ascii_punctuation() => *byte,
+        [byte, ..] if byte.is_ascii_punctuation() || *byte == b' ' => *byte,
         _ => return None,
     };
     Some((Unescaped::Byte(byte), 2))
@@ -130,32 +152,12 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
     u32::from_str_radix(str::from_utf8(digits).ok()?, radix).ok()
 }
 
-/// Returns the value of a digit of Base64, in the standard alphabet or in the alphabet for URLs.
-pub(super) fn base64_digit(byte: u8) -> Option<u8> {
-    match byte {
-        b'A'..=b'Z' => Some(byte - b'A'),
-        b'a'..=b'z' => Some(byte - b'a' + 26),
-        b'0'..=b'9' => Some(byte - b'0' + 52),
-        b'+' | b'-' => Some(62),
-        b'/' | b'_' => Some(63),
-        _ => None,
-    }
-}
-
-/// Decodes Base64 up to the first byte that is not a digit. A strict decoder would reject a part of a longer string.
-pub(super) fn decode_base64(encoded: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let mut bits = 0_u16;
-    let mut count = 0;
-    for digit in encoded.iter().map_while(|byte| base64_digit(*byte)) {
-        bits = (bits << 6) | u16::from(digit);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count).to_le_bytes()[0]);
-        }
-    }
-    bytes
+/// Returns the Base64 digits that depend only on this secret, for each alphabet and each alignment within other data.
+pub(super) fn base64_spellings(secret: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    itertools::iproduct!([&BASE64_STANDARD, &BASE64_URL_SAFE], 0..3_usize).map(move |(alphabet, offset)| {
+        let data = [&[0; 2][..offset], secret].concat();
+        alphabet.encode(&data).as_bytes()[(offset * 8).div_ceil(6)..data.len() * 8 / 6].to_vec()
+    })
 }
 
 /// Encodes a string for a path, a query or a form.

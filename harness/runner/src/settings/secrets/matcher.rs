@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
-use super::encodings::{base64_digit, decode_base64, for_each_decoding};
+use super::encodings::{base64_spellings, for_each_decoding};
 
 /// A shorter secret could be a part of any text, so it is not searched for within other words.
 pub(super) const MIN_LENGTH: usize = 8;
@@ -13,14 +13,59 @@ const PREFIX_LENGTH: usize = 12;
 /// The known secrets.
 #[derive(Default)]
 pub(super) struct Matcher {
-    /// The long secrets, by their last bytes: tokens often begin alike.
-    by_ending: HashMap<[u8; MIN_LENGTH], Vec<Vec<u8>>>,
+    long: Patterns,
+    in_base64: Patterns,
     short: BTreeSet<String>,
+}
+
+/// Byte strings of at least [`MIN_LENGTH`]. Logs can be huge, so the search skips ahead as in the Wu-Manber algorithm.
+#[derive(Default)]
+struct Patterns {
+    /// The patterns by their last bytes: tokens often begin alike.
+    by_ending: HashMap<[u8; MIN_LENGTH], Vec<Vec<u8>>>,
+    /// For each pair of bytes, the minimum distance from it to the end of a pattern.
+    skips: Vec<u8>,
+}
+
+impl Patterns {
+    /// Returns true if the pattern is new and long enough.
+    fn add(&mut self, pattern: &[u8]) -> bool {
+        let Some(ending) = pattern.last_chunk() else { return false };
+        let known = self.by_ending.entry(*ending).or_default();
+        if known.iter().any(|known| known == pattern) {
+            return false;
+        }
+        known.push(pattern.to_vec());
+        self.skips.resize(1 << 16, u8::try_from(MIN_LENGTH - 1).expect("the length is small"));
+        for (pair, distance) in ending.windows(2).rev().zip(0..) {
+            let skip = &mut self.skips[pair[0] as usize * 256 + pair[1] as usize];
+            *skip = (*skip).min(distance);
+        }
+        true
+    }
+
+    /// Needs at least one pattern.
+    fn find(&self, bytes: &[u8]) -> Vec<Range<usize>> {
+        let skips = self.skips.as_slice();
+        let mut found = Vec::new();
+        let mut end = MIN_LENGTH;
+        while end <= bytes.len() {
+            let skip = skips[bytes[end - 2] as usize * 256 + bytes[end - 1] as usize];
+            if skip == 0 {
+                let candidates = self.by_ending.get(&bytes[end - MIN_LENGTH..end]).into_iter().flatten();
+                let matches = candidates.filter(|pattern| bytes[..end].ends_with(pattern));
+                found.extend(matches.map(|pattern| end - pattern.len()..end));
+                end += 1;
+            }
+            end += skip as usize;
+        }
+        found
+    }
 }
 
 impl Matcher {
     pub(super) fn is_empty(&self) -> bool {
-        self.by_ending.is_empty()
+        self.long.by_ending.is_empty()
     }
 
     /// Adds a secret for [`Matcher::find_short`], if it is short.
@@ -34,10 +79,10 @@ impl Matcher {
     pub(super) fn add(&mut self, secret: &str) {
         // A secret may already be encoded, as cookies often are. Then the service may repeat its decoded form.
         for_each_decoding(secret, &mut |decoded| {
-            let Some(ending) = decoded.bytes.last_chunk() else { return };
-            let secrets = self.by_ending.entry(*ending).or_default();
-            if str::from_utf8(decoded.bytes).is_ok() && !secrets.iter().any(|known| known == decoded.bytes) {
-                secrets.push(decoded.bytes.to_vec());
+            if str::from_utf8(decoded.bytes).is_ok() && self.long.add(decoded.bytes) {
+                for spelling in base64_spellings(decoded.bytes) {
+                    self.in_base64.add(&spelling);
+                }
             }
         });
     }
@@ -45,35 +90,23 @@ impl Matcher {
     /// Returns the positions of the long secrets, in any encoding. They may overlap.
     pub(super) fn find(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if !self.by_ending.is_empty() {
+        if !self.is_empty() {
             for_each_decoding(text, &mut |decoded| {
-                let ranges = self.find_plain(decoded.bytes).chain(self.find_in_base64(decoded.bytes));
+                let ranges =
+                    self.long.find(decoded.bytes).into_iter().chain(self.find_in_base64(decoded.bytes));
                 found.extend(ranges.map(|range| decoded.origin(range)));
             });
         }
         found
     }
 
-    fn find_plain(&self, bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
-        (MIN_LENGTH..=bytes.len()).filter_map(|end| {
-            let before = &bytes[..end];
-            let candidates = self.by_ending.get(before.last_chunk::<MIN_LENGTH>()?)?;
-            let length = candidates.iter().filter(|secret| before.ends_with(secret)).map(Vec::len).max()?;
-            Some(end - length..end)
-        })
-    }
-
     /// Returns each run of Base64 digits that encodes a secret, with or without other data.
     fn find_in_base64(&self, bytes: &[u8]) -> Vec<Range<usize>> {
-        let mut found = Vec::new();
-        let mut start = 0;
-        for run in bytes.split(|byte| base64_digit(*byte).is_none()) {
-            // The encoded data may begin later than the run, for example after the `/` of a path.
-            let has_secret = |offset| self.find_plain(&decode_base64(&run[offset..])).next().is_some();
-            if run.len() > MIN_LENGTH && (0..4).any(has_secret) {
-                found.push(start..start + run.len());
-            }
-            start += run.len() + 1;
+        let is_digit = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+/-_".contains(byte);
+        let mut found = self.in_base64.find(bytes);
+        for run in &mut found {
+            run.start -= bytes[..run.start].iter().rev().take_while(is_digit).count();
+            run.end += bytes[run.end..].iter().take_while(is_digit).count();
         }
         found
     }
@@ -99,7 +132,7 @@ impl Matcher {
     /// Returns the positions of secrets whose end was cut off.
     pub(super) fn find_truncated(&self, text: &str) -> Vec<Range<usize>> {
         let mut by_beginning: HashMap<&[u8], Vec<&[u8]>> = HashMap::new();
-        for secret in self.by_ending.values().flatten().filter(|secret| secret.len() > PREFIX_LENGTH) {
+        for secret in self.long.by_ending.values().flatten().filter(|secret| secret.len() > PREFIX_LENGTH) {
             by_beginning.entry(&secret[..PREFIX_LENGTH]).or_default().push(secret);
         }
         let mut found = Vec::new();

@@ -19,6 +19,7 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fmt, mem};
 
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use itertools::Itertools as _;
 use serde_json::Value;
 use workload::application::text_of;
@@ -84,7 +85,8 @@ impl Secrets {
 
     /// Learns the password in the credentials of HTTP Basic authentication.
     pub(crate) fn learn_basic_password(&self, credentials: &str) {
-        let decoded = encodings::decode_base64(credentials.as_bytes());
+        let decoded =
+            BASE64_STANDARD_NO_PAD.decode(credentials.trim().trim_end_matches('=')).unwrap_or_default();
         if let Some((_, password)) = String::from_utf8_lossy(&decoded).split_once(':') {
             self.learn(password);
         }

@@ -50,6 +50,10 @@ fn secret_is_found_in_common_encodings() {
         r"k\/y \u0026\u00e9+\ud83d\ude00'x",
         r"k/y &\xc3\xa9+\xf0\x9f\x98\x80\'x",
         r"k\/y \u0026amp;é+😀'x",
+        r"k/y &é+😀'\''x",
+        r#"k/y &é+😀'"'"'x"#,
+        r"k/y\ \&é+😀\'x",
+        "k/y &é+😀''x",
         "ay95ICbDqSvwn5iAJ3g",
         "/to/YW5uOmsveSAmw6kr8J-YgCd4",
     ] {
