@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 
 use frontend::exit::Refusal;
-use runner::Password;
 use runner::system::FROM_ENVIRONMENT;
+use runner::{Classifier, Password};
 
 use crate::case::{Case, variable_for};
 
@@ -46,28 +46,38 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
     Ok(password)
 }
 
-/// If `--set` gives a secret option of the system file, starts this program again with that value in an environment
-/// variable. Returns only if there is no such option, or with an error.
+/// If `--set` gives a secret, starts this program again with that value in an environment variable. Returns only if
+/// there is no such setting, or with an error.
 pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
+    let command = words.get(1).map_or("", String::as_str);
     // The position and the value of each use of a flag.
     let values_of = |flag: &'static str| {
-        words.iter().enumerate().skip(1).filter_map(move |(position, word)| {
-            let attached = word.strip_prefix(flag).and_then(|rest| rest.strip_prefix('='));
-            Some((position, attached.or((words[position - 1] == flag).then_some(word.as_str()))?))
-        })
+        words.iter().enumerate().skip(1).take_while(|(_, word)| *word != "--").filter_map(
+            move |(position, word)| {
+                let attached = word.strip_prefix(flag).and_then(|rest| rest.strip_prefix('='));
+                Some((position, attached.or((words[position - 1] == flag).then_some(word.as_str()))?))
+            },
+        )
     };
-    let case =
-        values_of("--replay").find_map(|(_, path)| Case::read(Path::new(path)).ok()).unwrap_or_default();
+    if !["run", "search", "recheck"].contains(&command) || values_of("--set").next().is_none() {
+        return Ok(());
+    }
+    let findings = if command == "recheck" { &words[2..] } else { &[] };
+    let mut paths = values_of("--replay").map(|(_, path)| path).chain(findings.iter().map(String::as_str));
+    let case = paths.find_map(|path| Case::read(Path::new(path)).ok()).unwrap_or_default();
     let of_case = case.chosen.common.system.as_deref();
     let mut names = values_of("--system").map(|(_, name)| name).chain(of_case);
     let file = names.find(|name| runner::system::is_file(name));
-    let Some(system) = file.and_then(|file| runner::system::find(file).ok()) else { return Ok(()) };
+    let system = file.and_then(|file| runner::system::find(file).ok());
 
     let mut hidden = words.to_vec();
     let mut variables = Vec::new();
     for (position, setting) in values_of("--set") {
         let Some((name, value)) = setting.split_once('=') else { continue };
-        if system.is_secret_setting(name) && !value.starts_with(FROM_ENVIRONMENT) {
+        let mut classifier = Classifier::default();
+        classifier.scan_value(name, value);
+        let is_declared = system.as_ref().is_some_and(|system| system.is_secret_setting(name));
+        if (is_declared || !classifier.secrets().is_empty()) && !value.starts_with(FROM_ENVIRONMENT) {
             let variable = variable_for(name);
             let start = words[position].strip_suffix(value).expect("the value ends the word");
             hidden[position] = format!("{start}{FROM_ENVIRONMENT}{variable}");

@@ -19,7 +19,7 @@ use runner::{Capabilities, Disk, Overrides, Plan};
 use workload::registry::{Choice, Flag};
 
 use crate::args::{DiskArg, RunArgs, RunFlags, parse_schedule, role_and_program};
-use crate::case::Case;
+use crate::case::{Case, resolved_value};
 
 const SYNC_DELAY_MS: u64 = 1;
 const DISK_SIZE_MIB: u64 = 2048;
@@ -59,8 +59,10 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     overrides.script.clone_from(&case.ops);
     let place = Capabilities::of(&overrides);
     let system = find_system(args.common.system(), &overrides)?;
-    let settings = args.settings.iter().map(|setting| (setting.name.clone(), setting.value.clone()));
-    let settings: BTreeMap<String, String> = settings.collect();
+    let mut settings = BTreeMap::new();
+    for setting in &args.settings {
+        settings.insert(setting.name.clone(), resolved_value(setting, &*system)?);
+    }
     args.common.nodes(MOST_NODES)?;
     let layout = system.layout(args.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
     if overrides.timeouts.failover.is_some() && !layout.can_show_failover() {

@@ -15,7 +15,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use engine::run_log::RunKind;
@@ -32,7 +32,7 @@ use crate::error::Error;
 use crate::execution::course::Run;
 use crate::execution::outcome::Outcome;
 use crate::execution::progress::Progress;
-use crate::folder::Folder;
+use crate::folder::{Folder, redact_output};
 use crate::logs::{Follower, Growth};
 use crate::paths::is_file;
 use crate::registry;
@@ -41,7 +41,7 @@ use crate::report::{Report, Results, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
-use crate::systems::saved_file;
+use crate::systems::{saved_file, supplied_secrets};
 
 /// Carries out a plan. Cancelling ends it early. In any case, no process outlives the call.
 ///
@@ -78,12 +78,17 @@ async fn start(
     let layout = requested.layout(&*system)?;
     let workload = overrides.workload_of(&requested).entry();
     let plan = requested.clone().settled_for(&*system, workload);
+    supplied_secrets::learn(&plan, &layout);
     let settings = Settings::new(plan, overrides, layout);
 
     // From here on, the run has a folder, and may have something to undo.
     let name = system.name().to_owned();
-    let create_folder =
-        |started| Folder::create_for(&settings.plan, &name, workload, &settings.fault_names(), started);
+    let lasting_path = OnceLock::new();
+    let create_folder = |started| {
+        let folder = Folder::create_for(&settings.plan, &name, workload, &settings.fault_names(), started)?;
+        lasting_path.get_or_init(|| folder.path().to_owned());
+        Ok::<_, Error>(folder)
+    };
     let is_in_machine = Capabilities::of(&settings.overrides).has_own_machine();
     let folder =
         if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
@@ -124,7 +129,11 @@ async fn start(
 
     // A run that has ended in order has cleaned up already.
     let had_faults = cleanup.has_faults();
-    match (ended, cleanup.finish().await) {
+    let left = cleanup.finish().await;
+    if let Some(path) = lasting_path.get() {
+        redact_output(path, &settings.layout.secrets);
+    }
+    match (ended, left) {
         (Ok(Err(Error::Fault { fault, source })), None) if had_faults => {
             let source = io::Error::other(format!("{source}; a second attempt healed all faults"));
             Err(Error::Fault { fault, source })

@@ -25,9 +25,11 @@ use virtual_time::{Cluster, Cut, Disks, End, OneCore, Process, Program, Stopped,
 use crate::cluster::disks::damage::{Damage, choose_pattern};
 use crate::cluster::disks::traced::DiskRequest;
 use crate::cluster::places::traced::{Inspection, REQUEST, RUN_FOLDER, Request};
-use crate::folder::copy_without_data;
+use crate::folder::{copy_without_data, redact_output};
+use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
+use crate::systems::supplied_secrets;
 
 /// A fresh start moves the clock to a multiple of this, however long the program has taken so far.
 const FRESH_START: Duration = Duration::from_mins(1);
@@ -77,6 +79,12 @@ impl Machine {
     /// The folder for the files of an unfinished run.
     pub fn rescue_folder(&self) -> &Path {
         &self.rescue
+    }
+
+    /// Redacts the [files of an unfinished run](Machine::rescue_folder), which the run could not do itself.
+    pub fn redact_rescued_files(&self, plan: &Plan, layout: &Layout) {
+        supplied_secrets::learn(plan, layout);
+        redact_output(&self.rescue, &layout.secrets);
     }
 
     /// The same machine, with another [folder](Machine::rescue_folder) for them.

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::environment::{Environment, Variables, variables_for_run};
 pub(crate) use self::file::FILE;
 use self::report::Unpacked;
-pub(crate) use self::secrets::{PASSWORD_VARIABLE, variable_for};
+pub(crate) use self::secrets::{PASSWORD_VARIABLE, resolved_value, variable_for};
 use crate::args::{RunArgs, RunFlags};
 
 /// Everything that decides a run.

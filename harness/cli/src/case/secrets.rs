@@ -3,15 +3,14 @@
 //! | Secret | In the file |
 //! |---|---|
 //! | the password in the URL of `--system` | `password_variable` |
-//! | an option that the system file declares secret | `name=env:SECRET_NAME`, already on the command line (see `passwords`) |
-//! | any other `--set` that looks like a secret | `name=env:SECRET_NAME` |
+//! | a secret in `--set` | `name=env:SECRET_NAME`, usually already on the command line (see `passwords`) |
 //! | `{env.X}` in a system file | nothing, because the case only names the system file |
 
 use std::collections::BTreeMap;
 use std::env;
 
 use frontend::exit::Refusal;
-use runner::system::FROM_ENVIRONMENT;
+use runner::system::{FROM_ENVIRONMENT, System};
 use runner::{Classifier, Password};
 use serde::Deserialize;
 
@@ -36,6 +35,28 @@ fn looks_secret(Setting { name, value }: &Setting) -> bool {
     Classifier::default().scan_value(name, value)
 }
 
+/// True if the value contains a placeholder such as `secret-3fa9c1d2e07b5a64`.
+fn is_redacted(value: &str) -> bool {
+    value.contains("[redacted]")
+        || value
+            .split("secret-")
+            .skip(1)
+            .any(|rest| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 16)
+}
+
+/// Returns the value of a setting for the runner. The case keeps the variable's name, because it gets printed.
+pub(crate) fn resolved_value(
+    Setting { name, value }: &Setting,
+    system: &dyn System,
+) -> Result<String, Refusal> {
+    let variable = variable_for(name);
+    if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || system.is_secret_setting(name) {
+        return Ok(value.clone());
+    }
+    env::var(&variable)
+        .map_err(|_| Refusal::wrong(format_args!("--set {name}: set the environment variable {variable}")))
+}
+
 impl Case {
     /// Returns the settings whose values the saved case leaves out.
     pub(crate) fn unsaved_settings(&self) -> Vec<Setting> {
@@ -49,7 +70,7 @@ impl Case {
         self
     }
 
-    /// Restores the settings that a saved case leaves out.
+    /// Checks that the settings that a saved case leaves out are available.
     pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
         // The runner resolves the options that the system file declares secret, and keeps them out of all output.
@@ -58,15 +79,18 @@ impl Case {
 
         for Setting { name, value } in &mut self.chosen.settings {
             let variable = variable_for(name);
-            if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable) || is_declared(name) {
+            if value.strip_prefix(FROM_ENVIRONMENT) != Some(&variable)
+                || is_declared(name)
+                || env::var(&variable).is_ok()
+            {
                 continue;
             }
-            // A run directory, unlike a bug report, records the command line of its run.
+            // `run.json` has a trivial or merely suspect value, and any value if an earlier release wrote it.
             let recorded = || {
                 let text = history::read_text(&file.with_file_name("run.json")).ok()?;
                 serde_json::from_str::<RunRecord>(&text).ok()?.settings.remove(name)
             };
-            *value = env::var(&variable).ok().or_else(recorded).ok_or_else(|| {
+            *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(
                     "{}: the value of `{name}` was not saved, because it looks like a secret; set the environment \
                      variable {variable}",

@@ -61,7 +61,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     let save = |case: &Case, folder: &Folder| case.save(folder).map_err(|error| broken(error.why()));
 
     // A run that can't finish under the tracer says nothing about the system, so its verdict is unknown.
-    let (mut finished, programs) = match start_machine(executor, &request, Stdio::inherit())? {
+    let (mut finished, programs) = match start_machine(executor, plan, &request, Stdio::inherit())? {
         Ok(ended) => ended,
         Err(mut why) => {
             if let Ok(rescued) = Folder::open(request.machine.rescue_folder())
@@ -91,7 +91,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     // ignore its result.
     let mut repetition = None;
     if executor.job.is_trial || finished.has_found_bug && executor.job.repeats_failures {
-        let repeated = repeat(executor, &request, &folder)?;
+        let repeated = repeat(executor, plan, &request, &folder)?;
         if !executor.cancel.is_cancelled() {
             repetition = Some(repeated);
         }
@@ -122,7 +122,12 @@ fn broken(why: impl std::fmt::Display) -> Failure {
 }
 
 /// Starts a new tracer process to execute the request, and waits for the result.
-fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Result<Ended, Failure> {
+fn start_machine(
+    executor: &Executor,
+    plan: &Plan,
+    request: &Request,
+    progress: Stdio,
+) -> Result<Ended, Failure> {
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
@@ -133,16 +138,19 @@ fn start_machine(executor: &Executor, request: &Request, progress: Stdio) -> Res
         .stdout(output.try_clone().map_err(broken)?)
         .stderr(progress)
         .process_group(0);
-    let request = serde_json::to_string(request).map_err(broken)?;
+    let line = serde_json::to_string(request).map_err(broken)?;
     let mut machine = command.spawn().map_err(broken)?;
     let mut input = machine.stdin.take();
     if let Some(input) = &mut input {
         // Ignore a failed write. If the child process has already exited, its output explains why.
-        let _ = writeln!(input, "{request}");
+        let _ = writeln!(input, "{line}");
     }
     while machine.try_wait().map_err(broken)?.is_none() {
         input.take_if(|_| executor.cancel.is_cancelled());
         thread::sleep(POLL_INTERVAL);
+    }
+    if request.machine.rescue_folder().exists() {
+        request.machine.redact_rescued_files(plan, &executor.settings.layout);
     }
 
     let mut text = String::new();
@@ -170,12 +178,17 @@ type Repetition = Result<(), String>;
 
 /// Runs the request again, and compares the new output files with the first run's files in `folder`. The new files are
 /// kept only if they differ.
-fn repeat(executor: &Executor, request: &Request, folder: &Folder) -> Result<Repetition, Failure> {
+fn repeat(
+    executor: &Executor,
+    plan: &Plan,
+    request: &Request,
+    folder: &Folder,
+) -> Result<Repetition, Failure> {
     let out = folder.file("second-run");
     let machine = request.machine.rescuing_to(out.clone());
     let again =
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
-    let second = match start_machine(executor, &again, Stdio::null())? {
+    let second = match start_machine(executor, plan, &again, Stdio::null())? {
         Ok((Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
         Ok((second, _)) => return Ok(Err(second.reason)),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),

@@ -124,7 +124,7 @@ pub(super) fn reduce_run(
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
-    // The tries are not redacted, so they stay outside the bug report. After an error, `harness heal` may need one of them.
+    // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may need one of them.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use crate::cluster::interface::client_entry::FindClient;
 use crate::cluster::programs::Programs;
 use crate::containers::{Engine, removal};
 use crate::error::Error;
-use crate::folder::Folder;
+use crate::folder::{Folder, create_private};
 use crate::settings::secrets::Secrets;
 
 const FILE: &str = "cleanup.json";
@@ -294,11 +294,18 @@ impl Cleanup {
     }
 
     fn write(&self, items: &[Item]) -> Result<(), Error> {
-        if !items.is_empty() {
-            return self.folder.write_json(FILE, &Record { format: FORMAT, items: items.to_vec() });
-        }
         let path = self.folder.file(FILE);
-        fs::remove_file(&path).map_err(Error::file(&path))
+        if items.is_empty() {
+            return fs::remove_file(&path).map_err(Error::file(&path));
+        }
+        // A heal command needs its real passwords, so the file is private instead of redacted.
+        let next = path.with_added_extension("new");
+        let write = || {
+            let json = serde_json::to_string_pretty(&Record { format: FORMAT, items: items.to_vec() })?;
+            writeln!(create_private(&next)?, "{json}")?;
+            fs::rename(&next, &path)
+        };
+        write().map_err(Error::file(&path))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -334,5 +341,21 @@ fn read_items(path: &Path) -> Result<Vec<Item>, Error> {
             Err(Error::Plan(format!("{}: format {format} needs a newer release", path.display())))
         }
         Err(error) => Err(Error::Plan(format!("{}: {error}", path.display()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_the_owner_can_read_a_heal_command() {
+        let out = tempfile::tempdir().unwrap();
+        let folder = Folder::named(out.path(), "group", "run").unwrap();
+        let cleanup = Cleanup::new(folder.clone(), |_| None, Arc::default());
+        cleanup.write(&[Item::fault("jam", NodeId(1), &Launch::default(), RECOVERY)]).unwrap();
+        assert_eq!(fs::metadata(folder.file(FILE)).unwrap().mode() & 0o777, 0o600);
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use history::{
@@ -27,6 +27,7 @@ use crate::execution::coverage::symptoms::symptom;
 use crate::execution::latency::Latencies;
 pub use crate::execution::violations::Violation;
 use crate::execution::violations::Violations;
+use crate::settings::secrets::Secrets;
 
 /// Numbers of ops by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
@@ -82,6 +83,7 @@ pub struct ClientState {
 /// The history of a run while it is written, whatever the workload.
 pub struct Recorder {
     start: Instant,
+    secrets: Arc<Secrets>,
     inner: Mutex<Inner>,
     /// Whether a fault is being injected.
     injects: AtomicBool,
@@ -164,11 +166,17 @@ impl Recorder {
         };
         Recorder {
             start: Instant::now(),
+            secrets: Arc::default(),
             inner: Mutex::new(inner),
             injects: AtomicBool::new(false),
             schedule_end: OnceLock::new(),
             overtime: AtomicU64::new(0),
         }
+    }
+
+    /// Returns a recorder that removes these secrets from the errors of ops.
+    pub(crate) fn redacting(self, secrets: &Arc<Secrets>) -> Recorder {
+        Recorder { secrets: Arc::clone(secrets), ..self }
     }
 
     /// The current time.
@@ -307,10 +315,14 @@ impl Recorder {
     pub(crate) fn complete_as(
         &self,
         process: Process,
-        outcome: Outcome<Answered>,
+        mut outcome: Outcome<Answered>,
         invalid: Option<InvalidResponse>,
         meaning: Meaning,
     ) -> Result<PlainLine, Error> {
+        if let Outcome::Fail(why) | Outcome::Info(why) = &mut outcome {
+            *why = self.secrets.concealed(why);
+        }
+        let invalid = invalid.map(|response| InvalidResponse(self.secrets.concealed(&response.0)));
         let mut inner = self.lock();
         let seen = inner.writer.complete(self.time().0, process, outcome)?;
         let open = inner.open.remove(&process).expect("the writer refuses an outcome without an open op");

@@ -72,7 +72,16 @@ impl RunRecord {
         for (key, value) in workload.plan_fields() {
             run[key] = value.into();
         }
-        for_each_text(&mut run, &mut |text| *text = layout.secrets.concealed(text));
+        for (key, value) in run.as_object_mut().into_iter().flatten() {
+            match key.as_str() {
+                // `harness check` needs this, even if a password is a word such as `register`.
+                "workload" => {}
+                "argv" | "nodes" | "settings" => {
+                    for_each_text(value, &mut |text| *text = layout.secrets.concealed_log(text));
+                }
+                _ => for_each_text(value, &mut |text| *text = layout.secrets.concealed(text)),
+            }
+        }
         folder.write_json("run.json", &run)
     }
 }

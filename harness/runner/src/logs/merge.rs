@@ -171,16 +171,20 @@ impl Merge<'_> {
                 return Ok(());
             }
             source.position += length;
-            let line = (self.conceal)(&without_escapes(&String::from_utf8_lossy(&bytes)));
+            let line = String::from_utf8_lossy(&bytes);
+            let line = without_escapes(&line);
             let line = line.trim_end();
-            let reported =
-                if is_searched { sink.report.search(node, chunk.seconds, line, patterns) } else { 0 };
+            let reported = if is_searched {
+                sink.report.search(node, chunk.seconds, line, patterns, self.conceal)
+            } else {
+                0
+            };
             let fits = copied < sink.copied_per_chunk && sink.room > 0;
             if !fits && !(1..=ALWAYS_COPIED).contains(&reported) {
                 left_out += length;
             } else if !line.is_empty() {
                 let kind = if reported > 0 { LogKind::Reported } else { LogKind::Output };
-                copied += sink.write(chunk.seconds, Some(node), kind, line)?;
+                copied += sink.write(chunk.seconds, Some(node), kind, &(self.conceal)(line))?;
             }
         }
 

@@ -71,13 +71,14 @@ impl LogReport {
     }
 
     /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without `patterns`, its level
-    /// decides.
+    /// decides. Only the quote is redacted, so that a secret can't hide a finding.
     pub(super) fn search(
         &mut self,
         node: NodeId,
         seconds: f64,
         line: &str,
         patterns: Option<&OutputPatterns>,
+        conceal: &dyn Fn(&str) -> String,
     ) -> u64 {
         let (reported, pattern) = match patterns.map(|patterns| (patterns, patterns.finding(line))) {
             Some((_, Some(pattern))) => (&mut self.findings, Some(pattern)),
@@ -88,7 +89,7 @@ impl LogReport {
             None if is_fatal(line) => (&mut self.notes, None),
             None => return 0,
         };
-        let quote = shortened(line.trim(), MAX_QUOTE);
+        let quote = shortened(&conceal(line.trim()), MAX_QUOTE);
         let mut candidates: Vec<_> =
             reported.iter_mut().filter(|known| known.pattern.as_deref() == pattern).collect();
         let same =

@@ -31,7 +31,13 @@ pub(crate) fn conclude(
 ) -> Result<Results, Error> {
     let Outcome { recorder, mut ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
-    let history = checked.history.untyped();
+    let mut history = checked.history.untyped();
+    // The checkers have seen the real errors, but the report must not quote them.
+    for attempt in &mut history.attempts {
+        if let history::Outcome::Fail(why) | history::Outcome::Info(why) = &mut attempt.outcome {
+            *why = layout.secrets.concealed(why);
+        }
+    }
     let logs =
         write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
     let leadership = observed(&ending.leadership, layout);

@@ -54,7 +54,7 @@ pub(super) fn write_logs<Op, Ret>(
         text: "the history ends, and the nodes are stopped".to_owned(),
     });
 
-    let conceal = |line: &str| layout.secrets.concealed(line);
+    let conceal = |line: &str| layout.secrets.concealed_log(line);
     let merge = Merge { files, zero, marks, stopped, patterns: &layout.output_patterns, conceal: &conceal };
     merge.write_to(folder.create_file(logs::FILE)?).map_err(Error::file(&folder.file(logs::FILE)))
 }

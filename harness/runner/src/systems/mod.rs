@@ -7,6 +7,7 @@ pub(crate) mod load;
 mod network_choice;
 mod plan_check;
 pub(crate) mod saved_file;
+pub(crate) mod supplied_secrets;
 
 use std::path::Path;
 use std::sync::Arc;

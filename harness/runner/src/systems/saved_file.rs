@@ -10,10 +10,9 @@ use toml::{Table, Value};
 use crate::classifier::{Classifier, for_each_named_value, text_of};
 use crate::error::Error;
 use crate::folder::Folder;
-use crate::settings::secrets::Secrets;
+use crate::settings::secrets::{REDACTED, Secrets};
 
 const FILE: &str = "system.toml";
-const REDACTED: &str = "[redacted]";
 
 /// Writes a redacted copy of the system file at `path` into the run's directory.
 pub(crate) fn save(path: &Path, secrets: &Secrets, folder: &Folder) -> Result<(), Error> {

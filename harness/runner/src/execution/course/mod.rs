@@ -138,7 +138,8 @@ impl Run {
         self.ending.startup = began.elapsed();
 
         // Run clients and faults. A run that is interrupted before that still gets a history, which is empty.
-        let recorder = Arc::new(Recorder::without_copy(self.folder.create_file("history.jsonl")?));
+        let recorder = Recorder::without_copy(self.folder.create_file("history.jsonl")?);
+        let recorder = Arc::new(recorder.redacting(&self.settings.layout.secrets));
         let mut ops = ops_of(&self.settings, &recorder)?;
         ops.rely_on_file(self.folder.file("history.jsonl"));
         if let Some(cluster) = cluster {

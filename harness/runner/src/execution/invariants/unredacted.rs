@@ -7,7 +7,6 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use nemesis_net::Launch;
 use serde_json::Value;
 
+use crate::folder::create_private;
 use crate::settings::secrets::{PREFIX, Secrets};
 
 /// A program with temporary files. Dropping it saves the redacted output, and deletes the files.
@@ -95,10 +95,6 @@ fn temporary_path(path: &Path) -> PathBuf {
     let mut name = OsString::from("unredacted-");
     name.push(path.file_name().unwrap_or_default());
     path.with_file_name(name)
-}
-
-fn create_private(path: &Path) -> io::Result<File> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 fn start_cleaner(files: &[PathBuf]) -> io::Result<Child> {

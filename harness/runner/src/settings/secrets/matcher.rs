@@ -15,7 +15,10 @@ const PREFIX_LENGTH: usize = 12;
 pub(super) struct Matcher {
     long: Patterns,
     in_base64: Patterns,
+    /// The short secrets in ops, which can be as common as `1`.
     short: BTreeSet<String>,
+    /// The short passwords that the user has supplied.
+    words: BTreeSet<String>,
 }
 
 /// Byte strings of at least [`MIN_LENGTH`]. Logs can be huge, so the search skips ahead as in the Wu-Manber algorithm.
@@ -65,7 +68,14 @@ impl Patterns {
 
 impl Matcher {
     pub(super) fn is_empty(&self) -> bool {
-        self.long.by_ending.is_empty()
+        self.long.by_ending.is_empty() && self.words.is_empty()
+    }
+
+    /// Adds a secret that is found as a whole word, if it is short.
+    pub(super) fn add_word(&mut self, secret: &str) {
+        if secret.len() < MIN_LENGTH {
+            self.words.insert(secret.to_owned());
+        }
     }
 
     /// Adds a secret for [`Matcher::find_short`], if it is short.
@@ -87,10 +97,30 @@ impl Matcher {
         });
     }
 
-    /// Returns the positions of the long secrets, in any encoding. They may overlap.
+    /// Returns the positions of the long secrets and of the words, in any encoding. They may overlap.
     pub(super) fn find(&self, text: &str) -> Vec<Range<usize>> {
+        let mut found = self.find_long(text);
+        if !self.words.is_empty() {
+            for_each_decoding(text, &mut |decoded| {
+                let text = str::from_utf8(decoded.bytes).unwrap_or_default();
+                for (start, word) in self.words.iter().flat_map(|word| text.match_indices(word)) {
+                    let end = start + word.len();
+                    // MySQL's flag is attached to its password.
+                    let before = text[..start].trim_end_matches("-p");
+                    if !before.ends_with(char::is_alphanumeric)
+                        && !text[end..].starts_with(char::is_alphanumeric)
+                    {
+                        found.push(decoded.origin(start..end));
+                    }
+                }
+            });
+        }
+        found
+    }
+
+    fn find_long(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if !self.is_empty() {
+        if !self.long.by_ending.is_empty() {
             for_each_decoding(text, &mut |decoded| {
                 let ranges =
                     self.long.find(decoded.bytes).into_iter().chain(self.find_in_base64(decoded.bytes));

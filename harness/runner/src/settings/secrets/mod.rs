@@ -6,6 +6,9 @@
 //! exactly one spelling, so the replacement can be undone.
 //!
 //! A placeholder is a hash with a random key, so it does not help to guess a weak password.
+//!
+//! The passwords that the classifier finds in the configuration are only guesses, so they never change the values of ops.
+//! In messages and logs they become a constant marker, which is the same in every replay.
 
 mod encodings;
 mod matcher;
@@ -30,6 +33,7 @@ use self::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
 
 /// The beginning of every placeholder.
 pub(crate) const PREFIX: &str = "secret-";
+pub(crate) const REDACTED: &str = "[redacted]";
 const PLACEHOLDER_LENGTH: usize = PREFIX.len() + 16;
 
 /// The secrets of one system.
@@ -45,6 +49,9 @@ pub(crate) struct Secrets {
 struct Known {
     by_placeholder: HashMap<String, Value>,
     matcher: Matcher,
+    passwords: Matcher,
+    /// Short words and numbers, such as `main` or `2024`. They stay in any text that the harness still has to parse.
+    weak_passwords: Matcher,
     /// The hashes of the long strings that the history already has.
     public: HashSet<u64>,
 }
@@ -81,6 +88,24 @@ impl Secrets {
         for line in secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH) {
             self.learn(line);
         }
+    }
+
+    /// Learns a password from the configuration.
+    pub(crate) fn learn_password(&self, password: &str) {
+        let is_plain = password.chars().all(char::is_alphabetic) || password.chars().all(char::is_numeric);
+        let known = &mut *self.lock();
+        known.passwords.add(password);
+        for line in password.lines().filter(|line| line.len() >= TOKEN_LENGTH) {
+            known.passwords.add(line);
+        }
+        let words = if is_plain { &mut known.weak_passwords } else { &mut known.passwords };
+        words.add_word(password);
+    }
+
+    /// True if there is anything to look for in a log.
+    pub(crate) fn affects_logs(&self) -> bool {
+        let known = self.lock();
+        !(known.matcher.is_empty() && known.passwords.is_empty() && known.weak_passwords.is_empty())
     }
 
     /// Learns the password in the credentials of HTTP Basic authentication.
@@ -143,7 +168,8 @@ impl Secrets {
         // Another field may repeat a secret before the field that names it.
         self.conceal_named(value);
         for_each_text(value, &mut |text| {
-            *text = self.concealed(text);
+            let found = self.lock().matcher.find(text);
+            *text = replace(text, found, &|secret| self.placeholder(secret.into()));
             self.publish(text);
         });
     }
@@ -170,12 +196,21 @@ impl Secrets {
         self.replace(text, found)
     }
 
+    /// Redacts text that is only shown, so that weak passwords can be replaced too.
+    pub(crate) fn concealed_log(&self, text: &str) -> String {
+        self.without_weak_passwords(&self.concealed(text))
+    }
+
+    fn without_weak_passwords(&self, text: &str) -> String {
+        replace(text, self.lock().weak_passwords.find(text), &|_| REDACTED.to_owned())
+    }
+
     /// Redacts one of our own messages, which may have shortened a quote in the middle of a secret.
     pub(crate) fn concealed_message(&self, text: &str) -> String {
         let known = self.lock();
         let found = [known.matcher.find(text), known.matcher.find_truncated(text)].concat();
         drop(known);
-        self.replace(text, found)
+        self.without_weak_passwords(&self.replace(text, found))
     }
 
     /// Redacts the output of code that has seen the real values, such as an invariant. This also replaces short secrets
@@ -185,7 +220,7 @@ impl Secrets {
         let matcher = &known.matcher;
         let found = [matcher.find(text), matcher.find_short(text), matcher.find_truncated(text)].concat();
         drop(known);
-        self.replace(text, found)
+        self.without_weak_passwords(&self.replace(text, found))
     }
 
     /// Redacts a text that may be JSON, whose fields can name further secrets.
@@ -197,23 +232,16 @@ impl Secrets {
         self.concealed(&if value == original { text.to_owned() } else { value.to_string() })
     }
 
-    /// Replaces each of these parts of the text. Parts that overlap get one placeholder.
+    /// Replaces these parts of the text by placeholders, and then removes the passwords.
     fn replace(&self, text: &str, parts: Vec<Range<usize>>) -> String {
-        let parts = parts.into_iter().sorted_by_key(|part| part.start).coalesce(|first, second| {
-            if second.start < first.end {
-                Ok(first.start..first.end.max(second.end))
-            } else {
-                Err((first, second))
-            }
-        });
-        let mut replaced = String::new();
-        let mut end = 0;
-        for part in parts {
-            replaced.push_str(&text[end..part.start]);
-            end = part.end;
-            replaced.push_str(&self.placeholder(text[part].into()));
+        let text = replace(text, parts, &|secret| self.placeholder(secret.into()));
+        let passwords = &self.lock().passwords;
+        let mut found = passwords.find(&text);
+        // A long line may have been cut off in the middle of a password.
+        if text.ends_with('…') {
+            found.extend(passwords.find_truncated(&text));
         }
-        replaced + &text[end..]
+        replace(&text, found, &|_| REDACTED.to_owned())
     }
 
     /// Puts the secrets back into the arguments of an op, or into a line of the history.
@@ -250,6 +278,25 @@ impl Secrets {
     fn lock(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Replaces each of these parts of the text. Parts that overlap get one replacement.
+fn replace(text: &str, parts: Vec<Range<usize>>, replacement: &dyn Fn(&str) -> String) -> String {
+    let parts = parts.into_iter().sorted_by_key(|part| part.start).coalesce(|first, second| {
+        if second.start < first.end {
+            Ok(first.start..first.end.max(second.end))
+        } else {
+            Err((first, second))
+        }
+    });
+    let mut replaced = String::new();
+    let mut end = 0;
+    for part in parts {
+        replaced.push_str(&text[end..part.start]);
+        end = part.end;
+        replaced.push_str(&replacement(&text[part]));
+    }
+    replaced + &text[end..]
 }
 
 /// Calls `change` for each string in a value, and for the name of each field.

@@ -74,6 +74,24 @@ fn output_also_loses_short_and_truncated_secrets() {
 }
 
 #[test]
+fn password_is_replaced_in_logs_but_not_in_results() {
+    let secrets = Secrets::default();
+    for password in ["4821", "a&b1", "inventory"] {
+        secrets.learn_password(password);
+    }
+    assert_eq!(
+        secrets.concealed_log("4821 148210 a%26b1 -p4821 inventory").replace(REDACTED, "#"),
+        "# 148210 # -p# #"
+    );
+    assert_eq!(secrets.concealed("version 4821.1"), "version 4821.1");
+
+    let result = json!({ "inventory": [4821, "4821", "inventory"] });
+    let mut recorded = result.clone();
+    secrets.conceal(&mut recorded);
+    assert_eq!(recorded, result);
+}
+
+#[test]
 fn only_equal_secrets_of_one_system_have_equal_placeholders() {
     let [one, other] = [secrets(), secrets()];
     assert_eq!(one.stand_in(&json!("x")), one.stand_in(&json!("x")));

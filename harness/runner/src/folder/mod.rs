@@ -16,6 +16,8 @@
 //!
 //! `OUT/latest` links to the newest.
 
+mod redaction;
+
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -26,11 +28,13 @@ pub use engine::stamp;
 use nemesis::NodeId;
 use serde::Serialize;
 
+pub(crate) use self::redaction::{create_private, redact_output};
 use crate::error::Error;
 use crate::settings::plan::{Plan, title};
 
 /// The folder that has a folder for each node.
 const NODES: &str = "nodes";
+const ONE_SHOT: &str = "one-shot";
 /// The folder of a node that has the state after each power failure.
 pub(crate) const AFTER_POWER: &str = "after-power";
 
@@ -116,7 +120,7 @@ impl Folder {
 
     /// Creates the directory for the output of a one-shot service.
     pub(crate) fn one_shot(&self, name: &str) -> Result<PathBuf, Error> {
-        let path = self.file("one-shot").join(name);
+        let path = self.file(ONE_SHOT).join(name);
         fs::create_dir_all(&path).map_err(Error::file(&path))?;
         Ok(path)
     }

@@ -1,0 +1,78 @@
+//! Finds the secrets that the user supplies to a run, before any node can print them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use super::{FROM_ENVIRONMENT, load};
+use crate::classifier::{Classifier, is_code};
+use crate::paths::is_file;
+use crate::settings::layout::Layout;
+use crate::settings::plan::Plan;
+
+/// Every run scans the files again, so their number and size are limited.
+const MAX_FILES: usize = 50;
+const MAX_BYTES: u64 = 256 << 10;
+
+/// Adds the secrets in the settings, logins, files and environment to `layout.secrets`.
+pub(crate) fn learn(plan: &Plan, layout: &Layout) {
+    let mut classifier = Classifier::new(layout.secrets.names.clone());
+    for (name, value) in &plan.settings {
+        let resolved = value.strip_prefix(FROM_ENVIRONMENT).and_then(|variable| env::var(variable).ok());
+        classifier.scan_value(name, resolved.as_ref().unwrap_or(value));
+    }
+    for (_, remote) in &layout.running {
+        classifier.scan_value("user", &remote.login.user);
+        classifier.add("password", remote.login.password.expose());
+    }
+
+    let mut files: Vec<PathBuf> = plan.settings.values().map(PathBuf::from).collect();
+    let system = Path::new(&plan.system);
+    if is_file(&plan.system) {
+        let text = load::text_of(system).unwrap_or_default();
+        classifier.scan_system_file(text.parse().unwrap_or_default());
+        files.extend(named_files(&text, system).chain([system.with_file_name(".env")]));
+        files.extend(layout.compose_paths().into_iter().map(|(path, _)| path));
+        // The user's programs inherit these variables. Most are unrelated to the test, so short values don't count.
+        for (name, value) in env::vars_os().filter(|(_, value)| value.len() >= 8) {
+            classifier.scan_value(&name.to_string_lossy(), &value.to_string_lossy());
+        }
+    }
+    scan_files(files, system, &mut classifier);
+
+    // A password in those files is trivial if it is also the name of a service, or of a service's user.
+    for service in layout.containers.iter().flat_map(|deployment| deployment.project.services.values()) {
+        classifier.public.insert(service.name.clone());
+        for (name, value) in &service.environment {
+            classifier.scan_value(name, value);
+        }
+    }
+    for secret in classifier.distinctive(false) {
+        layout.secrets.learn_password(&secret);
+    }
+}
+
+fn scan_files(mut pending: Vec<PathBuf>, system: &Path, classifier: &mut Classifier) {
+    let mut seen = BTreeSet::from([system.to_owned()]);
+    while let Some(path) = pending.pop() {
+        let is_small =
+            fs::metadata(&path).is_ok_and(|file| file.is_file() && (1..=MAX_BYTES).contains(&file.len()));
+        if !is_small || seen.len() > MAX_FILES || !seen.insert(path.clone()) {
+            continue;
+        }
+        let text = history::read_text(&path).unwrap_or_default();
+        classifier.scan_file(&path, &text);
+        if !is_code(&path, &text) {
+            pending.extend(named_files(&text, system));
+        }
+    }
+}
+
+/// Returns the paths that the words of a text may stand for. Commands run in the directory of the system file.
+fn named_files(text: &str, system: &Path) -> impl Iterator<Item = PathBuf> {
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let words = lines
+        .flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric() && !"._-/".contains(letter)));
+    // A leading slash often follows a variable, as in `"$DIR"/lib.sh`. Installed software isn't worth scanning.
+    words.filter(|word| word.len() > 2).map(|word| system.with_file_name(word.trim_start_matches('/')))
+}
