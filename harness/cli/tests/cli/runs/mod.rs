@@ -52,6 +52,7 @@ mod recovery;
 mod running;
 mod search;
 mod searches;
+mod secrets;
 mod setup;
 mod sql;
 mod sql_deployments;
