@@ -30,7 +30,14 @@ jobs:
         if: always()
         with:
           name: part-${{ strategy.job-index }}
-          path: results
+          path: |
+            results
+            !results/**/nodes/*/data
+            !results/**/nodes/*/config
+            !results/**/nodes/*/tmp
+            !results/**/nodes/*/after-power
+            !results/**/cleanup.json
+            !results/**/traffic.pcapng
           overwrite: true
   merge:
     needs: part
