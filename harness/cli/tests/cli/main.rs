@@ -1,8 +1,16 @@
 //! Tests of the program `harness`, started as a user starts it.
+//!
+//! `cargo smoke` builds them without the `full` feature, which leaves only the `smoke` module.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
+#[cfg(feature = "full")]
 mod commands;
+#[cfg(feature = "full")]
 mod crash;
+#[cfg(feature = "full")]
 mod runs;
+mod smoke;
+#[cfg(feature = "full")]
 mod tls;
+#[cfg(feature = "full")]
 mod transcripts;

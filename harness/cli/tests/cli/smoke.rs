@@ -2,7 +2,6 @@
 //!
 //! Unlike the other tests of the program, these work with the first `cargo harness` build. They need no third-party
 //! software, user namespaces or FUSE.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::process::Command;
