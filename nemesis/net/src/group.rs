@@ -35,6 +35,17 @@ pub(crate) fn followers(proc: &Path, leader: u32) -> Vec<Running> {
     }
 }
 
+/// Returns the running children of a process without scanning all of `/proc`. The list may be incomplete while the
+/// process runs, and some kernels don't provide it.
+pub(crate) fn children(proc: &Path, pid: u32) -> Vec<Running> {
+    let mut found = Vec::new();
+    for thread in fs::read_dir(proc.join(format!("{pid}/task"))).into_iter().flatten().flatten() {
+        let list = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        found.extend(list.split_whitespace().filter_map(|child| running(proc, child.parse().ok()?)));
+    }
+    found
+}
+
 /// This process, if it has not ended.
 fn running(proc: &Path, pid: u32) -> Option<Running> {
     let stat = fs::read_to_string(proc.join(pid.to_string()).join("stat")).ok()?;

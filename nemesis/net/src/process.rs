@@ -45,7 +45,7 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getegid, geteuid, getpid, getppid, write};
 
 use crate::cores::Cores;
-use crate::group::followers;
+use crate::group::{children, followers};
 use crate::guard::Guard;
 
 /// The interval at which a process is checked while waiting for it.
@@ -451,10 +451,33 @@ impl Process {
         self.wait(earlier)
     }
 
+    /// Stops the node immediately, as the first step of a kill or a pause.
+    ///
+    /// Finding all its processes takes a scan of `/proc`, during which a running node could finish many requests.
+    /// SIGKILL can't come before that scan, because orphans outside the group could no longer be traced to the node.
+    pub fn halt(&mut self) -> io::Result<()> {
+        // A scan takes hardly any virtual time, and more system calls would change the runs of saved seeds.
+        if is_in_virtual_time() || self.ended()?.is_some() {
+            return Ok(());
+        }
+        self.signal(Signal::SIGSTOP)?;
+        let mut parents = vec![self.pid()];
+        while let Some(parent) = parents.pop() {
+            for child in children(Path::new(PROC), parent) {
+                if child.group != self.pid() && !self.outside.contains(&child.pid) {
+                    self.stop_outside(child.pid);
+                }
+                parents.push(child.pid);
+            }
+        }
+        Ok(())
+    }
+
     /// Sends SIGKILL. Returns whether the process had already ended.
     pub fn strike(&mut self) -> io::Result<bool> {
         let earlier = self.ended()?.is_some();
         if !earlier {
+            self.halt()?;
             if self.outside().next().is_some() {
                 self.freeze()?;
             }
@@ -597,11 +620,15 @@ impl Process {
     fn stop_more_outside(&mut self) -> bool {
         let more: Vec<u32> = self.outside().filter(|pid| !self.outside.contains(pid)).collect();
         for pid in &more {
-            self.guard.watch(*pid);
-            self.outside.push(*pid);
-            signal_one(*pid, Signal::SIGSTOP);
+            self.stop_outside(*pid);
         }
         !more.is_empty()
+    }
+
+    fn stop_outside(&mut self, pid: u32) {
+        self.guard.watch(pid);
+        self.outside.push(pid);
+        signal_one(pid, Signal::SIGSTOP);
     }
 
     /// Forgets the processes outside the group: they may end from now on.

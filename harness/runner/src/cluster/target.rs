@@ -15,6 +15,18 @@ use nemesis_net::process::{Ending, describe};
 use super::places::NodeProcess;
 use super::{Cluster, RESTART, STOP};
 
+impl Cluster {
+    /// Stops all these nodes first, so that none keeps working while a fault deals with the others.
+    fn halt(&mut self, nodes: &Nodes) -> io::Result<()> {
+        for node in nodes {
+            if let Some(process) = &mut self.member(*node)?.process {
+                process.halt()?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Target for Cluster {
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
@@ -40,6 +52,7 @@ impl Target for Cluster {
     }
 
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
+        self.halt(nodes)?;
         let mut killing = Vec::new();
         for node in nodes {
             if let Some(mut process) = self.take(*node)? {
@@ -141,6 +154,7 @@ impl Target for Cluster {
     }
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
+        self.halt(nodes)?;
         // A node that is held at a call gets the signal first, and stops as soon as that call returns.
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
             if let Some(process) = member.process.as_mut().filter(|_| self.mounted.get(*node).is_some()) {

@@ -188,6 +188,20 @@ fn stop_asks_a_server_outside_the_group_and_tells_if_it_had_to_be_killed() {
 }
 
 #[test]
+fn halted_node_stands_still_and_its_kill_leaves_no_child() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), OUTSIDE)).unwrap();
+    let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
+    assert!(becomes_true(|| output().ends_with('\n')));
+
+    node.halt().unwrap();
+    let stat = format!("/proc/{}/stat", node.pid());
+    assert!(becomes_true(|| fs::read_to_string(&stat).unwrap().contains(") T ")));
+    assert!(node.kill().unwrap().killed());
+    assert!(!runs(output().trim().parse().unwrap()));
+}
+
+#[test]
 fn node_that_exited_does_not_count_as_killed() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), "exit 3")).unwrap();

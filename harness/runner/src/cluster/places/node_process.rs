@@ -20,6 +20,10 @@ pub(crate) trait NodeProcess: Send + Sync {
         false
     }
 
+    fn halt(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn strike(&mut self) -> io::Result<bool>;
 
     fn strike_at_once(&mut self) -> io::Result<bool> {
@@ -60,6 +64,10 @@ impl NodeProcess for Process {
 
     fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         Process::ended(self)
+    }
+
+    fn halt(&mut self) -> io::Result<()> {
+        Process::halt(self)
     }
 
     fn strike(&mut self) -> io::Result<bool> {
