@@ -333,7 +333,7 @@ impl Reader<'_> {
         self.check_keys_of_running(&top_level, &FILE_KEYS)?;
         for key in top_level.keys() {
             let name = key.get_ref().as_str();
-            if !roles.is_empty() && NODE_KEYS.contains(&name) {
+            if !roles.is_empty() && NODE_KEYS.contains(&name) && name != "environment" {
                 return Err(self.error(
                     key.span(),
                     format!("in a file with roles, `{name}` belongs in a [role.NAME] table"),
@@ -373,16 +373,22 @@ impl Reader<'_> {
         mut entries: BTreeMap<Spanned<String>, RoleEntry>,
         file: &FileFacts<'_>,
     ) -> Result<Vec<RoleSpec>, ParseError> {
+        let top_level = self.toml::<RoleEntry>()?.at_top_level();
+        let shared_environment = top_level.environment.clone();
         if entries.is_empty() {
-            entries
-                .insert(Spanned::new(0..0, Roles::ONLY.to_owned()), self.toml::<RoleEntry>()?.at_top_level());
+            entries.insert(Spanned::new(0..0, Roles::ONLY.to_owned()), top_level);
+        } else {
+            self.warnings.borrow_mut().extend(self.misplaced_keys(&top_level));
         }
         let entries = entries.into_iter().sorted_by_key(|(name, _)| name.span().start).collect_vec();
         let order = self.start_order(&entries)?;
 
         let mut roles = Vec::new();
-        for (name, entry) in entries {
+        for (name, mut entry) in entries {
             self.warnings.borrow_mut().extend(self.misplaced_keys(&entry));
+            for (variable, value) in shared_environment.clone() {
+                entry.environment.entry(variable).or_insert(value);
+            }
             roles.push(self.role(name.get_ref(), name.span(), entry, file)?);
         }
         Ok(order.into_iter().map(|index| roles[index].clone()).collect())

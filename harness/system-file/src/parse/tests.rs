@@ -203,6 +203,14 @@ fn roles_are_in_the_order_of_their_start() {
 }
 
 #[test]
+fn top_level_environment_applies_unless_a_role_overrides_it() {
+    let text = format!("environment = {{ A = 'all', B = 'all' }}\n{ROLES}environment.B = 'own'");
+    let roles = parse(&text).unwrap().roles;
+    let values = roles.iter().map(|role| role.environment.values().join(" ")).collect_vec();
+    assert_eq!(values, ["all own", "all all"]);
+}
+
+#[test]
 fn mistakes_with_roles_name_their_line() {
     for (from, to, expected) in [
         ("after = 'db'", "after = 'bd'", "line 6: unknown role `bd`"),

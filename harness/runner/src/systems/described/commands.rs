@@ -109,6 +109,11 @@ pub(super) fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -
     let inherited = env::vars_os().map(|(name, _)| name);
     let removed = inherited.filter(|name| is_unset(&role.spec.unset, &name.to_string_lossy()));
     launch.environment.splice(..0, removed.map(|name| (name, None)));
+    with_environment(launch, role, launcher)
+}
+
+/// Adds the role's `environment` to a command.
+pub(super) fn with_environment(mut launch: Launch, role: &Role, launcher: &Launcher) -> Launch {
     for (name, value) in &role.spec.environment {
         launch.environment.push((name.into(), Some(launcher.values.fill(value).into())));
     }

@@ -517,7 +517,10 @@ impl System for Described {
         let role = roster.role_of(node);
         let start = match &role.spec.runs {
             Runs::Command(start) => start,
-            Runs::System(_) => return borrowed::launch(&roster, node, map, plan),
+            Runs::System(_) => {
+                let launch = borrowed::launch(&roster, node, map, plan);
+                return commands::with_environment(launch, role, &self.launchers.of(node, &map.nodes[&node]));
+            }
             // The harness starts nothing.
             _ => return Launch::default(),
         };

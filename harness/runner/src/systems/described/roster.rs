@@ -65,6 +65,8 @@ pub(super) struct Role {
     pub(super) program: Option<PathBuf>,
     /// The login of the file that it was taken from, or of its Compose services.
     pub(super) login: Option<Account>,
+    /// The network faults that an imported single node gains once there are other roles to cut it off from.
+    link_faults: Vec<Kind>,
 }
 
 impl Role {
@@ -131,6 +133,11 @@ impl Roster {
         let mut roster = Roster::of_file(file, settings, 0)?;
         for name in overrides.role_nodes.keys().chain(overrides.role_programs.keys()) {
             roster.check_role(name)?;
+        }
+        if roster.roles.len() > 1 {
+            for Role { spec, link_faults, .. } in &mut roster.roles {
+                spec.faults.get_or_insert_default().append(link_faults);
+            }
         }
         running::restrict_others(&mut roster)?;
         roster.number_nodes(nodes, overrides)?;
@@ -247,6 +254,19 @@ impl Roster {
         }
         self.timeouts = self.timeouts.or(inner.timeouts);
 
+        // A single server has no links of its own, so its file has no reason to list network faults.
+        if outer.faults.is_some() {
+            inner.roles[inner.client_role].link_faults.clear();
+        } else if let [only] = &mut inner.roles[..]
+            && only.spec.is_implicit
+            && only.spec.nodes == Some(1)
+            && !only.faults().is_empty()
+        {
+            let is_missing =
+                |kind: &Kind| !only.faults().contains(kind) && !file.unsupported.contains_key(kind);
+            only.link_faults = running::LINK_FAULTS.into_iter().filter(is_missing).collect();
+        }
+
         // The role that its clients use gets the name and the keys of `outer`.
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
         // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need the
@@ -279,7 +299,10 @@ impl Roster {
         }
         spec.setup = outer.setup.or(spec.setup.take());
 
-        for role in inner.roles {
+        for mut role in inner.roles {
+            for (variable, value) in outer.environment.clone() {
+                role.spec.environment.entry(variable).or_insert(value);
+            }
             role.names().try_for_each(|name| self.check_unused(name))?;
             self.roles.push(role);
         }
@@ -296,6 +319,7 @@ impl Roster {
             system,
             login_before_setup: None,
             program: None,
+            link_faults: Vec::new(),
         });
         Ok(())
     }
@@ -495,5 +519,24 @@ mod tests {
             error(&APP.replace("patroni", "oracle"), None, &[])
                 .starts_with("line 8: unknown system `oracle`")
         );
+    }
+
+    #[test]
+    fn imported_server_can_be_cut_off_from_other_roles() {
+        let allows_partition = |text: &str| {
+            let roster = roster(text, None, &[], &Overrides::default()).unwrap();
+            roster.roles[0].faults().contains(&Kind::Partition)
+        };
+        let with_app = APP.replace("patroni", "postgres");
+        assert!(allows_partition(&with_app));
+        assert!(!allows_partition(&format!("{with_app}\nfaults = ['kill']")));
+        assert!(!allows_partition("protocol = 'postgres'\nrole.db.system = 'postgres'"));
+    }
+
+    #[test]
+    fn top_level_environment_reaches_imported_roles() {
+        let roster =
+            roster(&format!("environment.TZ = 'UTC'{APP}"), None, &[], &Overrides::default()).unwrap();
+        assert!(roster.roles.iter().all(|role| role.spec.environment["TZ"] == "UTC"));
     }
 }

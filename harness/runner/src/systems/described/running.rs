@@ -19,8 +19,8 @@ use crate::registry;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// The faults that the proxy for clients can cause.
-const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
+/// The network faults. The proxy for clients can inject both.
+pub(super) const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
 
 /// Why there is no other built-in fault.
 const NOT_OURS: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
