@@ -46,7 +46,7 @@ pub(crate) struct Failure {
 impl Finished {
     pub(super) fn from_results(executor: &Executor, plan: &Plan, results: &Results) -> Finished {
         let (text, can_be_tested) = if executor.job.is_trial {
-            let (text, exit) = trial::report(plan, &executor.settings.workload, results);
+            let (text, exit) = trial::report(plan, &executor.settings, results);
             (text, exit == Exit::Valid)
         } else {
             (describe::details(results), false)

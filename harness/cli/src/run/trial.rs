@@ -17,7 +17,8 @@ use nemesis::{Faults, Kinds};
 use runner::{Keep, Overrides, Plan, Results};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};
-use workload::registry::Choice;
+
+use crate::plan::Settings;
 
 /// After this many reads of written keys, it is no coincidence if none has found anything.
 const EMPTY_READS: u64 = 3;
@@ -30,7 +31,8 @@ pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
 }
 
 /// The report, and whether every kind of op works.
-pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (String, Exit) {
+pub(super) fn report(plan: &Plan, settings: &Settings, results: &Results) -> (String, Exit) {
+    let Settings { workload, layout, .. } = settings;
     let report = &results.report;
     let nodes = results.roles.values().flatten().count() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), report.program);
@@ -52,6 +54,11 @@ pub(super) fn report(plan: &Plan, workload: &Choice, results: &Results) -> (Stri
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     works &= !reads.find_nothing();
+    // The run has already tried to invoke rare ops, so a missing op isn't just bad luck.
+    for sentence in layout.missing_ops(&|f| ops.contains_key(f)) {
+        let _ = writeln!(out, "{}", printable(&sentence));
+        works = false;
+    }
     // A violation doesn't keep a system from being tested.
     for Finding { name, verdict, reason, .. } in &results.invariants {
         let state = match verdict {

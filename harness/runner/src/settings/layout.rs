@@ -131,6 +131,18 @@ impl Layout {
         self.stop_signals.get(&node).copied().unwrap_or(Signal::SIGTERM)
     }
 
+    /// Returns a sentence for each op of the system file that was never invoked.
+    pub fn missing_ops(&self, was_invoked: &dyn Fn(&str) -> bool) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for (f, op) in self.ops.iter().filter(|(f, _)| !was_invoked(f)) {
+            let sources = op.sources().map(|(source, path)| format!("`{source}` with `{}`", path.join(".")));
+            let sources = itertools::join(sources, " and ");
+            let needs = if sources.is_empty() { "" } else { "; it needs a result of " };
+            sentences.push(format!("the op `{f}` was never invoked{needs}{sources}"));
+        }
+        sentences
+    }
+
     /// The kinds of nodes.
     pub fn roles(&self) -> &Roles {
         &self.roles

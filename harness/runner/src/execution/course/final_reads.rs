@@ -114,19 +114,8 @@ impl Run {
     /// An invariant may rely on every op of its application, above all on the final ones.
     async fn evaluate_invariants(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let tally = recorder.tally();
-        for (f, op) in self.settings.layout.ops.iter().filter(|(f, _)| !tally.by_f.contains_key(*f)) {
-            let mut sources =
-                op.sources().map(|(source, path)| format!("`{source}` with `{}`", path.join(".")));
-            let why = sources.next().map_or_else(String::new, |first| {
-                format!(
-                    "; it needs a result of {}",
-                    itertools::join([first].into_iter().chain(sources), " and ")
-                )
-            });
-            self.ending
-                .doubts
-                .push(Reason::TooFewOps.because(format!("the op `{f}` was never invoked{why}")));
-        }
+        let missing = self.settings.layout.missing_ops(&|f| tally.by_f.contains_key(f));
+        self.ending.doubts.extend(missing.into_iter().map(|sentence| Reason::TooFewOps.because(sentence)));
         if self.ending.misses_final_reads {
             return Ok(());
         }
