@@ -16,7 +16,7 @@ pub mod evidence;
 pub mod grudge;
 pub mod harm;
 pub mod kind;
-mod quorum;
+pub(crate) mod quorum;
 pub mod target;
 mod weaker;
 

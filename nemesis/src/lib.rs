@@ -44,7 +44,7 @@ pub use fault::{
 };
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
 pub use request::{BadFaults, Faults};
-pub use roles::{BadTarget, Role, Roles};
+pub use roles::{BadTarget, CallGraph, LinkTraffic, Role, Roles};
 pub use schedule::any::{AnySchedule, AnyStep};
 pub use schedule::chain_style::ChainStyle;
 pub use schedule::cue::{HealCue, Reaction, StartCue, Trigger};

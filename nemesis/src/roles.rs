@@ -5,6 +5,8 @@
 //! is the larger one: a leader that could still reach the store would never be replaced. Nodes whose role does not
 //! allow partitions stay connected to both sides, as clients do.
 
+mod calls;
+mod labels;
 mod own;
 mod targets;
 
@@ -23,6 +25,7 @@ use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
 use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
 
+pub use calls::{CallGraph, LinkTraffic};
 pub(crate) use own::OwnFault;
 pub use targets::BadTarget;
 pub(crate) use targets::{Scope, Target};

@@ -8,9 +8,9 @@
 //!   answered with a refusal is neither, and a transaction is what its steps are: see [`Operation::is_write`].
 //! * If clients have hidden events of an event store, an answered read of all events, which shows them.
 //! * If faults lasted while clients were active, an op that was invoked and acknowledged during one. All service
-//!   may stop during faults that together leave a role without a quorum, that last no longer than an election may take,
-//!   that replace a member, or that a user's command causes. Then instead a write acknowledged before such a fault, and
-//!   another one after it.
+//!   may stop during faults that together take away a quorum or a [dependency](CallGraph), that last no longer
+//!   than an election may take, that replace a member, or that a user's command causes. Then instead a write
+//!   acknowledged before such a fault, and another one after it.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use history::{Attempt, History, NemesisOp, Operation};
-use nemesis::{Fault, NodeId, Nodes, leave_quorums};
+use nemesis::{CallGraph, Fault, Link, NodeId, Nodes};
 use serde_json::Value;
 
 use crate::events::ALL;
@@ -238,6 +238,7 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 
 fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Window>) -> Option<String> {
     let roles = roles(nemesis).unwrap_or_else(|| vec![nodes(ops, nemesis)]);
+    let graph = CallGraph::new(roles, &nodes(ops, &[]), &calls(nemesis).unwrap_or_default());
     // A fault that lasted while no op was in progress says nothing about the system. It is reported
     // elsewhere.
     windows.retain(|window| ops.iter().any(|op| op.invoked < window.to && op.completed > window.from));
@@ -255,8 +256,7 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
         let at_same_time = |other: &&Window| other.from < window.to && window.from < other.to;
         let faults: Option<Vec<&Fault>> =
             windows.iter().filter(at_same_time).map(|other| other.cause.predictable()).collect();
-        window.ended - window.began > ELECTION_TIME
-            && faults.is_some_and(|faults| leave_quorums(&faults, &roles))
+        window.ended - window.began > ELECTION_TIME && faults.is_some_and(|faults| graph.can_serve(&faults))
     };
     if let Some(Window { cause: fault, .. }) = windows.iter().find(could_serve) {
         return Some(format!(
@@ -279,6 +279,9 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
 /// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
 pub const ROLES: &str = "roles";
 
+/// The name of the nemesis line that lists which nodes have called each other, in a cluster with several roles.
+pub const CALLS: &str = "observed-calls";
+
 /// The name of the nemesis lines with the results of a user's invariants.
 pub const INVARIANTS: &str = "invariants";
 
@@ -288,6 +291,11 @@ pub const INTERRUPTED: &str = "run-interrupted";
 fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {
     let line = nemesis.iter().find(|line| line.f == ROLES)?;
     line.value.as_object()?.values().map(|nodes| serde_json::from_value(nodes.clone()).ok()).collect()
+}
+
+fn calls(nemesis: &[NemesisOp]) -> Option<Vec<Link>> {
+    let line = nemesis.iter().find(|line| line.f == CALLS)?;
+    serde_json::from_value(line.value.clone()).ok()
 }
 
 /// Every node that clients asked or that a fault names.
@@ -502,11 +510,13 @@ mod tests {
     }
 
     /// A write, a kill of n3 for 5 s with a read that is invoked before or during it, and another write.
-    fn reason_for_kill(roles: Option<Value>, read_begins_during: bool) -> Option<String> {
+    fn reason_for_kill(layout: &[(&str, Value)], read_begins_during: bool) -> Option<String> {
         let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::<Op, Ret>::default());
         let kill = json!({ "nodes": ["n3"] });
         let mut lines = Vec::new();
-        lines.extend(roles.map(|roles| Line::Nemesis(writer.nemesis(0, ROLES, roles, None).unwrap())));
+        for (f, value) in layout {
+            lines.push(Line::Nemesis(writer.nemesis(0, f, value.clone(), None).unwrap()));
+        }
         let (writing, reading) = (Process(0), Process(1));
         let (n1, n2) = ("n1".parse().ok(), "n2".parse().ok());
 
@@ -557,13 +567,21 @@ mod tests {
 
     #[test]
     fn op_that_was_in_flight_shows_no_service_during_a_fault() {
-        assert_eq!(reason_for_kill(None, true), None);
-        assert!(reason_for_kill(None, false).unwrap().contains("left a majority"));
+        assert_eq!(reason_for_kill(&[], true), None);
+        assert!(reason_for_kill(&[], false).unwrap().contains("left a majority"));
     }
 
     #[test]
     fn service_may_stop_when_a_role_has_no_quorum() {
-        assert_eq!(reason_for_kill(Some(json!({ "app": ["n1", "n2"], "db": ["n3"] })), false), None);
+        assert_eq!(reason_for_kill(&[(ROLES, json!({ "app": ["n1", "n2"], "db": ["n3"] }))], false), None);
+    }
+
+    #[test]
+    fn dead_bystander_does_not_explain_a_silent_service() {
+        let roles = json!({ "app": ["n1", "n2"], "other": ["n3"], "db": ["n4"] });
+        let reason = |calls| reason_for_kill(&[(ROLES, roles.clone()), (CALLS, calls)], false);
+        assert!(reason(json!(["n1→n4"])).unwrap().contains("left a majority"));
+        assert_eq!(reason(json!(["n1→n4", "n4→n3"])), None);
     }
 
     #[test]

@@ -114,6 +114,9 @@ const MAX_SITUATIONS: usize = 3;
 pub struct Coverage {
     /// How often each kind of fault took effect, by its name in `--nemesis`.
     faults: BTreeMap<String, u64>,
+    /// For each kind of fault, how often it took effect on each role. Empty if the system has only one role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    faults_by_role: BTreeMap<String, BTreeMap<String, u64>>,
     /// How often each fact was observed, by its name.
     facts: BTreeMap<String, u64>,
     /// How often each situation occurred that only the simulator can see, inside the nodes.
@@ -128,6 +131,12 @@ impl Coverage {
     /// Counts faults of this kind that took effect. With 0, it notes that the system allows the kind.
     pub fn add_faults(&mut self, kind: &str, times: u64) {
         *self.faults.entry(kind.to_owned()).or_default() += times;
+    }
+
+    /// Counts faults of this kind that took effect on a role. With 0, it notes that the role allows the kind.
+    pub fn add_role_faults(&mut self, role: &str, kind: &str, times: u64) {
+        let roles = self.faults_by_role.entry(kind.to_owned()).or_default();
+        *roles.entry(role.to_owned()).or_default() += times;
     }
 
     /// Counts observations of a fact. With 0, it notes that the fact was possible.
@@ -154,6 +163,11 @@ impl Coverage {
         other.faults().for_each(|(kind, times)| self.add_faults(kind, times));
         other.facts().for_each(|(name, times)| self.add_named(name, times));
         other.situations().for_each(|(name, times)| self.add_situation(name, times));
+        for (kind, roles) in &other.faults_by_role {
+            for (role, times) in roles {
+                self.add_role_faults(role, kind, *times);
+            }
+        }
         self.left_out.extend(other.left_out.iter().cloned());
     }
 
@@ -220,7 +234,31 @@ impl Coverage {
             missing.extend(situations.iter().map(|name| format!("`{name}`")));
         }
         missing.extend(self.left_out.iter().cloned());
-        (!missing.is_empty()).then(|| missing.join(", "))
+
+        // The roles come first, because a summary may cut off the end of a long line.
+        let mut parts = self.spared_roles();
+        if !missing.is_empty() {
+            parts.push(missing.join(", "));
+        }
+        (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    /// Returns a phrase such as `never killed: worker` for each kind of fault that has hit only some roles.
+    fn spared_roles(&self) -> Vec<String> {
+        let mut phrases = Vec::new();
+        for (kind, roles) in &self.faults_by_role {
+            let spared = roles.iter().filter(|(_, times)| **times == 0).map(|(role, _)| role).collect_vec();
+            if spared.is_empty() || spared.len() == roles.len() {
+                continue;
+            }
+            let participle = match kind.as_str() {
+                "kill" | "partition" | "restart" => format!("{kind}ed"),
+                "pause" => "paused".to_owned(),
+                _ => format!("hit by `{kind}`"),
+            };
+            phrases.push(format!("never {participle}: {}", spared.iter().join(", ")));
+        }
+        phrases
     }
 
     /// The lines `tested: …` and `not tested: …`, which stand before a verdict.
@@ -269,6 +307,25 @@ fn phrase(fact: Fact, times: u64) -> Phrase {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn role_is_untested_until_some_run_hits_it() {
+        let run = |victim| {
+            let mut coverage = Coverage::default();
+            coverage.add_faults("pause", 0);
+            for role in ["api", "db", "worker"] {
+                coverage.add_role_faults(role, "kill", (role == victim).into());
+                coverage.add_role_faults(role, "pause", 0);
+            }
+            coverage
+        };
+        let mut series = run("api");
+        assert_eq!(series.not_tried().unwrap(), "never killed: db, worker; pauses");
+        series.merge(&run("db"));
+        assert_eq!(series.not_tried().unwrap(), "never killed: worker; pauses");
+        series.merge(&run("worker"));
+        assert_eq!(series.not_tried().unwrap(), "pauses");
+    }
 
     #[test]
     fn possible_facts_are_either_tried_or_not_tried() {

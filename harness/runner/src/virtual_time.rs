@@ -163,6 +163,7 @@ impl Machine {
     }
 
     fn answer(&self, request: &Request, run: &mut Process, started: SystemTime) -> Value {
+        let now = run.now();
         let network = run.network().expect("it is a cluster");
         match *request {
             Request::Begin => run.reseed(self.seed, FRESH_START),
@@ -172,6 +173,12 @@ impl Machine {
             Request::Restore { from, to } => {
                 let Stopped { refused, held, bytes, .. } = network.restore(from, to);
                 return json!([refused, held, bytes]);
+            }
+            Request::Traffic => {
+                let describe = |(from, to, time)| {
+                    json!([from, to, network.has_called(from, to), now.saturating_sub(time)])
+                };
+                return network.last_used().map(describe).collect();
             }
             Request::Listening(host) => return json!(network.listening(host)),
             Request::Disk(host, ref request) => {

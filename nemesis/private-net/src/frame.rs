@@ -8,6 +8,7 @@ const HEADER: usize = 20;
 pub(crate) const IPV4: [u8; 2] = [8, 0];
 pub(crate) const ARP: [u8; 2] = [8, 6];
 const TCP: u8 = 6;
+const UDP: u8 = 17;
 
 pub(crate) const FIN: u8 = 1;
 pub(crate) const SYN: u8 = 2;
@@ -93,6 +94,11 @@ impl<'a> Segment<'a> {
         set_checksum(&mut segment, 16, &pseudo_header);
         [self.ethernet, &ip, &segment].concat()
     }
+}
+
+/// True if this IPv4 frame has a UDP datagram.
+pub(crate) fn is_udp(frame: &[u8]) -> bool {
+    frame.get(ETHERNET + 9) == Some(&UDP)
 }
 
 fn short(bytes: &[u8], at: usize) -> u16 {

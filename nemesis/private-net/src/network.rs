@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use nemesis::{Link, LinkConditions, LinkCounts, NodeId, Nodes, Sever};
+use nemesis::{Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Nodes, Sever};
 use nix::mount::{MntFlags, umount2};
 
 use crate::addresses::{Names, address};
@@ -142,6 +142,11 @@ impl Network {
     /// Ends the conditions of these links.
     pub fn calm(&self, links: &BTreeSet<Link>) -> io::Result<()> {
         self.on_each(links, Switch::calm).map(drop)
+    }
+
+    /// Returns the traffic of each link that has been used.
+    pub fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
+        self.forwarder.change(|switch, now| switch.traffic(now))
     }
 
     /// Adds a comment to the capture, if there is one.

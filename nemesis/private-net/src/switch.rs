@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nemesis::{Link, LinkCounts, NodeId, Sever};
+use nemesis::{Link, LinkCounts, LinkTraffic, NodeId, Sever};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
@@ -74,6 +74,10 @@ impl Switch {
         self.wires.get_mut(&link).expect("there is a wire between any two hosts")
     }
 
+    pub(crate) fn traffic(&self, now: Duration) -> BTreeMap<Link, LinkTraffic> {
+        self.wires.iter().filter_map(|(link, wire)| Some((*link, wire.traffic(now)?))).collect()
+    }
+
     /// Takes a frame from a host.
     pub(crate) fn receive(&mut self, now: Duration, from: NodeId, frame: &[u8], out: &mut impl Output) {
         let Some(header) = frame.get(..ETHERNET) else { return };
@@ -88,7 +92,12 @@ impl Switch {
             if header.ends_with(&ARP) {
                 out.deliver(to, frame, None);
             } else if header.ends_with(&IPV4) {
-                self.send(now, Link::new(from, to), frame, out);
+                let link = Link::new(from, to);
+                // A broadcast also reaches hosts that have nothing to do with its sender.
+                if !is_for_all {
+                    self.wire(link).observe(now, frame);
+                }
+                self.send(now, link, frame, out);
             }
         }
     }

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::Duration;
 
-use nemesis::{ConnectionCounts, LinkConditions, LinkCounts, PacketCounts, Sever};
+use nemesis::{ConnectionCounts, LinkConditions, LinkCounts, LinkTraffic, PacketCounts, Sever};
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 
-use crate::frame::{FIN, Ports, SYN, Segment};
+use crate::frame::{ACK, FIN, Ports, SYN, Segment, is_udp};
 
 /// The most connections that a wire keeps anything for. Others recover by their own timers.
 const MOST_CONNECTIONS: usize = 4096;
@@ -50,6 +50,9 @@ pub(crate) struct Wire {
     /// The latest lost segments of each connection: one that its sender repeats, and one that it does not.
     lost: BTreeMap<(Ports, bool), Vec<u8>>,
     rng: ChaCha8Rng,
+    /// When the sender last sent data or tried to connect.
+    last_used: Option<Duration>,
+    is_call: bool,
 }
 
 struct Cut {
@@ -78,7 +81,31 @@ enum Connection {
 
 impl Wire {
     pub(crate) fn new(length: Duration, rng: ChaCha8Rng) -> Wire {
-        Wire { length, cut: None, disturbance: None, lost: BTreeMap::new(), rng }
+        Wire {
+            length,
+            cut: None,
+            disturbance: None,
+            lost: BTreeMap::new(),
+            rng,
+            last_used: None,
+            is_call: false,
+        }
+    }
+
+    /// Records a frame if it shows that a program is active. The kernel sends acknowledgements, resets and
+    /// keepalives even for a program that is paused or dead.
+    pub(crate) fn observe(&mut self, now: Duration, frame: &[u8]) {
+        let segment = Segment::of(frame);
+        // UDP doesn't distinguish requests from responses, so every datagram counts as a call.
+        let is_call = is_udp(frame) || segment.is_some_and(|segment| segment.has(SYN) && !segment.has(ACK));
+        self.is_call |= is_call;
+        if is_call || segment.is_some_and(|segment| !segment.data.is_empty()) {
+            self.last_used = Some(now);
+        }
+    }
+
+    pub(crate) fn traffic(&self, now: Duration) -> Option<LinkTraffic> {
+        Some(LinkTraffic::new(self.is_call, now.saturating_sub(self.last_used?)))
     }
 
     pub(crate) fn sever(&mut self, how: Sever) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Fault;
-use crate::ids::{Link, Nodes};
+use crate::ids::{Link, NodeId, Nodes};
 
 impl Fault {
     /// Whether a majority of these nodes runs, and one of them is connected in both directions to all others
@@ -50,21 +50,36 @@ pub fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
 
 /// The same for a cluster with several roles: whether clients reach some node that still reaches a majority of each role.
 pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
-    let stopped: Nodes = faults.iter().flat_map(|fault| fault.stopped_nodes()).collect();
-    let cut: BTreeSet<Link> = faults.iter().flat_map(|fault| fault.cuts()).collect();
-    let has_majority = |node: crate::NodeId, role: &Nodes| {
-        let heard =
-            role.difference(&stopped).filter(|other| **other == node || both_ways(&cut, node, **other));
-        heard.count() > role.len() / 2
-    };
-    let running = roles.iter().flat_map(|role| role.difference(&stopped));
-    let mut reached = running.filter(|node| both_ways(&cut, crate::NodeId::CLIENTS, **node));
-    reached.any(|node| roles.iter().all(|role| has_majority(*node, role)))
+    let disruption = Disruption::new(faults);
+    let mut reached = roles.iter().flatten().filter(|node| disruption.connects(NodeId::CLIENTS, **node));
+    reached.any(|node| roles.iter().all(|role| disruption.reaches_majority(*node, role)))
 }
 
-fn both_ways(cut: &BTreeSet<Link>, one: crate::NodeId, other: crate::NodeId) -> bool {
-    let link = Link::new(one, other);
-    !cut.contains(&link) && !cut.contains(&link.reverse())
+/// The nodes and links that concurrent faults take away.
+pub(crate) struct Disruption {
+    stopped: Nodes,
+    cut: BTreeSet<Link>,
+}
+
+impl Disruption {
+    pub(crate) fn new(faults: &[&Fault]) -> Disruption {
+        Disruption {
+            stopped: faults.iter().flat_map(|fault| fault.stopped_nodes()).collect(),
+            cut: faults.iter().flat_map(|fault| fault.cuts()).collect(),
+        }
+    }
+
+    /// True if both nodes are running and can hear each other.
+    pub(crate) fn connects(&self, one: NodeId, other: NodeId) -> bool {
+        let link = Link::new(one, other);
+        [link, link.reverse()]
+            .iter()
+            .all(|link| !self.stopped.contains(&link.from) && !self.cut.contains(link))
+    }
+
+    pub(crate) fn reaches_majority(&self, node: NodeId, role: &Nodes) -> bool {
+        role.iter().filter(|other| self.connects(node, **other)).count() > role.len() / 2
+    }
 }
 
 #[cfg(test)]

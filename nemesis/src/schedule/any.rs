@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::{Kind, Kinds};
 use crate::ids::Time;
-use crate::roles::Scope;
+use crate::roles::{Roles, Scope};
 use crate::schedule::cue::{HealCue, StartCue};
 use crate::schedule::moment::Moment;
 use crate::schedule::random::RandomFaults;
@@ -68,6 +68,13 @@ impl AnyStep {
             || self.heal_cue.is_some()
             || self.favorite.is_some()
             || self.hits_previous
+    }
+
+    /// Returns the role in which the step chooses its nodes. For a partition that isolates some nodes of that role
+    /// whatever its shape says, it also returns those nodes.
+    pub fn target_in(&self, roles: &Roles) -> (String, Option<&Who>) {
+        let role = roles.role_for(self.aim.kind(), self.scope.as_ref());
+        (role.name().to_owned(), self.scope.as_ref().and_then(|scope| scope.isolated.as_ref()))
     }
 
     /// When it ends, if that is known in advance.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::evidence::draw::imported_faults;
 use crate::evidence::draw::text::shortened;
-use crate::evidence::proof::{HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
+use crate::evidence::proof::{CALLS, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
 
 /// A fault, or a wait of the nemesis.
 #[derive(Serialize)]
@@ -111,8 +111,10 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
 
 /// All faults of a history, in the order of their beginnings.
 pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
-    let lines: Vec<_> =
-        nemesis.iter().filter(|op| ![ROLES, INVARIANTS, INTERRUPTED].contains(&op.f.as_str())).collect();
+    let lines: Vec<_> = nemesis
+        .iter()
+        .filter(|op| ![ROLES, CALLS, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
+        .collect();
     let bands = if nemesis.iter().any(is_ours) { own_bands(&lines) } else { imported_faults::bands(&lines) };
     let drawn = bands.iter().map(|band| {
         let label = format!("{}{}", band.f, nodes_of(&band.on));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::impact::succeeded;
-use crate::evidence::proof::ROLES;
+use crate::evidence::proof::{CALLS, ROLES};
 
 const MIN_COLUMNS: usize = 40;
 pub(super) const MAX_COLUMNS: usize = 240;
@@ -107,7 +107,8 @@ pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> 
 /// The time of the first op or fault. The clocks of recorders may have begun long before.
 pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     let first_op = history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default();
-    let faults = history.nemesis.iter().filter(|line| line.f != ROLES).map(|line| line.time);
+    let faults =
+        history.nemesis.iter().filter(|line| line.f != ROLES && line.f != CALLS).map(|line| line.time);
     faults.filter(|time| first_op.saturating_sub(*time) < MAX_LEAD_TIME).fold(first_op, u64::min)
 }
 

@@ -23,6 +23,7 @@ pub(crate) mod programs;
 pub(crate) mod start;
 mod supervision;
 mod target;
+pub(crate) mod traffic;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

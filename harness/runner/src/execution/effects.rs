@@ -1,10 +1,18 @@
 //! Decides whether a fault had an effect. Only the system's own traffic, ops and leaders count, and never the probes of
 //! the harness.
 
-use nemesis::{Effect, Evidence, Fault, Link, Met, Nodes, Time, effect_of};
+use std::time::Duration;
+
+use nemesis::{
+    ConnectionCounts, Effect, Evidence, Fault, Link, Met, Nodes, PacketCounts, Roles, Time, effect_of,
+};
 
 use super::play::{Played, Player};
 use crate::cluster::probe::Leadership;
+use crate::cluster::traffic::Traffic;
+
+/// A node counts as busy for this long after it has sent data. Workers often poll once a second.
+const BUSY_PERIOD: Duration = Duration::from_secs(2);
 
 /// The state of a run when a fault began.
 #[derive(Default)]
@@ -54,6 +62,47 @@ impl Player {
     }
 }
 
+impl Symptoms {
+    /// Adds the evidence that traffic gives for a pause that was active from `began` until `now`. Unlike the errors
+    /// of clients, this evidence is tied to the paused nodes, so it counts even if faults overlap.
+    pub(super) fn add_traffic(
+        &mut self,
+        paused: &Nodes,
+        traffic: &Traffic,
+        roles: &Roles,
+        began: Time,
+        now: Time,
+    ) {
+        if self.effect.is_observed() {
+            return;
+        }
+        let lasted = now.since(began);
+        let held_up = traffic.used_within(lasted).find(|link| paused.contains(&link.to));
+        // Nobody sends anything to a worker that polls, so look at what it did before. Its startup doesn't count.
+        let recently = (lasted + lasted.max(BUSY_PERIOD)).min(now.since(Time::default()));
+        let interrupted = traffic.used_within(recently).find(|link| paused.contains(&link.from));
+
+        let name = |node| roles.label(&[node].into());
+        if let Some(Link { from, to }) = held_up {
+            self.effect = Effect::Observed(format!("it held up traffic from {} to {}", name(from), name(to)));
+        } else if let Some(Link { from, to }) = interrupted {
+            self.effect =
+                Effect::Observed(format!("it stopped {}, which was talking to {}", name(from), name(to)));
+        }
+    }
+}
+
+/// Returns the nodes whose traffic a network fault has blocked or disturbed.
+pub(super) fn disturbed_nodes(healed: &Evidence) -> Nodes {
+    let mut links: Vec<&Link> = Vec::new();
+    links.extend(healed.links.keys().filter(|link| healed.links[link].had_effect()));
+    links.extend(healed.packets.keys().filter(|link| healed.packets[link] != PacketCounts::default()));
+    links.extend(
+        healed.connections.keys().filter(|link| healed.connections[link] != ConnectionCounts::default()),
+    );
+    links.into_iter().flat_map(|link| [link.from, link.to]).collect()
+}
+
 /// The effect of a built-in fault.
 pub(super) fn effect(
     fault: &Fault,
@@ -61,7 +110,15 @@ pub(super) fn effect(
     healed: &Evidence,
     met: Met,
     symptoms: Symptoms,
+    bystanders: &Nodes,
 ) -> Effect {
+    if let Fault::Kill { nodes } | Fault::Restart { nodes } = fault
+        && nodes.is_subset(bystanders)
+        && !symptoms.effect.is_observed()
+    {
+        return Effect::NotObserved("its nodes have no clients, and never talked to another role".to_owned());
+    }
+
     // A link from the clients to a node that they have not asked may have carried only probes and queries.
     let is_used = |link: &Link| {
         !link.has_clients() || symptoms.asked.contains(&link.from) || symptoms.asked.contains(&link.to)
@@ -87,11 +144,12 @@ pub(super) fn effect(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use nemesis::{Grudge, LinkCounts, NodeId, ProcessState, Sever};
+    use nemesis::{
+        Grudge, LinkCounts, LinkTraffic, NodeId, ProcessExit, ProcessStart, ProcessState, Role, Sever,
+    };
 
     use super::*;
+    use crate::settings::layout::{Layout, Ports};
 
     const MET: Met = Met { ops: 50, outlived: 0, lasted: Duration::from_secs(1) };
 
@@ -108,7 +166,8 @@ mod tests {
             let fault = Fault::Partition { grudge: Grudge::Links([link].into()), sever: Sever::Hold };
             let links = [(link, LinkCounts { bytes: 62, ..LinkCounts::default() })].into();
             let healed = Evidence { links, ..Evidence::default() };
-            effect(&fault, &Evidence::default(), &healed, MET, symptoms(has_symptom)).is_observed()
+            effect(&fault, &Evidence::default(), &healed, MET, symptoms(has_symptom), &Nodes::new())
+                .is_observed()
         };
         assert!(!took_effect(NodeId::CLIENTS, 2, false));
         assert!(took_effect(NodeId::CLIENTS, 2, true));
@@ -122,9 +181,52 @@ mod tests {
         let fault = Fault::Pause { nodes: [NodeId(2)].into() };
         let stopped = Evidence { states: states('T'), ..Evidence::default() };
         let healed = Evidence { found: states('T'), states: states('S'), ..Evidence::default() };
-        assert!(effect(&fault, &stopped, &healed, MET, symptoms(true)).is_observed());
-        assert!(!effect(&fault, &stopped, &healed, MET, symptoms(false)).is_observed());
+        assert!(effect(&fault, &stopped, &healed, MET, symptoms(true), &Nodes::new()).is_observed());
+        assert!(!effect(&fault, &stopped, &healed, MET, symptoms(false), &Nodes::new()).is_observed());
         let never_stopped = Evidence::default();
-        assert!(!effect(&fault, &never_stopped, &healed, MET, symptoms(true)).is_observed());
+        assert!(!effect(&fault, &never_stopped, &healed, MET, symptoms(true), &Nodes::new()).is_observed());
+    }
+
+    #[test]
+    fn pause_counts_if_it_holds_up_traffic_or_stops_a_busy_node() {
+        let mut layout = Layout::of_one_role(1, Ports::starting_at(1), Duration::ZERO);
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &[], false);
+        layout.roles = Roles::new(vec![role("api", 1), role("worker", 2)], 0);
+        // n2 is paused for one second, and the link has been idle for this long when the pause ends.
+        let counts = |link: &str, idle_millis, began| {
+            let used = LinkTraffic::new(true, Duration::from_millis(idle_millis));
+            let traffic = Traffic::new(&layout, [(link.parse().unwrap(), used)].into());
+            let mut symptoms = symptoms(false);
+            let paused = [NodeId(2)].into();
+            symptoms.add_traffic(
+                &paused,
+                &traffic,
+                &layout.roles,
+                Time::seconds(began),
+                Time::seconds(began + 1),
+            );
+            symptoms.effect.is_observed()
+        };
+        assert!(counts("n1->n2", 500, 9));
+        assert!(counts("n2->n1", 2500, 9));
+        assert!(!counts("n2->n1", 2500, 1), "the traffic was part of the startup");
+        assert!(!counts("n2->n1", 5000, 9), "the node was idle");
+        assert!(!counts("n1->n2", 1500, 9), "the traffic arrived before the pause");
+        assert!(!counts("clients->n2", 500, 9), "the traffic may be a probe");
+    }
+
+    #[test]
+    fn kill_of_a_bystander_needs_a_symptom() {
+        let node = NodeId(2);
+        let fault = Fault::Kill { nodes: [node].into() };
+        let deaths = vec![ProcessExit { node, pid: 7, status: String::new(), killed: true }];
+        let injected = Evidence { deaths, ..Evidence::default() };
+        let healed = Evidence { births: vec![ProcessStart { node, pid: 8 }], ..Evidence::default() };
+        let counts = |bystander, has_symptom| {
+            effect(&fault, &injected, &healed, MET, symptoms(has_symptom), &[bystander].into()).is_observed()
+        };
+        assert!(!counts(node, false));
+        assert!(counts(node, true));
+        assert!(counts(NodeId(3), false));
     }
 }

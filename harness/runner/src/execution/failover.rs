@@ -87,7 +87,10 @@ impl Failovers {
             "see `timeouts.failover` and the nodes' logs"
         };
         match successor {
-            Some((new, _)) if has_failed_over => player.report(&format!("failover: {new} replaced {old}, and accepts writes")),
+            Some((new, _)) if has_failed_over => {
+                let new = player.roles().label(&[new].into());
+                player.report(&format!("failover: {new} replaced {old}, and accepts writes"));
+            }
             Some((new, _)) => self.missing.push(format!(
                 "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
             )),

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use faulty_disk::{Call, Trap};
-use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes};
+use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes, Roles};
 
 use crate::cluster::Cluster;
 
@@ -89,7 +89,7 @@ impl Moments {
 
         let mut lines = Vec::new();
         for (step, watch) in self.watches.iter_mut().filter(|(_, watch)| !watch.has_come) {
-            if let Some(line) = watch.poll()? {
+            if let Some(line) = watch.poll(&cluster.layout.roles)? {
                 watch.has_come = true;
                 self.missed.remove(step);
                 self.come.insert(*step);
@@ -129,8 +129,9 @@ impl Watch {
     }
 
     /// What has happened, if the moment has come.
-    fn poll(&mut self) -> io::Result<Option<String>> {
+    fn poll(&mut self, roles: &Roles) -> io::Result<Option<String>> {
         for (node, source) in &mut self.sources {
+            let node = roles.label(&[*node].into());
             match source {
                 Source::Disk(trap) => {
                     if let Some(call) = trap.caught() {

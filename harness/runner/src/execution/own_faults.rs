@@ -60,6 +60,11 @@ impl OwnFaults {
 }
 
 impl Player {
+    /// Describes a user's fault for a progress line, such as `drain db (n2)`.
+    pub(super) fn describe_own(&self, fault: &AnyFault) -> String {
+        format!("{} {}", fault.name(), self.roles().label(&fault.nodes()))
+    }
+
     pub(super) fn inject_own(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
         let name = fault.name();
         let nodes = fault.nodes();
@@ -73,7 +78,7 @@ impl Player {
         let begun = self.cluster.begin_own_fault(name, &nodes);
         begun.map_err(|source| Error::Fault { fault: fault.to_string(), source })?;
         self.recorder.nemesis(name, line_value(&nodes, Some("`begin` succeeded")))?;
-        self.report(&fault.to_string());
+        self.report(&self.describe_own(fault));
         Ok(())
     }
 
@@ -103,7 +108,7 @@ impl Player {
         let healed = self.cluster.heal_own_fault(name, &nodes);
         healed.map_err(|source| Error::Fault { fault: format!("healing {fault}"), source })?;
         let heal_effective = self.recorder.nemesis(&heal_name, line_value(&nodes, Some(&because)))?;
-        self.report(&format!("healed: {fault}"));
+        self.report(&format!("healed: {}", self.describe_own(fault)));
 
         let heal_requested = requested?;
         played.own.reports.push(OwnFaultReport {

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use itertools::Itertools as _;
 use nemesis::{
-    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Seen, Time, Turn,
+    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn,
 };
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -92,6 +92,8 @@ pub struct Played {
     /// All built-in ones that could not be injected, each with a line that says why.
     pub skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
+    /// Each network fault that had an effect, with the nodes whose traffic it affected.
+    pub(super) disturbed: Vec<(Kind, Nodes)>,
     /// Active faults whose heal must wait for the end of all others.
     postponed: Vec<AnyFault>,
     /// Why the system may lose data and still keeps its promises, and from which line on.
@@ -227,6 +229,7 @@ impl Player {
         while !stop.is_cancelled() {
             self.watch(&mut moments)?;
             for node in played.follow_disk_faults(&mut self.cluster)? {
+                let node = self.roles().label(&[node].into());
                 self.report(&format!("restarted {node}, which had exited after a fault of its disk"));
             }
             if played.ends_at_crash && !self.cluster.exit_failures().is_empty() {
@@ -387,7 +390,7 @@ impl Player {
         if ends_nodes(&fault) && played.excuse.is_none() {
             played.excuse = self.cluster.excuse(&fault.nodes()).map(|why| (why, from));
         }
-        self.report(&fault.to_string());
+        self.report(&self.roles().describe(&fault));
         played.active.push(ActiveFault { fault, onset, confirmed, at_effect, evidence });
         Ok(())
     }
@@ -403,7 +406,10 @@ impl Player {
         let name = fault.kind().heal_name();
         let requested = self.recorder.nemesis(name, line_value(fault, None))?;
         let mut met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
-        let symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
+        let mut symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
+        if let Fault::Pause { nodes } = fault {
+            symptoms.add_traffic(nodes, &self.cluster.traffic()?, self.roles(), active.onset.time, requested);
+        }
         // A node is down until it has started again, which may take much longer than the fault itself.
         let lasts_until_restart = fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
         if !lasts_until_restart {
@@ -415,19 +421,23 @@ impl Player {
             met.ops = ops_since(&active, self.recorder.client_state(&fault.nodes()));
         }
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
+        let bystanders = self.cluster.traffic()?.bystanders;
         let mut effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
             }
-            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms),
+            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms, &bystanders),
         };
         if let (Fault::Power { .. }, Effect::Observed(because)) = (fault, &mut effect)
             && let Some(files) = self.cluster.mounted.take_damaged_files(&fault.nodes())
         {
             *because = format!("{because}; {files}");
         }
+        if effect.is_observed() && matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) {
+            played.disturbed.push((fault.kind(), effects::disturbed_nodes(&evidence)));
+        }
         let bite = Standing::from(effect);
-        self.report(&format!("healed: {fault}"));
+        self.report(&format!("healed: {}", self.roles().describe(fault)));
         played.faults.push(FaultReport {
             fault: fault.clone(),
             began: active.onset.time,
@@ -450,10 +460,15 @@ impl Player {
 
     /// Updates the progress and the schedule after a fault has begun or ended.
     fn publish(&self, played: &Played) -> Result<(), Error> {
-        let active = played.active.iter().map(|active| active.fault.to_string());
-        self.active_faults
-            .send_replace(active.chain(played.own.active.iter().map(|own| own.fault.to_string())).collect());
+        let active = played.active.iter().map(|active| self.roles().describe(&active.fault));
+        self.active_faults.send_replace(
+            active.chain(played.own.active.iter().map(|own| self.describe_own(&own.fault))).collect(),
+        );
         self.keep_schedule()
+    }
+
+    pub(super) fn roles(&self) -> &Roles {
+        &self.cluster.layout.roles
     }
 
     pub(super) fn report(&self, line: &str) {

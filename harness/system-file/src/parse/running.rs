@@ -19,7 +19,8 @@ const RUNNING_KEYS: [&str; 9] =
     ["addresses", "after", "environment", "leader", "member", "needs", "protocol", "ready", "setup"];
 
 /// Names that `--nemesis` or the lines of a history use already, beside those of faults.
-const RESERVED_NAMES: [&str; 6] = ["all", "invariants", "none", "restart-all", "roles", "upgrade"];
+const RESERVED_NAMES: [&str; 7] =
+    ["all", "invariants", "none", "observed-calls", "restart-all", "roles", "upgrade"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with the commands `begin` and `heal`")]

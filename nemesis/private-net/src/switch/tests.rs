@@ -1,6 +1,7 @@
 use nemesis::{LinkConditions, PacketCounts, Span};
 
 use super::*;
+use crate::frame::{ACK, RST, SYN};
 
 const HOSTS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId::CLIENTS];
 const LINK: Link = Link { from: NodeId(1), to: NodeId(2) };
@@ -89,4 +90,22 @@ fn delayed_frames_are_bounded_and_arrive_at_the_heal() {
     switch.calm(NOW, LINK);
     switch.advance(NOW, &mut out);
     assert!(out.iter().map(|(_, number)| *number).eq(0..=u16::MAX) && switch.overflows == 7);
+}
+
+#[test]
+fn only_data_and_connection_attempts_are_traffic() {
+    let traffic = |to, flags: u8, data_length: u8| {
+        let mut frame = frame(to, IPV4, 0);
+        frame[ETHERNET..][..10].copy_from_slice(&[0x45, 0, 0, 40 + data_length, 0, 0, 0, 0, 64, 6]);
+        frame[ETHERNET + 32..][..2].copy_from_slice(&[5 << 4, flags]);
+        let mut switch = Switch::new(&HOSTS, Duration::ZERO, 1);
+        switch.receive(NOW, LINK.from, &frame, &mut Vec::new());
+        switch.traffic(LATER).remove(&LINK)
+    };
+    assert_eq!(traffic(mac(LINK.to), SYN, 0), Some(LinkTraffic::new(true, LATER)));
+    assert_eq!(traffic(mac(LINK.to), ACK, 9), Some(LinkTraffic::new(false, LATER)));
+    for flags in [ACK, SYN | ACK, RST] {
+        assert_eq!(traffic(mac(LINK.to), flags, 0), None);
+    }
+    assert_eq!(traffic([0xff; 6], ACK, 9), None);
 }

@@ -107,6 +107,10 @@ pub struct Network {
     delay: Time,
     random: ChaCha8Rng,
     cuts: BTreeMap<Link, (Cut, Stopped)>,
+    /// When each link last carried data or a connection attempt.
+    last_used: BTreeMap<Link, Time>,
+    /// The links whose sender has opened a connection.
+    calls: BTreeSet<Link>,
     sockets: BTreeMap<SocketId, Socket>,
     /// The socket that has listened last at each name.
     listeners: BTreeMap<String, SocketId>,
@@ -159,6 +163,8 @@ impl Network {
             delay: Time::try_from(delay.as_nanos()).map_err(io::Error::other)?,
             random,
             cuts: BTreeMap::new(),
+            last_used: BTreeMap::new(),
+            calls: BTreeSet::new(),
             sockets: BTreeMap::new(),
             listeners: BTreeMap::new(),
             last_port: *EPHEMERAL_PORTS.start(),
@@ -195,6 +201,17 @@ impl Network {
             }
         }
         stopped
+    }
+
+    /// Returns the sender and the receiver of each link that has carried data or a connection attempt, and the time
+    /// when it last did.
+    pub fn last_used(&self) -> impl Iterator<Item = (Ipv4Addr, Ipv4Addr, Duration)> {
+        self.last_used.iter().map(|(&(from, to), time)| (from, to, Duration::from_nanos(*time)))
+    }
+
+    /// True if the first host has tried to connect to the second.
+    pub fn has_called(&self, from: Ipv4Addr, to: Ipv4Addr) -> bool {
+        self.calls.contains(&(from, to))
     }
 
     /// The addresses at which programs on this host have listened.
@@ -321,6 +338,7 @@ impl Network {
         self.opened += 1;
         self.known(id).end = Some((self.opened, 0));
         self.connections.insert(self.opened, Connection { ends: [client, End::new(remote_host, to)] });
+        self.calls.insert((host, remote_host));
         self.send(self.opened, 0, Segment::Open, now);
         Ok(())
     }
@@ -405,6 +423,9 @@ impl Network {
         let is_between_nodes =
             ends[0].host != ends[1].host && ends.iter().all(|end| Some(&end.host) != self.hosts.last());
         let due = now + self.random.random_range(LATENCY) + if is_between_nodes { self.delay } else { 0 };
+        if matches!(segment, Segment::Open | Segment::Bytes(_)) {
+            self.last_used.insert((ends[side].host, ends[1 - side].host), now);
+        }
         ends[side].push(now, due, segment);
         self.busy.insert(number);
     }

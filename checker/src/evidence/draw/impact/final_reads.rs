@@ -14,7 +14,7 @@ use rustc_hash::FxHashSet;
 
 use super::accesses::{changes, places_read};
 use super::succeeded;
-use crate::evidence::proof::{INTERRUPTED, INVARIANTS, ROLES};
+use crate::evidence::proof::{CALLS, INTERRUPTED, INVARIANTS, ROLES};
 
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
@@ -27,7 +27,8 @@ pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
 pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let writes = history.attempts.iter().filter(|op| op.op.is_write());
     let last_write = writes.map(|op| op.completed.unwrap_or(op.invoked).index).max().unwrap_or_default();
-    let last_action = history.nemesis.iter().rfind(|line| line.f != ROLES && line.f != INVARIANTS);
+    let last_action =
+        history.nemesis.iter().rfind(|line| ![ROLES, CALLS, INVARIANTS].contains(&line.f.as_str()));
     let start = last_write.max(last_action.map_or(0, |line| line.index));
 
     let has_final_reads = match last_action {
@@ -46,7 +47,7 @@ fn is_healed(nemesis: &[NemesisOp]) -> bool {
     let has_kills = nemesis.iter().any(|line| line.f == "kill");
     let actions = nemesis.iter().map(|line| line.f.as_str());
     for action in
-        actions.filter(|action| ![ROLES, INVARIANTS].contains(action) && !action.starts_with("await"))
+        actions.filter(|action| ![ROLES, CALLS, INVARIANTS].contains(action) && !action.starts_with("await"))
     {
         match action {
             "heal" | "stop" => active.clear(),

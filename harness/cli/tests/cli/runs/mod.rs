@@ -49,6 +49,7 @@ mod quoted_commands;
 mod raft_node;
 mod recheck;
 mod recovery;
+mod roles;
 mod running;
 mod search;
 mod searches;

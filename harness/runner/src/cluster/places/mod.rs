@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process};
 use serde_json::Value;
 
@@ -147,6 +147,12 @@ pub(crate) trait Place: Send + Sync {
     /// Returns the addresses on which a node is known to accept connections.
     fn listening(&self, _node: NodeId) -> BTreeSet<SocketAddr> {
         BTreeSet::new()
+    }
+
+    /// Returns the traffic of each link that has been used. The map is empty if this environment can't see the
+    /// traffic between roles.
+    fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
+        Ok(BTreeMap::new())
     }
 
     /// Cuts these links.

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor, process};
 use private_net::{HELPER, Settings, address, on_host, variable_on_host};
 
@@ -101,6 +101,10 @@ impl Place for Private {
 
     fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         self.network.listening(node).unwrap_or_default()
+    }
+
+    fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
+        self.network.traffic()
     }
 
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

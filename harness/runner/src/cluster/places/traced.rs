@@ -8,11 +8,11 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use engine::words::count;
 use itertools::Itertools as _;
-use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, NodeId, Sever};
+use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever};
 use nemesis_net::process::{self, VIRTUAL_HOST};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
 use private_net::{FILES_HELPER, address, on_host, variable_for_program, variable_on_host};
@@ -70,6 +70,8 @@ pub(crate) enum Request {
         from: Ipv4Addr,
         to: Ipv4Addr,
     },
+    /// Answered with the sender, the receiver and the fields of [`LinkTraffic`] for each link that has been used.
+    Traffic,
     /// Answered with addresses.
     Listening(Ipv4Addr),
     Disk(Ipv4Addr, DiskRequest),
@@ -173,6 +175,15 @@ impl Place for Traced {
 
     fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         Request::Listening(address(node)).send().unwrap_or_default()
+    }
+
+    fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
+        let node_at = |host| self.folders.keys().copied().find(|node| address(*node) == host);
+        let links: Vec<(Ipv4Addr, Ipv4Addr, bool, Duration)> = Request::Traffic.send()?;
+        let between_nodes = links.into_iter().filter_map(|(from, to, is_call, idle)| {
+            Some((Link::new(node_at(from)?, node_at(to)?), LinkTraffic::new(is_call, idle)))
+        });
+        Ok(between_nodes.collect())
     }
 
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

@@ -454,6 +454,12 @@ impl Run {
         let (mut cluster, played) = ended.expect("the nemesis does not panic");
         self.ending.played = played?;
         driven?;
+
+        // The check needs the calls to tell whether a fault has cut a service off from a dependency.
+        let calls = cluster.traffic()?.calls;
+        if !calls.is_empty() {
+            recorder.nemesis(proof::CALLS, json!(calls))?;
+        }
         match drive.remark_on_pauses() {
             Some(Remark::Doubt(doubt)) => self.ending.doubts.push(Reason::FaultUntested.because(doubt)),
             Some(Remark::Note(note)) => self.ending.coverage_notes.push(note),

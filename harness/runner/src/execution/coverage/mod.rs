@@ -14,7 +14,7 @@ mod thinning;
 use std::time::Duration;
 
 use engine::{Coverage, Fact};
-use nemesis::{Fault, Kind, NodeId, Nodes, Time};
+use nemesis::{Fault, Kind, NodeId, Nodes, Role, Time};
 
 use self::op_log::{Answer, LoggedOp, OpLog, Phase};
 use super::findings::FaultReport;
@@ -96,6 +96,9 @@ pub(super) fn tried(
     for fault in &faults {
         coverage.add_faults(fault.name, 1);
     }
+    if roles.len() > 1 {
+        count_by_role(&mut coverage, roles, &faults, &played.disturbed);
+    }
 
     // Count the faults that came together.
     if coverage.faults().count() > 1 || nodes > 1 {
@@ -134,6 +137,31 @@ pub(super) fn tried(
         coverage.add(Fact::OP, count_ops(successes, |_| true));
     }
     coverage
+}
+
+/// Counts the faults that hit each role. A network fault only hits the roles whose traffic it has `disturbed`.
+fn count_by_role(
+    coverage: &mut Coverage,
+    roles: &[Role],
+    faults: &[EffectiveFault<'_>],
+    disturbed: &[(Kind, Nodes)],
+) {
+    let mut hits: Vec<(&str, &Nodes)> = disturbed.iter().map(|(kind, nodes)| (kind.name(), nodes)).collect();
+    for fault in faults {
+        if !matches!(fault.built_in, Some(Fault::Partition { .. } | Fault::Packets { .. })) {
+            hits.push((fault.name, &fault.nodes));
+        }
+    }
+    let is_possible = |kind: &Kind| coverage.faults().any(|(name, _)| name == kind.name());
+    let possible: Vec<Kind> = Kind::ALL.into_iter().filter(is_possible).collect();
+    for role in roles {
+        for kind in possible.iter().filter(|kind| role.allows(**kind)) {
+            coverage.add_role_faults(role.name(), kind.name(), 0);
+        }
+        for (kind, _) in hits.iter().filter(|(_, nodes)| !nodes.is_disjoint(role.nodes())) {
+            coverage.add_role_faults(role.name(), kind, 1);
+        }
+    }
 }
 
 /// Says so if a leader was cut off and replaced, and clients never asked it meanwhile. They would have missed stale reads.

@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, NodeId, PacketCounts, Sever};
+use nemesis::{ConnectionCounts, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, PacketCounts, Sever};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, block_in_place};
@@ -223,6 +223,10 @@ impl Place for ComposePlace {
 
     fn listening(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         self.network.listening(node)
+    }
+
+    fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
+        self.network.traffic()
     }
 
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {

@@ -66,7 +66,9 @@ impl Writes {
             writes.add_removals(history, field, secrets);
         }
 
-        let is_fault = |f: &str| ![proof::INVARIANTS, proof::ROLES].contains(&f) && !f.starts_with("await");
+        let is_fault = |f: &str| {
+            ![proof::INVARIANTS, proof::ROLES, proof::CALLS].contains(&f) && !f.starts_with("await")
+        };
         writes.faults =
             history.nemesis.iter().filter(|line| is_fault(&line.f)).map(|line| line.index).collect();
         writes

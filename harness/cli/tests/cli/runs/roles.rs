@@ -1,0 +1,93 @@
+//! Applications whose roles depend on each other.
+
+use tempfile::TempDir;
+
+use super::{check_again, decided, folder, has_namespaces, run, survives};
+
+/// The API forwards each request to the store, and the worker polls the store.
+const APP: &str = r#"
+import http.client, http.server, os, socketserver, sys, time
+
+def call_store() -> int:
+    try:
+        store = http.client.HTTPConnection(os.environ["STORE"], timeout=1)
+        store.request("POST", "/")
+        return store.getresponse().status
+    except OSError:
+        return 504
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response(call_store() if sys.argv[1] == "api" else 204)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+while sys.argv[1] == "worker":
+    call_store()
+    time.sleep(0.1)
+socketserver.ThreadingTCPServer((sys.argv[2], int(sys.argv[3])), Handler).serve_forever()
+"#;
+
+const SYSTEM: &str = r#"
+protocol = "http"
+connect-to = "api"
+defaults = { rate = 20, concurrency = 2 }
+timeouts.op = "2s"
+environment.STORE = "{store.address}"
+role.worker = { nodes = 1, port = false, start = ["python3", "app.py", "worker"] }
+role.store = { nodes = 1, start = ["python3", "app.py", "store", "{host}", "{port}"] }
+role.api = { nodes = 1, start = ["python3", "app.py", "api", "{host}", "{port}"] }
+role.idle = { nodes = 1, port = false, start = ["sleep", "1000"] }
+invariant = [{ name = "holds", command = ["echo", '{"verdict":"valid"}'] }]
+op.add.request = "POST /"
+"#;
+
+fn application(more: &str) -> Option<TempDir> {
+    has_namespaces().then(|| folder(&[("app.py", APP), ("system.toml", &format!("{SYSTEM}{more}"))]))
+}
+
+#[test]
+fn pause_of_a_worker_counts_although_no_client_notices() {
+    let Some(folder) = application("") else { return };
+    let flags = "--system system.toml --nemesis pause:worker --interval 1,1 --time-limit 4";
+    let run = survives(&folder, flags, &["pause"]);
+
+    let pauses = &run.report["coverage"]["faults_by_role"]["pause"];
+    assert!(pauses["worker"].as_u64() > Some(0) && pauses["store"] == 0, "{run}");
+}
+
+#[test]
+fn service_may_stop_while_it_is_cut_off_from_its_store() {
+    let Some(folder) = application("") else { return };
+    let step = "[[step]]\nat = '1.5s'\nuntil = '4s'\nfault = 'partition'\nlinks = ['api->store']";
+    std::fs::write(folder.path().join("cut.toml"), step).unwrap();
+    let run = decided(&folder, "--system system.toml --schedule cut.toml --time-limit 5");
+
+    run.assert_verdict("valid");
+    assert_eq!(run.report["coverage"]["faults_by_role"]["partition"]["worker"], 0, "{run}");
+    check_again(&folder, 0);
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn faults_on_a_bystander_have_no_effect() {
+    let Some(folder) = application("") else { return };
+    let faults = "--nemesis pause:idle,kill:idle,partition:idle --interval 1,1";
+    let run = run(&folder, &format!("--system system.toml {faults} --time-limit 9"));
+    assert!(run.reason().contains("none had an effect"), "{run}");
+}
+
+#[test]
+#[ignore = "night: real run"]
+fn trial_fails_if_an_op_can_never_run() {
+    let op = r#"op.show = { request = "GET /{id}", arguments.id.earlier = "add.id" }"#;
+    let Some(folder) = application(op) else { return };
+    let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
+    harness.args(["run", "--system", "system.toml", "--check"]).current_dir(folder.path());
+    let output = harness.output().unwrap();
+
+    assert_eq!(output.status.code(), Some(254), "{output:?}");
+    let expected = "the op `show` was never invoked; it needs a result of `add` with `id`";
+    assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+}

@@ -1,0 +1,55 @@
+//! The traffic between the nodes of a system with several roles.
+//!
+//! A queue hides a paused worker from the clients, so the history can't show that the pause had an effect. The
+//! worker's own traffic can. Links to and from the clients' host are left out, because the probes use them too.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use nemesis::{CallGraph, Link, LinkTraffic, Nodes};
+
+use super::Cluster;
+use crate::error::Error;
+use crate::settings::layout::Layout;
+
+/// A snapshot of the traffic. It is empty if the system has only one role, or if its network can't be observed.
+#[derive(Default)]
+pub(crate) struct Traffic {
+    links: BTreeMap<Link, LinkTraffic>,
+    /// The links whose sender has called the receiver.
+    pub(crate) calls: Vec<Link>,
+    /// The nodes of the roles that have no clients and talk to no other role.
+    pub(crate) bystanders: Nodes,
+}
+
+impl Traffic {
+    pub(crate) fn new(layout: &Layout, mut links: BTreeMap<Link, LinkTraffic>) -> Traffic {
+        links.retain(|link, _| !link.has_clients() && link.from != link.to);
+        let calls: Vec<Link> =
+            links.iter().filter(|(_, traffic)| traffic.is_call).map(|(link, _)| *link).collect();
+        let roles = layout.roles.as_slice().iter().map(|role| role.nodes().clone()).collect();
+        let bystanders = CallGraph::new(roles, &layout.clients, &calls).bystanders();
+        // The heartbeats within a cluster that nobody uses are not part of the application's work.
+        links.retain(|link, _| !bystanders.contains(&link.from));
+        Traffic { links, calls, bystanders }
+    }
+
+    /// Returns the links that were used within this period before the snapshot.
+    pub(crate) fn used_within(&self, period: Duration) -> impl Iterator<Item = Link> {
+        self.links.iter().filter(move |(_, traffic)| traffic.idle < period).map(|(link, _)| *link)
+    }
+}
+
+impl Cluster {
+    pub(crate) fn traffic(&self) -> Result<Traffic, Error> {
+        // A broken network is reported separately, and makes the verdict unknown.
+        if self.layout.roles.as_slice().len() == 1 || self.breakdown().is_some() {
+            return Ok(Traffic::default());
+        }
+        let links = self
+            .place
+            .traffic()
+            .map_err(|source| Error::Machine { what: "observing the network", source })?;
+        Ok(Traffic::new(&self.layout, links))
+    }
+}
