@@ -15,9 +15,8 @@ use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
 use crate::aim::route::Route;
 use crate::aim::shape::{Impossible, Shape};
 use crate::fault::kind::Kind;
-use crate::fault::{Fault, Harm, LinkConditions, Pace, Sever, Skew};
+use crate::fault::{Fault, Harm, LinkConditions, Sever};
 use crate::ids::{NodeId, Nodes, list};
-use crate::span::Shift;
 
 /// The nodes that a fault is aimed at.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -120,22 +119,13 @@ impl Aim {
     /// The form of this kind that finds most bugs: it hits the leader, since a deposed leader that does not
     /// know about it is what breaks guarantees.
     pub fn telling(kind: Kind) -> Aim {
-        let leader = |harm| Aim::Harm { who: Who::Leader, harm };
         match kind {
             Kind::Partition => Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold },
             Kind::Packets => Aim::Packets { route: Route::Leader, weather: random::telling_conditions() },
-            Kind::Kill => leader(Harm::Kill),
-            Kind::Pause => leader(Harm::Pause),
-            Kind::Power => leader(Harm::Power),
-            Kind::Clock => leader(Harm::Clock(Skew::Jump { by: Shift::millis(10_000) })),
-            Kind::SlowDisk => leader(Harm::SlowDisk(Pace::Stuck)),
-            Kind::FullDisk => leader(Harm::FullDisk),
-            Kind::FailedSync => leader(Harm::FailedSync),
-            Kind::BitFlip => leader(Harm::BitFlip),
-            Kind::Wipe => leader(Harm::Wipe),
-            Kind::Restart => leader(Harm::Restart),
-            Kind::Transfer => leader(Harm::Transfer),
             Kind::Membership => Aim::Membership { who: Who::Leader },
+            _ => {
+                Aim::Harm { who: Who::Leader, harm: kind.spec().harm.expect("every other kind harms nodes") }
+            }
         }
     }
 
@@ -168,21 +158,13 @@ impl Aim {
                 let route = *Route::ALL.choose(rng).expect("there are four of them");
                 return Aim::Packets { route, weather: random::conditions(rng) };
             }
-            Kind::Kill => Harm::Kill,
-            Kind::Pause => Harm::Pause,
-            Kind::Power => Harm::Power,
             Kind::Clock => Harm::Clock(random::skew(rng)),
             Kind::SlowDisk => Harm::SlowDisk(random::pace(rng)),
-            Kind::FullDisk => Harm::FullDisk,
-            Kind::FailedSync => Harm::FailedSync,
-            Kind::BitFlip => Harm::BitFlip,
-            Kind::Wipe => Harm::Wipe,
-            Kind::Restart => Harm::Restart,
-            Kind::Transfer => Harm::Transfer,
             Kind::Membership => {
                 let who = Aim::REPLACEABLE.choose(rng).expect("there are two of them").clone();
                 return Aim::Membership { who };
             }
+            _ => kind.spec().harm.expect("every other kind harms nodes"),
         };
         // Lost data does not come back, so losing it on a majority of disks would end the cluster.
         let lasting = matches!(kind, Kind::BitFlip | Kind::Wipe);

@@ -1,7 +1,7 @@
 //! Faults: what is broken, where, and how to heal it.
 //!
-//! [`Fault`] is the complete catalogue. Each fault can inject and heal itself on a [`Target`], an interface
-//! to real processes and proxies, or to a simulated cluster.
+//! The [table] describes each kind of fault. A [`Fault`] can inject and heal itself on a [`Target`], an
+//! interface to real processes and proxies, or to a simulated cluster.
 //!
 //! Several faults may last at the same time, and heals must not undo each other: the heal of a kill must not
 //! start a node that is without power. So each fault [claims](Fault::claims) what it works on, and concurrent
@@ -17,6 +17,8 @@ pub mod grudge;
 pub mod harm;
 pub mod kind;
 pub(crate) mod quorum;
+pub(crate) mod spec;
+mod table;
 pub mod target;
 mod weaker;
 
@@ -28,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::evidence::Evidence;
 use crate::fault::kind::Kind;
+use crate::fault::spec::Outage;
 use crate::ids::{Link, NodeId, Nodes, list};
 
 pub use claim::Claim;
@@ -185,14 +188,17 @@ impl Fault {
 
     /// True if the fault always stops the processes of its nodes, and its heal starts new ones.
     pub fn restarts_nodes(&self) -> bool {
-        matches!(
-            self,
-            Fault::Kill { .. }
-                | Fault::Power { .. }
-                | Fault::BitFlip { .. }
-                | Fault::Wipe { .. }
-                | Fault::Restart { .. }
-        )
+        self.kind().spec().outage == Outage::Restarted
+    }
+
+    /// Returns the node that the fault stops or isolates without damaging it, if there is exactly one.
+    pub fn victim(&self) -> Option<NodeId> {
+        let nodes = match self {
+            Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first()?.clone(),
+            _ if self.harm()?.0.only_stops_nodes() => self.nodes(),
+            _ => return None,
+        };
+        if nodes.len() == 1 { nodes.first().copied() } else { None }
     }
 
     /// All nodes that it involves.
@@ -260,11 +266,8 @@ impl Fault {
                 found.births = births;
             }
             Fault::Transfer { nodes } => found.successors = target.successors(nodes)?,
-            Fault::Kill { .. }
-            | Fault::Power { .. }
-            | Fault::BitFlip { .. }
-            | Fault::Wipe { .. }
-            | Fault::Restart { .. } => {}
+            // The other faults only need the restart below.
+            _ => {}
         }
         if let Some((harm, nodes)) = self.harm()
             && harm.ends_nodes()

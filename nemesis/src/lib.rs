@@ -39,11 +39,12 @@ pub use fault::evidence::{
     ProcessExit, ProcessStart, ProcessState, Refusal, Removal, Rot,
 };
 pub use fault::kind::{Kind, Kinds, UnknownFault};
+pub use fault::spec::{Capability, KindSpec};
 pub use fault::{
     Claim, Fault, Grudge, Harm, Pace, Sever, Skew, Target, Trouble, leave_quorum, leave_quorums,
 };
 pub use ids::{Link, NodeId, Nodes, Time, cluster};
-pub use request::{BadFaults, Faults};
+pub use request::{BadFaults, FaultEntry, FaultList, Faults};
 pub use roles::{BadTarget, CallGraph, LinkTraffic, Role, Roles};
 pub use schedule::any::{AnySchedule, AnyStep};
 pub use schedule::chain_style::ChainStyle;

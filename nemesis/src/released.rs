@@ -21,15 +21,15 @@ const STAND_IN: Kind = Kind::Transfer;
 fn released_fault(fault: AnyFault) -> Fault {
     match fault.0 {
         Resolved::BuiltIn(fault) => fault,
-        Resolved::Own { nodes, .. } => Harm::Transfer.on(nodes),
+        Resolved::Named { nodes, .. } => Harm::Transfer.on(nodes),
     }
 }
 
 fn released_aim(aim: AnyAim) -> Aim {
     match aim.0 {
         Aimed::BuiltIn(aim) => aim,
-        Aimed::Own { who: Who::These(nodes), .. } => Aim::Exactly(Harm::Transfer.on(nodes)),
-        Aimed::Own { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
+        Aimed::Named { who: Who::These(nodes), .. } => Aim::Exactly(Harm::Transfer.on(nodes)),
+        Aimed::Named { who, .. } => Aim::Harm { who, harm: Harm::Transfer },
     }
 }
 

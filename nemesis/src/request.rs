@@ -1,5 +1,7 @@
 //! The faults that a user requests for a run: a list such as `switchover,kill:etcd.majority`, or a schedule.
 
+mod list;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -8,11 +10,14 @@ use itertools::Itertools as _;
 use crate::aim::Aim;
 use crate::fault::Fault;
 use crate::fault::kind::{Kind, Kinds, UnknownFault};
+use crate::fault::spec::KindSpec;
 use crate::ids::{Link, NodeId, Nodes};
 use crate::roles::{BadTarget, Role, Roles, Target};
 use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::moment::Moment;
+
+pub use list::{FaultEntry, FaultList};
 
 /// The requested faults of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -66,51 +71,53 @@ impl Faults {
     /// Parses a list such as `partition,kill:etcd.majority`. `all` means the `supported` kinds that are
     /// [fair](Kind::is_fair), and the faults of the user.
     pub fn parse(text: &str, roles: &Roles, supported: &[Kind]) -> Result<Faults, BadFaults> {
-        let (built_in, faults) = Faults::parse_targets(text, roles)?;
-        Ok(Faults { kinds: Kinds::parse(&built_in, supported)?, ..faults })
+        let Ok(list) = text.parse();
+        Faults::resolve(&list, roles, supported)
     }
 
-    /// Parses the targets and the faults of the user. Returns the rest of the list first.
-    pub(crate) fn parse_targets(text: &str, roles: &Roles) -> Result<(String, Faults), BadTarget> {
+    /// Like [`parse`](Faults::parse), for a list that is already parsed.
+    pub fn resolve(list: &FaultList, roles: &Roles, supported: &[Kind]) -> Result<Faults, BadFaults> {
+        let (built_in, faults) = Faults::resolve_targets(list, roles)?;
+        Ok(Faults { kinds: Kinds::resolve(&built_in, supported)?, ..faults })
+    }
+
+    /// Resolves the targets, and the faults that have no [`Kind`]. Returns the rest of the list first.
+    pub(crate) fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
         let mut built_in = Vec::new();
         let mut entries = Vec::new();
-        for item in text.split(',') {
-            let (written, target) =
-                item.split_once(':').map_or((item, None), |(name, target)| (name, Some(target.trim())));
-            let name = written.trim();
-            if let Some(fault) = roles.own_fault(name) {
+        for item in &list.entries {
+            let name = item.name.as_str();
+            let target = item.target.as_deref();
+            if let Some(fault) = roles.named_fault(name) {
                 for target in turns(target, None, roles) {
                     let aimed = target.map_or(Ok(fault.clone()), |target| fault.aimed_at(target, roles))?;
                     entries.push(Entry { name: name.to_owned(), is_own: true, target: Some(aimed.target()) });
                 }
                 continue;
             }
-            built_in.push(written);
+            built_in.push(FaultEntry::new(name, None));
             if target.is_some() && ["all", "none"].contains(&name) {
                 return Err(BadTarget(format!("`{item}`: only a single fault can have a target")));
             }
             // The parser of kinds has the message for an unknown name.
-            let Ok(kind) = name.parse::<Kind>() else { continue };
+            let Some(kind) = item.kind() else { continue };
             for target in turns(target, Some(kind), roles) {
                 let target = target.map(|target| Target::parse(target, kind, roles)).transpose()?;
                 entries.push(Entry { name: kind.name().to_owned(), is_own: false, target });
             }
         }
-        if text.trim() == "all" {
+        if list.is_all() {
             for fault in &roles.own {
                 entries.push(Entry { name: fault.name.clone(), is_own: true, target: Some(fault.target()) });
             }
-        }
-        if built_in.is_empty() {
-            built_in.push("none");
         }
 
         // A list without any target needs no entries.
         entries.dedup();
         if entries.iter().all(|entry| entry.target.is_none()) {
-            return Ok((built_in.join(","), Faults::default()));
+            return Ok((built_in.into(), Faults::default()));
         }
-        Ok((built_in.join(","), Faults { entries, text: Some(text.to_owned()), ..Faults::default() }))
+        Ok((built_in.into(), Faults { entries, text: Some(list.to_string()), ..Faults::default() }))
     }
 
     /// Removes and returns the drawn kinds that can have no effect on this many nodes.
@@ -159,7 +166,13 @@ impl Faults {
         Kinds::of(schedule.aims().map(Aim::kind).chain(drawn))
     }
 
-    /// The names of the user's faults.
+    /// Returns the table's row for each requested kind, except for the user-defined ones.
+    pub fn specs(&self) -> impl Iterator<Item = &'static KindSpec> {
+        let built_in = self.kinds().as_slice().iter().map(|kind| kind.spec()).collect_vec();
+        built_in.into_iter().chain(self.own().into_iter().filter_map(KindSpec::find_table_only))
+    }
+
+    /// The names of the user-defined and table-only kinds.
     pub fn own(&self) -> Vec<&str> {
         let drawn = self.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str());
         let listed = self.steps().filter(|step| step.aim.kind().is_none()).map(|step| step.aim.name());

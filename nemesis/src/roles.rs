@@ -28,7 +28,7 @@ use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
 pub use calls::{CallGraph, LinkTraffic};
 pub(crate) use own::OwnFault;
 pub use targets::BadTarget;
-pub(crate) use targets::{Scope, Target};
+pub(crate) use targets::{Scope, Target, names_links};
 
 /// One kind of node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -153,8 +153,8 @@ impl Roles {
             Aimed::BuiltIn(aim) => {
                 Resolved::BuiltIn(self.resolve_built_in(aim, &role, isolated, leader, rng)?)
             }
-            Aimed::Own { name, who } => {
-                Resolved::Own { name: name.clone(), nodes: who.resolve(&role.nodes, leader, rng)? }
+            Aimed::Named { name, who } => {
+                Resolved::Named { name: name.clone(), nodes: who.resolve(&role.nodes, leader, rng)? }
             }
         }))
     }

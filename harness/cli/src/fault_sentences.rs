@@ -6,30 +6,18 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use nemesis::{
-    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, Harm, HealCue, Moment, Nodes, Reaction, Route,
-    Shape, Start, StartCue, Time, Trigger, Wait, Who,
+    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, HealCue, Moment, Nodes, Reaction, Route, Shape,
+    Start, StartCue, Time, Trigger, Wait, Who,
 };
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
 
-/// A fault as a verb and its object, and the action that ends it.
-struct Action {
-    verb: &'static str,
-    past_tense: &'static str,
-    object: String,
-    /// None if the fault doesn't have to be undone.
-    heal: Option<String>,
-}
-
 /// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected and healed it.
 /// Times have this many `decimals`.
 pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decimals: usize) -> String {
-    let Action { verb, object, heal, .. } = match step.aim.built_in() {
-        Some(Aim::Harm { harm, .. }) if step.hits_previous => {
-            action_on(*harm, PREVIOUS_NODE.to_owned(), true)
-        }
-        Some(aim) => action(aim),
-        None => Action::new("inject", "injected", format!("the fault `{}`", step.aim), Some("Heal it")),
+    let (inject, heal) = match step.aim.spec() {
+        Some(spec) => (spec.instruction(&target_of_step(step)), spec.heal_instruction(hits_one_node(step))),
+        None => (format!("inject the fault `{}`", step.aim), Some("Heal it".to_owned())),
     };
     let mut text = match (stated_start(step, observed), step.start_cue, step.start) {
         (Some(at), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
@@ -38,8 +26,8 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
     };
     let _ = match &step.moment {
-        Some(moment) => write!(text, ", {}, then {verb} {object}.", wait_for(moment)),
-        None => write!(text, ", {verb} {object}."),
+        Some(moment) => write!(text, ", {}, then {inject}.", wait_for(moment)),
+        None => write!(text, ", {inject}."),
     };
     if let Some(favorite) = step.favorite {
         let node = if favorite == Favorite::Previous { PREVIOUS_NODE } else { "one follower" };
@@ -76,8 +64,7 @@ pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Op
 /// Returns a fault in the past tense, such as `killed n1 and n2`.
 #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "only the simulator needs it"))]
 pub(crate) fn in_past_tense(fault: &Fault) -> String {
-    let Action { past_tense, object, .. } = action_of_fault(fault);
-    format!("{past_tense} {object}")
+    fault.kind().spec().in_past_tense(&target_of_fault(fault))
 }
 
 /// Such as `a, b and c`.
@@ -143,30 +130,28 @@ fn after_reaction(cue: HealCue) -> String {
     }
 }
 
-impl Action {
-    fn new(verb: &'static str, past_tense: &'static str, object: String, heal: Option<&str>) -> Action {
-        Action { verb, past_tense, object, heal: heal.map(str::to_owned) }
-    }
-
-    fn cut(object: impl Into<String>) -> Action {
-        Action::new("cut", "cut", object.into(), Some("Heal the partition"))
-    }
-
-    fn degrade(links: &str, conditions: impl Display) -> Action {
-        Action::new("degrade", "degraded", format!("{links} ({conditions})"), Some("Restore the network"))
-    }
-
-    fn remove(node: impl Display) -> Action {
-        Action::new("remove", "removed", format!("{node} from the cluster"), Some("Add a replacement"))
+fn hits_one_node(step: &AnyStep) -> bool {
+    match (step.aim.built_in(), step.aim.who()) {
+        _ if step.hits_previous => true,
+        (Some(Aim::Exactly(fault)), _) => fault.nodes().len() == 1,
+        (Some(Aim::Harm { who, .. }), _) | (_, Some(who)) => match who {
+            Who::Leader | Who::One => true,
+            Who::These(nodes) => nodes.len() == 1,
+            Who::Minority | Who::Majority | Who::All => false,
+        },
+        _ => false,
     }
 }
 
-fn action(aim: &Aim) -> Action {
+/// Names the nodes or links of a step, followed by the fault's parameters: `the leader (jump +10s)`.
+fn target_of_step(step: &AnyStep) -> String {
+    let Some(aim) = step.aim.built_in() else { return step.aim.who().map(nodes).unwrap_or_default() };
     match aim {
-        Aim::Exactly(fault) => action_of_fault(fault),
-        Aim::Harm { who, harm } => action_of_harm(*harm, who),
-        Aim::Membership { who } => Action::remove(nodes(who)),
-        Aim::Partition { shape, .. } => Action::cut(match shape {
+        Aim::Exactly(fault) => target_of_fault(fault),
+        Aim::Harm { harm, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{harm}"),
+        Aim::Harm { who, harm } => format!("{}{harm}", nodes(who)),
+        Aim::Membership { who } => nodes(who),
+        Aim::Partition { shape, .. } => String::from(match shape {
             Shape::IsolateLeader => "the leader off from the other nodes",
             Shape::One => "one node off from the others",
             Shape::Halves => "the cluster in half",
@@ -182,22 +167,22 @@ fn action(aim: &Aim) -> Action {
                 Route::OneNode => "the links of one node",
                 Route::OneLink => "one link",
             };
-            Action::degrade(links, weather)
+            format!("{links} ({weather})")
         }
     }
 }
 
-fn action_of_fault(fault: &Fault) -> Action {
+fn target_of_fault(fault: &Fault) -> String {
     let links =
         |links: Vec<_>| format!("the link{} {}", if links.len() == 1 { "" } else { "s" }, and_list(links));
     match fault {
-        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => Action::cut(sides(blocks)),
-        Fault::Partition { grudge: Grudge::Links(cut), .. } => Action::cut(links(cut.iter().collect())),
-        Fault::Packets { links: slow, weather } => Action::degrade(&links(slow.iter().collect()), weather),
-        Fault::Membership { node } => Action::remove(node),
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => sides(blocks),
+        Fault::Partition { grudge: Grudge::Links(cut), .. } => links(cut.iter().collect()),
+        Fault::Packets { links: slow, weather } => format!("{} ({weather})", links(slow.iter().collect())),
+        Fault::Membership { node } => node.to_string(),
         _ => {
             let (harm, victims) = fault.harm().expect("every other fault harms nodes");
-            action_of_harm(harm, &Who::These(victims.clone()))
+            format!("{}{harm}", and_list(victims))
         }
     }
 }
@@ -210,40 +195,6 @@ fn sides(blocks: &[Nodes]) -> String {
     }
     let groups = blocks.iter().map(|block| format!("[{}]", itertools::join(block, " ")));
     format!("the cluster into {}", and_list(groups))
-}
-
-fn action_of_harm(harm: Harm, who: &Who) -> Action {
-    let is_one = match who {
-        Who::Leader | Who::One => true,
-        Who::These(nodes) => nodes.len() == 1,
-        Who::Minority | Who::Majority | Who::All => false,
-    };
-    action_on(harm, nodes(who), is_one)
-}
-
-fn action_on(harm: Harm, who: String, is_one: bool) -> Action {
-    let pronoun = if is_one { "it" } else { "them" };
-    let restart = format!("Restart {pronoun}");
-    let resume = format!("Resume {pronoun}");
-    let restart_node = if is_one { "Restart the node" } else { "Restart the nodes" };
-    let (verb, past_tense, object, heal) = match harm {
-        Harm::Kill => ("kill", "killed", who, Some(restart.as_str())),
-        Harm::Pause => ("pause", "paused", who, Some(resume.as_str())),
-        Harm::Restart => ("stop", "stopped", format!("{who} cleanly"), Some(restart.as_str())),
-        Harm::Power => ("cut", "cut", format!("the power to {who}"), Some(restart.as_str())),
-        Harm::Clock(skew) => {
-            ("skew", "skewed", format!("the clock of {who} ({skew})"), Some("Reset the clock"))
-        }
-        Harm::SlowDisk(_) => {
-            ("slow down", "slowed down", format!("the disk of {who}{harm}"), Some("Restore its speed"))
-        }
-        Harm::FullDisk => ("fill", "filled", format!("the disk of {who}"), Some("Free the space")),
-        Harm::FailedSync => ("make", "made", format!("fsync fail on {who}"), Some("Repair the disk")),
-        Harm::BitFlip => ("flip", "flipped", format!("a bit on the disk of {who}"), Some(restart_node)),
-        Harm::Wipe => ("wipe", "wiped", format!("the disk of {who}"), Some(restart_node)),
-        Harm::Transfer => ("ask", "asked", format!("{who} to hand over the leadership"), None),
-    };
-    Action::new(verb, past_tense, object, heal)
 }
 
 fn nodes(who: &Who) -> String {
@@ -259,7 +210,7 @@ fn nodes(who: &Who) -> String {
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{NodeId, Sever, cluster};
+    use nemesis::{Harm, NodeId, Sever, cluster};
 
     use super::*;
 

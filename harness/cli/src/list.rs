@@ -7,7 +7,7 @@ use frontend::bugs::{self, KnownBug};
 use frontend::exit::{Exit, Refusal};
 use frontend::render;
 use itertools::Itertools as _;
-use nemesis::Kind;
+use nemesis::{Kind, KindSpec};
 use rayon::prelude::*;
 use runner::system::catalogue;
 use runner::{Plan, registry};
@@ -136,16 +136,16 @@ impl Topic {
 fn faults() -> Vec<Row> {
     let systems = catalogue::names().into_iter().filter_map(|name| runner::system::find(&name).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
-    let row = |kind: Kind| {
-        let is_simulated = Kind::SIMULATED.contains(&kind) || !kind.is_fair();
-        let commands = match (real.contains(&kind), is_simulated) {
-            (true, true) => "run, sim",
-            (true, false) => "run",
-            (false, _) => "sim",
+    let row = |spec: &KindSpec| {
+        // The simulator can't inject table-only kinds.
+        let commands = match spec.name.parse() {
+            Ok(kind) if real.contains(&kind) => "run, sim",
+            Ok(_) => "sim",
+            Err(_) => "run",
         };
-        (kind.to_string(), format!("{commands}: {}", kind.description()))
+        (spec.name.to_owned(), format!("{commands}: {}", spec.description))
     };
-    Kind::ALL.into_iter().map(row).chain([("upgrade".to_owned(), UPGRADE.to_owned())]).collect()
+    KindSpec::all().iter().map(row).chain([("upgrade".to_owned(), UPGRADE.to_owned())]).collect()
 }
 
 fn bugs() -> Vec<Row> {

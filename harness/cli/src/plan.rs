@@ -12,7 +12,9 @@ use std::time::Duration;
 use frontend::exit::Refusal;
 use frontend::flags::{LONGEST, did_you_mean, in_seconds, of, seconds};
 use itertools::Itertools as _;
-use nemesis::{AnySchedule, BadFaults, ChainStyle, Faults, Kind, Kinds, Rhythm, UnknownFault};
+use nemesis::{
+    AnySchedule, BadFaults, ChainStyle, FaultEntry, FaultList, Faults, Kind, Kinds, Rhythm, UnknownFault,
+};
 use runner::plan::{MOST_CLIENTS, MOST_NODES};
 use runner::system::{Layout, System, catalogue};
 use runner::{Capabilities, Disk, Overrides, Plan};
@@ -264,41 +266,41 @@ fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Ref
 }
 
 /// Returns the value of `--nemesis`, adjusted for `--upgrade-to`. An upgrade is implemented by the `restart` fault.
-fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<String, Refusal> {
-    let mut names: Vec<&str> = args.common.nemesis().split(',').map(str::trim).collect();
-    if args.upgrade_to.is_none() && names.contains(&"upgrade") {
+fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<FaultList, Refusal> {
+    let mut list = args.common.nemesis();
+    if args.upgrade_to.is_none() && list.contains("upgrade") {
         return Err(Refusal::wrong("--nemesis: the fault `upgrade` needs --upgrade-to PATH"));
     }
-    if args.upgrade_to.is_none() || has_schedule || names == ["all"] {
-        return Ok(args.common.nemesis().to_owned());
+    if args.upgrade_to.is_none() || has_schedule || list.is_all() {
+        return Ok(list);
     }
-    names.retain(|name| !["none", "upgrade", "restart"].contains(name));
-    names.push("restart");
-    Ok(names.join(","))
+    list.entries.retain(|entry| !["none", "upgrade", "restart"].iter().any(|name| entry.is(name)));
+    list.entries.push(FaultEntry::new("restart", None));
+    Ok(list)
 }
 
-/// Parses `--nemesis`. Also returns the faults that `all` skips because the cluster has too few nodes.
+/// Resolves `--nemesis`. Also returns the faults that `all` skips because the cluster has too few nodes.
 fn faults(
-    text: &str,
+    list: &FaultList,
     system: &dyn System,
     layout: &Layout,
     place: Capabilities,
 ) -> Result<(Faults, Kinds), Refusal> {
     // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the parser
     // would only give a generic error.
-    let mut names = text.split(',').filter_map(|entry| entry.split(':').next()?.trim().parse::<Kind>().ok());
-    if let Some((kind, why)) = names.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
+    let mut kinds = list.entries.iter().filter_map(FaultEntry::kind);
+    if let Some((kind, why)) = kinds.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
 
     // `all` selects the system's default faults, minus any that the nodes' environment doesn't support. The user
     // must request other faults by name.
-    let is_all = text.split(',').any(|name| name.trim() == "all");
+    let is_all = list.contains("all");
     let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
     if is_all {
         supported.retain(|kind| place.supports(*kind));
     }
-    let mut faults = Faults::parse(text, layout.roles(), &supported).map_err(|error| {
+    let mut faults = Faults::resolve(list, layout.roles(), &supported).map_err(|error| {
         let own = layout.roles().own_faults().join(", ");
         let lists_names = matches!(error, BadFaults::Fault(_)) && !own.is_empty();
         let own = if lists_names { format!(" (the system file adds {own})") } else { String::new() };

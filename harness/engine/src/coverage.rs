@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use itertools::Itertools as _;
+use nemesis::KindSpec;
 use serde::{Deserialize, Serialize};
 
 /// Something that a run can observe, with the words for it.
@@ -76,23 +77,14 @@ impl Fact {
     ];
 }
 
-/// The words for each built-in kind of fault, by its name in `--nemesis`.
-const FAULTS: &[Fact] = &[
-    fact("partition", "partition", "partitions"),
-    fact("kill", "kill", "kills"),
-    fact("pause", "pause", "pauses"),
-    fact("power", "power failure", "power failures"),
-    fact("packets", "slow or lossy link", "slow or lossy links"),
-    fact("clock", "wrong clock", "wrong clocks"),
-    fact("slow-disk", "slow disk", "slow disks"),
-    fact("full-disk", "full disk", "full disks"),
-    fact("failed-sync", "failed sync", "failed syncs"),
-    fact("bit-flip", "flipped bit", "flipped bits"),
-    fact("wipe", "wiped disk", "wiped disks"),
-    fact("restart", "orderly restart", "orderly restarts"),
-    fact("membership", "change of members", "changes of members"),
-    fact("transfer", "leadership transfer", "leadership transfers"),
-    // Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
+/// Returns the words for each built-in kind of fault, by its name in `--nemesis`.
+fn fault_facts() -> impl Iterator<Item = Fact> {
+    let table = KindSpec::all().iter().map(|kind| fact(kind.name, kind.noun[0], kind.noun[1]));
+    table.chain(NODE_PROGRAM_FAULTS.iter().copied())
+}
+
+/// Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
+const NODE_PROGRAM_FAULTS: &[Fact] = &[
     fact("isolate", "isolation of the busiest node", "isolations of the busiest node"),
     fact("loss", "lost message", "lost messages"),
     fact("late", "late message", "late messages"),
@@ -270,11 +262,11 @@ impl Coverage {
 
     fn fault_phrases(&self) -> Vec<Phrase> {
         let mut phrases = Vec::new();
-        for fact in FAULTS {
-            phrases.extend(self.faults.get(fact.name).map(|times| phrase(*fact, *times)));
+        for fact in fault_facts() {
+            phrases.extend(self.faults.get(fact.name).map(|times| phrase(fact, *times)));
         }
         // Users have faults with other names.
-        for (kind, times) in self.faults().filter(|(kind, _)| FAULTS.iter().all(|fact| fact.name != *kind)) {
+        for (kind, times) in self.faults().filter(|(kind, _)| fault_facts().all(|fact| fact.name != *kind)) {
             let words = if times == 0 { format!("`{kind}`") } else { format!("× `{kind}`") };
             phrases.push((times, words));
         }
@@ -351,7 +343,7 @@ mod tests {
     #[test]
     fn many_kinds_and_situations_are_summed_up() {
         let mut coverage = Coverage::default();
-        FAULTS[..10].iter().for_each(|fact| coverage.add_faults(fact.name, 0));
+        fault_facts().take(10).for_each(|fact| coverage.add_faults(fact.name, 0));
         for (name, times) in [("leader change", 2), ("torn tail", 5), ("node fenced", 0)] {
             coverage.add_situation(name, times);
         }
@@ -360,7 +352,7 @@ mod tests {
             "partitions, kills, pauses, power failures, 6 more kinds of fault, `node fenced`"
         );
 
-        FAULTS[..10].iter().for_each(|fact| coverage.add_faults(fact.name, 2));
+        fault_facts().take(10).for_each(|fact| coverage.add_faults(fact.name, 2));
         assert_eq!(
             coverage.tried().unwrap(),
             "2 partitions; 2 kills; 2 pauses; 2 power failures; 12 faults of 6 more kinds; 2 leader changes; \

@@ -49,14 +49,7 @@ impl Harm {
             Harm::Clock(_) => Claim::Clocks(node),
             Harm::Transfer => Claim::Leadership(node),
             Harm::SlowDisk(_) => Claim::Pace(node),
-            Harm::Kill
-            | Harm::Pause
-            | Harm::Power
-            | Harm::FullDisk
-            | Harm::FailedSync
-            | Harm::BitFlip
-            | Harm::Wipe
-            | Harm::Restart => Claim::Life(node),
+            _ => Claim::Life(node),
         }
     }
 }

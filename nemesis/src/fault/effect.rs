@@ -8,8 +8,10 @@ use crate::fault::evidence::{
     ClockReading, ConnectionCounts, DiskCounts, Evidence, Joining, Loss, PacketCounts, ProcessExit,
     ProcessState, Removal,
 };
+use crate::fault::spec::Outage;
 use crate::fault::{Fault, Grudge, Skew};
 use crate::ids::NodeId;
+use crate::schedule::turn::AnyFault;
 
 /// What clients experienced during a fault: from the moment it had taken effect until its heal was requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,49 +48,29 @@ impl Effect {
 /// Most faults test nothing without an active client: a partition that only affected heartbeats does not count. A fault
 /// that replaces a process is different. Every later op goes to the new process, however short the outage was.
 pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
-    if met.ops == 0 && !fault.restarts_nodes() {
-        return Effect::NotObserved("no client was active while it lasted".to_owned());
-    }
-    match fault {
-        Fault::Partition { grudge, .. } => partition_effect(grudge, healed),
-        Fault::Packets { .. } => packets_effect(healed),
-        Fault::Kill { .. } => kill_effect(injected, healed),
-        Fault::Restart { .. } => restart_effect(injected, healed),
-        Fault::Membership { node } => membership_effect(*node, injected, healed),
-        Fault::Transfer { .. } => transfer_effect(healed),
-        Fault::Pause { .. } => pause_effect(injected, healed, met),
-        Fault::Power { .. } => loss_effect(
-            injected,
-            healed,
-            "in the power failure",
-            "no data was lost: every write was synced, or happened to reach the disk",
-        ),
-        Fault::Wipe { .. } => {
-            loss_effect(injected, healed, "when its disk was wiped", "the disks were empty: no data was lost")
+    AnyFault::from(fault.clone()).effect(injected, healed, met).expect("the table has every built-in fault")
+}
+
+impl AnyFault {
+    /// Like [`effect_of`], for any kind in the table. Returns `None` for a user-defined fault.
+    pub fn effect(&self, injected: &Evidence, healed: &Evidence, met: Met) -> Option<Effect> {
+        let spec = self.spec()?;
+        if met.ops == 0 && spec.outage != Outage::Restarted {
+            return Some(Effect::NotObserved("no client was active while it lasted".to_owned()));
         }
-        Fault::BitFlip { .. } => bit_flip_effect(injected, healed),
-        Fault::Clock { skew, .. } => clock_effect(*skew, injected, healed, met),
-        Fault::SlowDisk { .. } => disk_effect(
-            healed,
-            |disk| disk.slowed,
-            "no sync was delayed",
-            |count| {
-                if count == 1 { "was delayed" } else { "were delayed" }
-            },
-        ),
-        Fault::FullDisk { .. } => disk_effect(
-            healed,
-            |disk| disk.errors,
-            "no write failed because of the full disk",
-            |_| "failed: disk full",
-        ),
-        Fault::FailedSync { .. } => {
-            disk_effect(healed, |disk| disk.errors, "no sync was requested, so none failed", |_| "failed")
-        }
+        Some((spec.evidence)(&Observation { fault: self, injected, healed, met }))
     }
 }
 
-fn partition_effect(grudge: &Grudge, healed: &Evidence) -> Effect {
+/// The facts from which the effect of a fault is judged.
+pub(crate) struct Observation<'a> {
+    fault: &'a AnyFault,
+    injected: &'a Evidence,
+    healed: &'a Evidence,
+    met: Met,
+}
+
+pub(super) fn partition(&Observation { fault, healed, .. }: &Observation<'_>) -> Effect {
     let strangers = healed.links.values().map(|counts| counts.strangers).max().unwrap_or(0);
     if strangers > 0 {
         return Effect::NotObserved(format!(
@@ -102,9 +84,11 @@ fn partition_effect(grudge: &Grudge, healed: &Evidence) -> Effect {
     if links == 0 {
         return Effect::NotObserved("no traffic tried to cross the partition".to_owned());
     }
-    let smallest_side = match grudge {
-        Grudge::Blocks(blocks) if blocks.len() == 2 => blocks.iter().min_by_key(|block| block.len()),
-        Grudge::Blocks(_) | Grudge::Links(_) => None,
+    let smallest_side = match fault.built_in() {
+        Some(Fault::Partition { grudge: Grudge::Blocks(blocks), .. }) if blocks.len() == 2 => {
+            blocks.iter().min_by_key(|block| block.len())
+        }
+        _ => None,
     };
     let mut facts = vec![match smallest_side {
         Some(nodes) if nodes.len() == 1 => format!("{} was cut off", nodes.iter().join("")),
@@ -124,7 +108,7 @@ fn partition_effect(grudge: &Grudge, healed: &Evidence) -> Effect {
     Effect::Observed(facts.join("; "))
 }
 
-fn packets_effect(healed: &Evidence) -> Effect {
+pub(super) fn packets(&Observation { healed, .. }: &Observation<'_>) -> Effect {
     let all = healed.packets.values().fold(PacketCounts::default(), |all, link| PacketCounts {
         lost: all.lost + link.lost,
         duplicated: all.duplicated + link.duplicated,
@@ -188,7 +172,7 @@ fn refused_start(healed: &Evidence, node: NodeId) -> String {
     refusal(healed, node).map(|words| format!(", and refused to start again: {words}")).unwrap_or_default()
 }
 
-fn kill_effect(injected: &Evidence, healed: &Evidence) -> Effect {
+pub(super) fn kill(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
     let ProcessExit { node, pid, status, .. } = match killed_process(injected, healed) {
         Ok(death) => death,
         Err(missed) => return missed,
@@ -203,7 +187,7 @@ fn kill_effect(injected: &Evidence, healed: &Evidence) -> Effect {
 }
 
 /// A node that had to be killed because it did not stop in time does not count: its shutdown was not tested.
-fn restart_effect(injected: &Evidence, healed: &Evidence) -> Effect {
+pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
     if !injected.deaths.iter().any(|death| death.killed) {
         return Effect::NotObserved("no process stopped when it was asked to".to_owned());
     }
@@ -218,7 +202,8 @@ fn restart_effect(injected: &Evidence, healed: &Evidence) -> Effect {
 }
 
 /// One member must have been removed, and a new one must have a vote.
-fn membership_effect(node: NodeId, injected: &Evidence, healed: &Evidence) -> Effect {
+pub(super) fn membership(&Observation { fault, injected, healed, .. }: &Observation<'_>) -> Effect {
+    let node = fault.nodes().pop_first().expect("a replacement has one node");
     let Some(Removal { member, led, refused, .. }) = injected.removals.get(&node) else {
         return Effect::NotObserved(format!("no request to remove {node} was sent"));
     };
@@ -238,13 +223,22 @@ fn membership_effect(node: NodeId, injected: &Evidence, healed: &Evidence) -> Ef
     ))
 }
 
-fn transfer_effect(healed: &Evidence) -> Effect {
+pub(super) fn transfer(&Observation { healed, .. }: &Observation<'_>) -> Effect {
     match healed.successors.first_key_value() {
         Some((node, successor)) => {
             Effect::Observed(format!("{node} transferred its leadership to {successor}"))
         }
         None => Effect::NotObserved("no leader transferred its leadership".to_owned()),
     }
+}
+
+pub(super) fn power(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
+    let nothing = "no data was lost: every write was synced, or happened to reach the disk";
+    loss_effect(injected, healed, "in the power failure", nothing)
+}
+
+pub(super) fn wipe(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
+    loss_effect(injected, healed, "when its disk was wiped", "the disks were empty: no data was lost")
 }
 
 /// A power failure that loses no data is only a kill, which is a fault of its own.
@@ -267,7 +261,7 @@ fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str)
     }
 }
 
-fn bit_flip_effect(injected: &Evidence, healed: &Evidence) -> Effect {
+pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
     if let Err(missed) = killed_process(injected, healed) {
         return missed;
     }
@@ -292,8 +286,9 @@ fn bit_flip_effect(injected: &Evidence, healed: &Evidence) -> Effect {
 /// A clock must have moved by at least half of the intended offset, in the right direction; the rest may be
 /// the time between the readings. And its node must have used it meanwhile: a wrong clock has no effect on a
 /// node that is down, nor a wall clock that is not read.
-fn clock_effect(skew: Skew, injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
+pub(super) fn clock(&Observation { fault, injected, healed, met }: &Observation<'_>) -> Effect {
     let moved = |node: &NodeId, begun: &ClockReading| -> Option<String> {
+        let &Fault::Clock { skew, .. } = fault.built_in()? else { return None };
         let ended = healed.clocks.get(node).copied().unwrap_or_default();
         let ClockReading { stamps, timers, jumps, .. } = ended;
         match skew {
@@ -339,6 +334,20 @@ fn millis(nanos: i64) -> i64 {
     nanos / 1_000_000
 }
 
+pub(super) fn slow_disk(&Observation { healed, .. }: &Observation<'_>) -> Effect {
+    let how = |count| if count == 1 { "was delayed" } else { "were delayed" };
+    disk_effect(healed, |disk| disk.slowed, "no sync was delayed", how)
+}
+
+pub(super) fn full_disk(&Observation { healed, .. }: &Observation<'_>) -> Effect {
+    let nothing = "no write failed because of the full disk";
+    disk_effect(healed, |disk| disk.errors, nothing, |_| "failed: disk full")
+}
+
+pub(super) fn failed_sync(&Observation { healed, .. }: &Observation<'_>) -> Effect {
+    disk_effect(healed, |disk| disk.errors, "no sync was requested, so none failed", |_| "failed")
+}
+
 fn disk_effect(
     healed: &Evidence,
     count: impl Fn(&DiskCounts) -> u64,
@@ -357,7 +366,7 @@ fn disk_effect(
     ))
 }
 
-fn pause_effect(injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
+pub(super) fn pause(&Observation { injected, healed, met, .. }: &Observation<'_>) -> Effect {
     let seen = |states: &[ProcessState], pid, still| {
         states.iter().any(|state| state.pid == pid && state.still() == still)
     };

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::Fault;
 use crate::fault::kind::Kind;
+use crate::fault::spec::Outage;
 use crate::ids::{Malformed, Nodes, as_text};
 use crate::span::{Shift, Span};
 
@@ -134,16 +135,13 @@ impl Harm {
 
     /// Whether nodes end, or may end, because of it, so that its heal must restart them.
     pub fn ends_nodes(self) -> bool {
-        match self {
-            Harm::Pause | Harm::Clock(_) | Harm::SlowDisk(_) | Harm::Transfer => false,
-            Harm::Kill
-            | Harm::Power
-            | Harm::FullDisk
-            | Harm::FailedSync
-            | Harm::BitFlip
-            | Harm::Wipe
-            | Harm::Restart => true,
-        }
+        matches!(self.kind().spec().outage, Outage::MayExit | Outage::Restarted)
+    }
+
+    /// True if the nodes are down during the fault, and must work again after the heal.
+    pub(crate) fn only_stops_nodes(self) -> bool {
+        let spec = self.kind().spec();
+        spec.outage != Outage::None && !spec.may_need_repair
     }
 
     /// This fault, on these nodes.

@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 
 use strum::{Display, IntoStaticStr, VariantArray};
 
+use crate::fault::spec::{Capability, KindSpec};
 use crate::ids;
+use crate::request::FaultList;
 
 /// A kind of fault, as named on the command line and in schedules.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
@@ -66,6 +68,21 @@ impl Kind {
         Kind::Transfer,
     ];
 
+    /// Returns this kind's row in the table of faults.
+    pub fn spec(self) -> &'static KindSpec {
+        &KindSpec::all()[self as usize]
+    }
+
+    /// True if this kind can't be injected without the capability.
+    pub fn needs(self, capability: Capability) -> bool {
+        self.spec().needs.contains(&capability)
+    }
+
+    /// Returns the kinds that need the capability.
+    pub fn needing(capability: Capability) -> impl Iterator<Item = Kind> {
+        Kind::ALL.into_iter().filter(move |kind| kind.needs(capability))
+    }
+
     /// Whether a correct system must keep its guarantees under this kind. `all` does not include the others;
     /// they must be chosen by name.
     pub fn is_fair(self) -> bool {
@@ -76,24 +93,12 @@ impl Kind {
     /// transfer leadership to. A node with a flipped bit may stay down, so the others must form a majority
     /// without it, as they must while a member is replaced.
     pub fn needs_nodes(self) -> usize {
-        match self {
-            Kind::Partition | Kind::Packets | Kind::Transfer => 2,
-            Kind::BitFlip | Kind::Membership => 3,
-            Kind::Kill
-            | Kind::Pause
-            | Kind::Power
-            | Kind::Clock
-            | Kind::SlowDisk
-            | Kind::FullDisk
-            | Kind::FailedSync
-            | Kind::Wipe
-            | Kind::Restart => 1,
-        }
+        self.spec().min_nodes
     }
 
     /// The name used on command lines, in schedules, and as `f` in histories.
     pub fn name(self) -> &'static str {
-        self.into()
+        self.spec().name
     }
 
     /// The `f` of its heal in histories.
@@ -104,29 +109,7 @@ impl Kind {
 
     /// What it does, in one sentence.
     pub fn description(self) -> &'static str {
-        match self {
-            Kind::Partition => "links between nodes are cut, so traffic is held back or refused",
-            Kind::Kill => "processes are killed (SIGKILL), and restarted with their data",
-            Kind::Pause => "processes are suspended (SIGSTOP), and later resume as if no time had passed",
-            Kind::Power => "nodes lose power, and with it all unsynced data",
-            Kind::Packets => "messages are delayed, lost, duplicated and reordered",
-            Kind::Clock => "clocks jump, drift, or jump back and forth",
-            Kind::SlowDisk => "disk syncs are slow, or hang",
-            Kind::FullDisk => "disks fill up, so nodes must halt",
-            Kind::FailedSync => "one disk sync fails and its data is lost, so nodes must halt",
-            Kind::BitFlip => {
-                "nodes are killed and one bit on their disks is flipped; a node may then fail to start, \
-                 but must not serve wrong data"
-            }
-            Kind::Wipe => {
-                "nodes are killed and restarted with empty disks; Raft does not tolerate that, so `all` omits it"
-            }
-            Kind::Restart => "processes are shut down gracefully (SIGTERM), and restarted",
-            Kind::Membership => {
-                "a member is removed from the cluster, and replaced by a new one with an empty disk"
-            }
-            Kind::Transfer => "the leader is asked to transfer leadership to another member",
-        }
+        self.spec().description
     }
 
     /// The name of earlier releases.
@@ -140,7 +123,7 @@ impl Kind {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnknownFault {
     /// There is no fault with this name.
-    #[error("{}", unknown_fault(name, Kind::ALL.map(Kind::name).into_iter().chain(["all", "none"])))]
+    #[error("{}", unknown_fault(name, ["all", "none"]))]
     NoSuchFault {
         /// The name.
         name: String,
@@ -173,8 +156,9 @@ fn there_are(nodes: usize) -> String {
     if nodes == 1 { "is 1".to_owned() } else { format!("are {nodes}") }
 }
 
-/// Returns the error for an unknown fault. It suggests a similar name, or else lists the `known` ones.
-pub(crate) fn unknown_fault<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+/// Returns the error for an unknown fault. It suggests a similar name, or else lists the table and `others`.
+pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> String {
+    let known = KindSpec::all().iter().map(|kind| kind.name).chain(others);
     match nearest_kind(name) {
         Some(kind) => format!("unknown fault `{name}`; did you mean `{kind}`?"),
         None => format!("unknown fault `{name}`; known: {}", itertools::join(known, ", ")),
@@ -182,13 +166,13 @@ pub(crate) fn unknown_fault<'a>(name: &str, known: impl Iterator<Item = &'a str>
 }
 
 /// Among the kinds that start like this name, returns the one with the most letters in common at both ends.
-fn nearest_kind(name: &str) -> Option<Kind> {
+fn nearest_kind(name: &str) -> Option<&'static str> {
     let common = |pairs: &mut dyn Iterator<Item = (char, char)>| {
         pairs.take_while(|(known, typed)| typed.eq_ignore_ascii_case(known)).count()
     };
-    let begin = |kind: &Kind| common(&mut kind.name().chars().zip(name.chars()));
-    let end = |kind: &Kind| common(&mut kind.name().chars().rev().zip(name.chars().rev()));
-    let alike = Kind::ALL.into_iter().filter(|kind| begin(kind) >= 2);
+    let begin = |kind: &str| common(&mut kind.chars().zip(name.chars()));
+    let end = |kind: &str| common(&mut kind.chars().rev().zip(name.chars().rev()));
+    let alike = KindSpec::all().iter().map(|kind| kind.name).filter(|kind| begin(kind) >= 2);
     alike.max_by_key(|kind| begin(kind) + end(kind))
 }
 
@@ -213,16 +197,20 @@ impl Kinds {
 
     /// Parses `partition,kill`, `none`, or `all`: every supported kind that is [fair](Kind::is_fair).
     pub fn parse(text: &str, supported: &[Kind]) -> Result<Kinds, UnknownFault> {
-        let names: Vec<&str> = text.split(',').map(str::trim).collect();
-        match names.as_slice() {
-            ["all"] => return Ok(Kinds::of(supported.iter().copied().filter(|kind| kind.is_fair()))),
-            ["none"] => return Ok(Kinds::default()),
-            _ => {}
+        let Ok(list) = text.parse();
+        Kinds::resolve(&list, supported)
+    }
+
+    pub(crate) fn resolve(list: &FaultList, supported: &[Kind]) -> Result<Kinds, UnknownFault> {
+        if list.is_all() {
+            return Ok(Kinds::of(supported.iter().copied().filter(|kind| kind.is_fair())));
         }
-        if let Some(name) = names.iter().find(|name| matches!(**name, "all" | "none")) {
-            return Err(UnknownFault::NotAlone { name: (*name).to_owned() });
+        if let Some(entry) = list.entries.iter().find(|entry| entry.is("all") || entry.is("none")) {
+            return Err(UnknownFault::NotAlone { name: entry.name.clone() });
         }
-        let kinds = names.into_iter().map(str::parse).collect::<Result<Vec<Kind>, _>>()?;
+        // `Kinds` can't hold a target, so `kill:db` is an unknown fault here.
+        let kinds = list.entries.iter().map(|entry| entry.to_string().parse());
+        let kinds = kinds.collect::<Result<Vec<Kind>, _>>()?;
         match kinds.iter().find(|kind| !supported.contains(kind)) {
             Some(&kind) => {
                 let supported = Kinds::of(supported.iter().copied());
@@ -235,9 +223,19 @@ impl Kinds {
     /// Like [`parse`](Kinds::parse), for a cluster of this size. A kind chosen by name must be able to have
     /// an effect there. `all` omits the others, which are returned second.
     pub fn parse_for(text: &str, supported: &[Kind], nodes: usize) -> Result<(Kinds, Kinds), UnknownFault> {
-        let (kinds, left_out) = Kinds::parse(text, supported)?.on(nodes);
+        let Ok(list) = text.parse();
+        Kinds::select(&list, supported, nodes)
+    }
+
+    /// Like [`parse_for`](Kinds::parse_for), for a list that is already parsed.
+    pub fn select(
+        list: &FaultList,
+        supported: &[Kind],
+        nodes: usize,
+    ) -> Result<(Kinds, Kinds), UnknownFault> {
+        let (kinds, left_out) = Kinds::resolve(list, supported)?.on(nodes);
         match left_out.as_slice().first() {
-            Some(&kind) if text.trim() != "all" => Err(UnknownFault::TooFewNodes { kind, nodes }),
+            Some(&kind) if !list.is_all() => Err(UnknownFault::TooFewNodes { kind, nodes }),
             _ => Ok((kinds, left_out)),
         }
     }
@@ -321,7 +319,10 @@ mod tests {
             message("partitoin,kill", &Kind::ALL),
             "unknown fault `partitoin`; did you mean `partition`?"
         );
-        assert_eq!(message("", &Kind::ALL), format!("unknown fault ``; known: {known}, all, none"));
+        assert_eq!(
+            message("", &Kind::ALL),
+            format!("unknown fault ``; known: {known}, read-only, all, none")
+        );
         for (typed, meant) in
             [("packet", "packets"), ("pakets", "packets"), ("pase", "pause"), ("Kil", "kill")]
         {

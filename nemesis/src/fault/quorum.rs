@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Fault;
+use super::spec::Outage;
 use crate::ids::{Link, NodeId, Nodes};
 
 impl Fault {
@@ -24,22 +25,7 @@ impl Fault {
 
     /// The nodes that do not take part while the fault lasts.
     fn stopped_nodes(&self) -> Nodes {
-        match self {
-            Fault::Partition { .. }
-            | Fault::Packets { .. }
-            | Fault::Clock { .. }
-            | Fault::SlowDisk { .. }
-            | Fault::Transfer { .. } => Nodes::new(),
-            Fault::Kill { .. }
-            | Fault::Pause { .. }
-            | Fault::Power { .. }
-            | Fault::FullDisk { .. }
-            | Fault::FailedSync { .. }
-            | Fault::BitFlip { .. }
-            | Fault::Wipe { .. }
-            | Fault::Restart { .. }
-            | Fault::Membership { .. } => self.nodes(),
-        }
+        if self.kind().spec().outage == Outage::None { Nodes::new() } else { self.nodes() }
     }
 }
 

@@ -29,8 +29,9 @@ pub struct Targets {
 
 impl Targets {
     pub fn parse(text: &str, roles: &Roles) -> Result<(String, Targets), BadTarget> {
-        let (built_in, list) = Faults::parse_targets(text, roles)?;
-        Ok((built_in, Targets { list, ..Targets::default() }))
+        let Ok(list) = text.parse();
+        let (built_in, list) = Faults::resolve_targets(&list, roles)?;
+        Ok((built_in.to_string(), Targets { list, ..Targets::default() }))
     }
 
     pub fn moments(&self) -> impl Iterator<Item = &Moment> {
@@ -98,8 +99,8 @@ impl Targets {
             let drawn = if step.aim.kind() == STAND_IN { own_turns.next() } else { None };
             let own = drawn.or(listed.as_ref().and_then(Option::as_deref));
             let aim = match (own, &step.aim) {
-                (Some(name), Aim::Harm { who, .. }) => AnyAim::own(name, who.clone()),
-                (Some(name), Aim::Exactly(fault)) => AnyAim::own(name, Who::These(fault.nodes())),
+                (Some(name), Aim::Harm { who, .. }) => AnyAim::named(name, who.clone()),
+                (Some(name), Aim::Exactly(fault)) => AnyAim::named(name, Who::These(fault.nodes())),
                 _ => step.aim.clone().into(),
             };
             open.push(AnyStep { aim, scope, moment: self.moments.get(&index).cloned(), ..step.into() });

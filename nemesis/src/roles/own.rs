@@ -6,6 +6,7 @@
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
 use crate::aim::Who;
+use crate::fault::spec::KindSpec;
 
 /// A fault of the user, and the nodes that it is aimed at by default.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,8 +35,7 @@ impl OwnFault {
 impl Roles {
     /// Adds a fault of the user. It is aimed at `nodes`, such as `db.one`, or else at the leader.
     pub fn add_own_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
-        let role = self.default_role().name.clone();
-        let at_leader = OwnFault { name: name.to_owned(), role, who: Who::Leader };
+        let at_leader = self.at_leader(name);
         self.own.push(at_leader.aimed_at(nodes.unwrap_or(&at_leader.role), self)?);
         Ok(())
     }
@@ -45,8 +45,16 @@ impl Roles {
         self.own.iter().map(|fault| fault.name.as_str())
     }
 
-    pub(crate) fn own_fault(&self, name: &str) -> Option<&OwnFault> {
-        self.own.iter().find(|fault| fault.name == name)
+    /// Finds a user-defined or table-only kind. Both take the same targets.
+    pub(crate) fn named_fault(&self, name: &str) -> Option<OwnFault> {
+        if KindSpec::find_table_only(name).is_some() {
+            return self.at_leader(name).aimed_at(self.default_role().name(), self).ok();
+        }
+        self.own.iter().find(|fault| fault.name == name).cloned()
+    }
+
+    fn at_leader(&self, name: &str) -> OwnFault {
+        OwnFault { name: name.to_owned(), role: self.default_role().name.clone(), who: Who::Leader }
     }
 }
 

@@ -10,6 +10,7 @@ use crate::aim::route::Route;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
+use crate::fault::spec::Capability;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes};
 use crate::schedule::any::AnyStep;
@@ -38,9 +39,8 @@ pub(crate) enum Target {
 
 impl Target {
     pub(crate) fn parse(text: &str, kind: Kind, roles: &Roles) -> Result<Target, BadTarget> {
-        let is_of_links = matches!(kind, Kind::Partition | Kind::Packets);
-        if text.contains("->") || text.contains('→') {
-            if !is_of_links {
+        if names_links(text) {
+            if !kind.needs(Capability::Links) {
                 return Err(BadTarget(format!("`{kind}` targets nodes, not the links `{text}`")));
             }
             return roles.links_named(text).map(Target::Links);
@@ -90,13 +90,18 @@ impl Target {
                 };
             }
             (
-                Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) | Aimed::Own { who, .. },
+                Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) | Aimed::Named { who, .. },
                 Some(chosen),
             ) => *who = chosen,
             _ => {}
         }
         step.scope = Some(Scope { role, isolated });
     }
+}
+
+/// True for a target such as `app->db`.
+pub(crate) fn names_links(text: &str) -> bool {
+    text.contains("->") || text.contains('→')
 }
 
 fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {

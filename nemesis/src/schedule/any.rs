@@ -126,7 +126,7 @@ impl AnySchedule {
         limit: Time,
     ) -> AnySchedule {
         // Each fault comes once in a round. The first round has the most telling forms, in the requested order.
-        let own = own.iter().map(|name| AnyAim::own(name, Who::Leader));
+        let own = own.iter().map(|name| AnyAim::named(name, Who::Leader));
         let built_in = kinds.as_slice().iter().map(|kind| match kind {
             Kind::Packets => Aim::telling_on_connections().into(),
             kind => Aim::telling(*kind).into(),
@@ -206,6 +206,6 @@ impl AnySchedule {
 fn built_in_mut(aim: &mut AnyAim) -> Option<&mut Aim> {
     match &mut aim.0 {
         Aimed::BuiltIn(aim) => Some(aim),
-        Aimed::Own { .. } => None,
+        Aimed::Named { .. } => None,
     }
 }

@@ -61,7 +61,7 @@ impl Faults {
 
         // Choose the faults and their targets. Flipped bits stay, so they would add up to a majority.
         let nodes = roles.default_role().nodes().len();
-        let own = self.own().into_iter().map(|name| AnyAim::own(name, Who::Leader));
+        let own = self.own().into_iter().map(|name| AnyAim::named(name, Who::Leader));
         let mut pool: Vec<AnyAim> =
             self.kinds.as_slice().iter().map(|kind| Aim::telling(*kind).into()).collect();
         pool.extend(own);
@@ -137,9 +137,7 @@ fn takes_one_node_away(step: &AnyStep) -> bool {
     is_in_default_role
         && match step.aim.built_in() {
             Some(Aim::Partition { shape, .. }) => matches!(shape, Shape::IsolateLeader | Shape::One),
-            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => {
-                matches!(harm, Harm::Kill | Harm::Pause | Harm::Power | Harm::Restart)
-            }
+            Some(Aim::Harm { who: Who::Leader | Who::One, harm }) => harm.only_stops_nodes(),
             _ => false,
         }
 }

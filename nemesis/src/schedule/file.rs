@@ -288,8 +288,8 @@ impl Reader<'_> {
         let every = entry.get_ref().every.as_ref().map(|every| self.wait(every)).transpose()?;
         let end = self.end(entry, start, every)?;
         let name = &entry.get_ref().fault;
-        let (target, aim) = if let Some(fault) = self.roles.own_fault(name.get_ref()) {
-            (Some(self.own_target(entry, fault)?), AnyAim::own(&fault.name, fault.who.clone()))
+        let (target, aim) = if let Some(fault) = self.roles.named_fault(name.get_ref()) {
+            (Some(self.own_target(entry, &fault)?), AnyAim::named(&fault.name, fault.who.clone()))
         } else {
             let kind = self.kind(name)?;
             (self.target(entry, kind)?, self.aim(entry, kind)?.into())
@@ -379,10 +379,7 @@ impl Reader<'_> {
     /// A single kind: `all` and `none` are valid only in lists.
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
-        name.parse().map_err(|_| {
-            let known = Kind::ALL.map(Kind::name).into_iter().chain(self.roles.own_faults());
-            self.error(&field.span(), unknown_fault(name, known))
-        })
+        name.parse().map_err(|_| self.error(&field.span(), unknown_fault(name, self.roles.own_faults())))
     }
 
     fn aim(&self, entry: &Spanned<Entry>, kind: Kind) -> Result<Aim, BadSchedule> {
@@ -391,16 +388,7 @@ impl Reader<'_> {
             Kind::Packets => &[Field::Links, Field::Conditions],
             Kind::Clock => &[Field::Nodes, Field::Skew],
             Kind::SlowDisk => &[Field::Nodes, Field::Pace],
-            Kind::Kill
-            | Kind::Pause
-            | Kind::Power
-            | Kind::FullDisk
-            | Kind::FailedSync
-            | Kind::BitFlip
-            | Kind::Wipe
-            | Kind::Restart
-            | Kind::Membership
-            | Kind::Transfer => &[Field::Nodes],
+            _ => &[Field::Nodes],
         };
         self.check_fields(entry, kind, fields)?;
         match kind {

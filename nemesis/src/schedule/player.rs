@@ -27,7 +27,7 @@ use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::chain_style::ChainStyle;
 use crate::schedule::cue::{AwaitedReaction, Trigger};
 use crate::schedule::moment::Moment;
-use crate::schedule::steering::{Favorite, steer, victim};
+use crate::schedule::steering::{Favorite, steer};
 use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
 use crate::schedule::{End, Happening, Start};
 
@@ -560,7 +560,7 @@ impl Nemesis {
 
         // A steering partition cuts many links, but the node that it takes away is the leader.
         self.latest_victim =
-            if step.favorite.is_some() { seen.leader } else { fault.built_in().and_then(victim) };
+            if step.favorite.is_some() { seen.leader } else { fault.built_in().and_then(Fault::victim) };
 
         let mut is_beside_leader = false;
         for index in &self.active {
@@ -632,7 +632,7 @@ impl Nemesis {
     /// A recorded schedule names no role, so "the leader" can only be kept for the default role.
     fn aim_to_repeat(&self, step: &AnyStep, fault: &AnyFault) -> AnyAim {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
-        let own = self.roles.own_fault(step.aim.name());
+        let own = self.roles.named_fault(step.aim.name());
         let is_usual = *role == *self.roles.default_role() && own.is_none_or(|own| own.role == role.name());
         if is_usual && role.has_leader() { step.aim.clone() } else { AnyAim::exactly(fault.clone()) }
     }

@@ -188,7 +188,7 @@ impl Generator {
     fn add_fault(&mut self, kind: Kind, at: Time, phase_end: Time) {
         let aim = self.aim(kind);
         let count = unavailable_by(&aim, self.nodes);
-        let (least, most) = duration_range(kind);
+        let (least, most) = kind.spec().millis;
         let mut length = magnitude(least, most, &mut self.rng);
         let for_good = kind == Kind::BitFlip;
         let blackout = self.rng.random_ratio(1, 8);
@@ -255,18 +255,6 @@ impl Generator {
             Aim::Membership { .. } if to_leader => Aim::Membership { who: Who::Leader },
             aim => aim,
         }
-    }
-}
-
-/// The range of durations of this kind, in milliseconds: long enough to have an effect, short enough to leave
-/// time for other faults.
-fn duration_range(kind: Kind) -> (u64, u64) {
-    match kind {
-        Kind::Kill | Kind::Power | Kind::BitFlip | Kind::Wipe | Kind::Restart => (SHORTEST, 3_000),
-        Kind::Pause => (120, 3_000),
-        Kind::Partition | Kind::SlowDisk => (200, 5_000),
-        Kind::FullDisk | Kind::FailedSync | Kind::Membership | Kind::Transfer => (300, 3_000),
-        Kind::Packets | Kind::Clock => (500, 8_000),
     }
 }
 

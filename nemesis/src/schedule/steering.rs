@@ -29,18 +29,6 @@ pub enum Favorite {
     One,
 }
 
-/// Returns the one node that a fault stops or isolates, if there is exactly one.
-pub(super) fn victim(fault: &Fault) -> Option<NodeId> {
-    let nodes = match fault {
-        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first()?.clone(),
-        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Power { .. } | Fault::Restart { .. } => {
-            fault.nodes()
-        }
-        _ => return None,
-    };
-    if nodes.len() == 1 { nodes.first().copied() } else { None }
-}
-
 /// Turns a partition that isolates the leader into one that favors a follower. It picks a random follower if `favorite`
 /// is not one.
 pub(super) fn steer(isolation: &Fault, favorite: Option<NodeId>, rng: &mut impl Rng) -> Option<Fault> {

@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
+use crate::fault::spec::{KindSpec, Outage};
 use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time, list};
 
@@ -31,7 +32,23 @@ pub struct AnyFault(pub(crate) Resolved);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Resolved {
     BuiltIn(Fault),
-    Own { name: String, nodes: Nodes },
+    Named { name: Name, nodes: Nodes },
+}
+
+/// Identifies a kind of fault that has no variant in [`Fault`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Name {
+    Table(&'static KindSpec),
+    User(String),
+}
+
+impl Name {
+    fn as_str(&self) -> &str {
+        match self {
+            Name::Table(spec) => spec.name,
+            Name::User(name) => name,
+        }
+    }
 }
 
 /// Something that only one fault at a time may work on.
@@ -43,11 +60,11 @@ pub(crate) enum AnyClaim {
 }
 
 impl AnyFault {
-    /// None for a fault of the user, which the caller carries out by its [name](AnyFault::name).
+    /// `None` for a user-defined or table-only kind, which the caller injects by its [name](AnyFault::name).
     pub fn built_in(&self) -> Option<&Fault> {
         match &self.0 {
             Resolved::BuiltIn(fault) => Some(fault),
-            Resolved::Own { .. } => None,
+            Resolved::Named { .. } => None,
         }
     }
 
@@ -55,7 +72,16 @@ impl AnyFault {
     pub fn name(&self) -> &str {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.kind().name(),
-            Resolved::Own { name, .. } => name,
+            Resolved::Named { name, .. } => name.as_str(),
+        }
+    }
+
+    /// Returns the row in the table of faults, or `None` for a user-defined fault.
+    pub fn spec(&self) -> Option<&'static KindSpec> {
+        match &self.0 {
+            Resolved::BuiltIn(fault) => Some(fault.kind().spec()),
+            Resolved::Named { name: Name::Table(spec), .. } => Some(*spec),
+            Resolved::Named { .. } => None,
         }
     }
 
@@ -63,14 +89,17 @@ impl AnyFault {
     pub fn nodes(&self) -> Nodes {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.nodes(),
-            Resolved::Own { nodes, .. } => nodes.clone(),
+            Resolved::Named { nodes, .. } => nodes.clone(),
         }
     }
 
     pub(crate) fn claims(&self) -> BTreeSet<AnyClaim> {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.claims().into_iter().map(AnyClaim::BuiltIn).collect(),
-            Resolved::Own { nodes, .. } => nodes.iter().copied().map(AnyClaim::Own).collect(),
+            Resolved::Named { name: Name::Table(spec), nodes } if spec.outage != Outage::None => {
+                nodes.iter().map(|node| AnyClaim::BuiltIn(Claim::Life(*node))).collect()
+            }
+            Resolved::Named { nodes, .. } => nodes.iter().copied().map(AnyClaim::Own).collect(),
         }
     }
 }
@@ -86,7 +115,7 @@ impl fmt::Display for AnyFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.fmt(f),
-            Resolved::Own { name, nodes } => write!(f, "{name} {}", list(nodes)),
+            Resolved::Named { name, nodes } => write!(f, "{} {}", name.as_str(), list(nodes)),
         }
     }
 }
@@ -98,19 +127,20 @@ pub struct AnyAim(pub(crate) Aimed);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Aimed {
     BuiltIn(Aim),
-    Own { name: String, who: Who },
+    Named { name: Name, who: Who },
 }
 
 impl AnyAim {
-    pub(crate) fn own(name: &str, who: Who) -> AnyAim {
-        AnyAim(Aimed::Own { name: name.to_owned(), who })
+    pub(crate) fn named(name: &str, who: Who) -> AnyAim {
+        let name = KindSpec::find_table_only(name).map_or_else(|| Name::User(name.to_owned()), Name::Table);
+        AnyAim(Aimed::Named { name, who })
     }
 
     /// The aim that means this fault, whatever the state of the cluster.
     pub(crate) fn exactly(fault: AnyFault) -> AnyAim {
         AnyAim(match fault.0 {
             Resolved::BuiltIn(fault) => Aimed::BuiltIn(Aim::Exactly(fault)),
-            Resolved::Own { name, nodes } => Aimed::Own { name, who: Who::These(nodes) },
+            Resolved::Named { name, nodes } => Aimed::Named { name, who: Who::These(nodes) },
         })
     }
 
@@ -118,22 +148,22 @@ impl AnyAim {
     pub(crate) fn exact_fault(&self) -> Option<AnyFault> {
         match &self.0 {
             Aimed::BuiltIn(Aim::Exactly(fault)) => Some(fault.clone().into()),
-            Aimed::Own { name, who: Who::These(nodes) } => {
-                Some(AnyFault(Resolved::Own { name: name.clone(), nodes: nodes.clone() }))
+            Aimed::Named { name, who: Who::These(nodes) } => {
+                Some(AnyFault(Resolved::Named { name: name.clone(), nodes: nodes.clone() }))
             }
             _ => None,
         }
     }
 
-    /// None for a fault of the user.
+    /// `None` for a user-defined or table-only kind.
     pub fn built_in(&self) -> Option<&Aim> {
         match &self.0 {
             Aimed::BuiltIn(aim) => Some(aim),
-            Aimed::Own { .. } => None,
+            Aimed::Named { .. } => None,
         }
     }
 
-    /// None for a fault of the user.
+    /// `None` for a user-defined or table-only kind.
     pub fn kind(&self) -> Option<Kind> {
         self.built_in().map(Aim::kind)
     }
@@ -142,14 +172,28 @@ impl AnyAim {
     pub fn name(&self) -> &str {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.kind().name(),
-            Aimed::Own { name, .. } => name,
+            Aimed::Named { name, .. } => name.as_str(),
         }
+    }
+
+    /// Returns the row in the table of faults, or `None` for a user-defined fault.
+    pub fn spec(&self) -> Option<&'static KindSpec> {
+        match &self.0 {
+            Aimed::BuiltIn(aim) => Some(aim.kind().spec()),
+            Aimed::Named { name: Name::Table(spec), .. } => Some(*spec),
+            Aimed::Named { .. } => None,
+        }
+    }
+
+    /// Returns the targeted nodes of a fault that has no [`Aim`].
+    pub fn who(&self) -> Option<&Who> {
+        if let Aimed::Named { who, .. } = &self.0 { Some(who) } else { None }
     }
 
     pub(crate) fn follows_leader(&self) -> bool {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.follows_leader(),
-            Aimed::Own { who, .. } => *who == Who::Leader,
+            Aimed::Named { who, .. } => *who == Who::Leader,
         }
     }
 }
@@ -164,7 +208,7 @@ impl fmt::Display for AnyAim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.fmt(f),
-            Aimed::Own { name, .. } => f.write_str(name),
+            Aimed::Named { name, .. } => f.write_str(name.as_str()),
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use history::{History, Operation};
+use nemesis::{Capability, KindSpec};
 use serde_json::Value;
 
 use super::Leadership;
@@ -90,30 +91,24 @@ impl Circumstances {
         let nodes = self.list(ids);
         let is_one = ids.as_array().is_some_and(|ids| ids.len() == 1);
         let were = if is_one { "was" } else { "were" };
-        match fault.kind.as_str() {
-            "partition" if !self.list(&fault.on["blocks"][1]).is_empty() => {
+        let spec = KindSpec::find(&fault.kind);
+        let is_on_links = spec.is_some_and(|spec| spec.needs.contains(&Capability::Links));
+        let target = if is_on_links { links(&fault.on["links"]) } else { nodes.clone() };
+        match (fault.kind.as_str(), spec.and_then(|spec| spec.diagnosis)) {
+            ("partition", _) if !self.list(&fault.on["blocks"][1]).is_empty() => {
                 format!("{span}, {}", self.split(&fault.on["blocks"]))
             }
-            "partition" if fault.on["links"][0].is_string() => {
-                format!("{span}, a partition cut {}", links(&fault.on["links"]))
-            }
-            "packets" if fault.on["links"][0].is_string() => {
-                format!("{span}, traffic was delayed or disturbed on {}", links(&fault.on["links"]))
-            }
-            "restart-all" => format!("all nodes were killed at {began} and restarted"),
+            ("restart-all", _) => format!("all nodes were killed at {began} and restarted"),
+            // The target comes last, because a node's name may contain braces.
+            (_, Some(template)) if !target.is_empty() => template
+                .replace("{were}", were)
+                .replace("{began}", &began)
+                .replace("{confirmed}", &self.clock.time(fault.confirmed))
+                .replace("{restart}", &restart)
+                .replace("{span}", &span)
+                .replace("{target}", &target),
             _ if nodes.is_empty() => format!("the fault `{}` was active {span}", fault.label),
-            "kill" => format!("{nodes} {were} killed at {began}{restart}"),
-            "restart" => format!("{nodes} {were} shut down at {began}{restart}"),
-            "power" => format!("{nodes} lost power at {}{restart}", self.clock.time(fault.confirmed)),
-            "wipe" => format!("{nodes} {were} killed and wiped at {began}{restart}"),
-            "bit-flip" => format!("{nodes} {were} killed at {began}{restart} with a flipped bit on disk"),
-            "pause" => format!("{nodes} {were} paused {span}"),
-            "clock" => format!("{nodes} had a wrong clock {span}"),
-            "slow-disk" => format!("{nodes} had a slow disk {span}"),
-            "full-disk" => format!("{nodes} had a full disk {span}"),
-            "failed-sync" => format!("{span}, syncs were made to fail on {nodes}"),
-            "transfer" => format!("{nodes} {were} asked to transfer the leadership at {began}"),
-            kind => format!("the fault `{kind}` was active on {nodes} {span}"),
+            (kind, _) => format!("the fault `{kind}` was active on {nodes} {span}"),
         }
     }
 
@@ -145,6 +140,7 @@ fn links(links: &Value) -> String {
     let names = links.as_array().into_iter().flatten().filter_map(Value::as_str);
     let names: Vec<String> = names.map(str::to_owned).collect();
     match names.len() {
+        0 => String::new(),
         1 => format!("the link {}", names[0]),
         2..=MAX_LINKS => format!("the links {}", enumerate(&names)),
         count => format!("{count} links"),

@@ -10,7 +10,7 @@ use frontend::Output;
 use frontend::bugs;
 use frontend::exit::Refusal;
 use frontend::flags::{count, in_seconds, seconds, unknown};
-use nemesis::{AnySchedule, AnyStep, Kinds, Roles, Schedule, Time};
+use nemesis::{AnySchedule, AnyStep, FaultList, Kinds, Roles, Schedule, Time};
 use serde::{Deserialize, Serialize};
 use workload::registry::{self, Entry};
 
@@ -34,7 +34,7 @@ pub(crate) struct Common {
     /// command supports [see: harness list faults]. A fault can name a target, as in kill:etcd.majority or
     /// 'partition:app->db' [default: none]
     #[arg(long, value_name = "FAULTS")]
-    pub(crate) nemesis: Option<String>,
+    pub(crate) nemesis: Option<FaultList>,
 
     /// Number of nodes; ROLE=N sets it for one role, and is repeatable [default: depends on the system,
     /// usually 3]
@@ -97,8 +97,8 @@ impl Common {
         self.system.as_deref().unwrap_or("raft")
     }
 
-    pub(crate) fn nemesis(&self) -> &str {
-        self.nemesis.as_deref().unwrap_or("none")
+    pub(crate) fn nemesis(&self) -> FaultList {
+        self.nemesis.clone().unwrap_or_default()
     }
 
     /// The chosen workload, or else the default one of the system.

@@ -225,7 +225,7 @@ mod tests {
     fn listed_fault_must_take_effect() {
         let verdict = |faults: &str| {
             let mut case = Case::default();
-            case.chosen.common.nemesis = Some(faults.to_owned());
+            case.chosen.common.nemesis = faults.parse().ok();
             let mix = Mix::new(case).unwrap();
             let rule = rule_for(&mix);
             let mut totals = Totals::default();

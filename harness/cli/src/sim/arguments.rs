@@ -61,7 +61,7 @@ impl Arguments {
         }
         let (kinds, left_out) = match &schedule {
             Some(schedule) => (schedule.kinds(), Kinds::default()),
-            None => Kinds::parse_for(common.nemesis(), &available_faults(system), nodes.into())
+            None => Kinds::select(&common.nemesis(), &available_faults(system), nodes.into())
                 .map_err(of("--nemesis"))?,
         };
         let seeds = seeds(&args.seeds)?;

@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     pub(crate) fn causes_failover(&self, name: &str) -> bool {
-        self.own_faults[name].causes_failover
+        self.own_faults.get(name).is_some_and(|fault| fault.causes_failover)
     }
 
     /// If this fails, the fault must still be healed: a part of it may have begun.

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nemesis::{AnyFault, Fault, Grudge, NodeId, Nodes};
+use nemesis::{AnyFault, NodeId, Nodes};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -59,7 +59,7 @@ impl Failovers {
         leader: Option<NodeId>,
     ) {
         let is_taken_away = |leader: &NodeId| match fault.built_in() {
-            Some(fault) => takes_away(fault, *leader),
+            Some(fault) => fault.victim() == Some(*leader),
             None => player.cluster.causes_failover(fault.name()) && fault.nodes() == Nodes::from([*leader]),
         };
         let Some(old) = leader.filter(is_taken_away) else { return };
@@ -144,26 +144,15 @@ impl Failovers {
     }
 }
 
-/// Whether a fault stops the leader or cuts it off, and no other node with it.
-fn takes_away(fault: &Fault, leader: NodeId) -> bool {
-    let only_leader = Nodes::from([leader]);
-    match fault {
-        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => blocks.first() == Some(&only_leader),
-        Fault::Kill { .. } | Fault::Pause { .. } | Fault::Power { .. } | Fault::Restart { .. } => {
-            fault.nodes() == only_leader
-        }
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use nemesis::{Sever, cluster};
+    use nemesis::{Fault, Grudge, Sever, cluster};
 
     use super::*;
 
     #[test]
     fn only_a_fault_of_the_leader_alone_takes_it_away() {
+        let takes_away = |fault: &Fault, leader| fault.victim() == Some(leader);
         let cut_off =
             |node| Fault::Partition { grudge: Grudge::apart(NodeId(node), &cluster(3)), sever: Sever::Hold };
         assert!(takes_away(&cut_off(1), NodeId(1)));

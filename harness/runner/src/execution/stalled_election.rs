@@ -149,7 +149,7 @@ impl ElectionWatch {
 
 /// True if a node may be unable to vote even after this kind of fault was healed.
 fn may_disable_a_node(kind: Kind) -> bool {
-    matches!(kind, Kind::BitFlip | Kind::FullDisk | Kind::FailedSync | Kind::Wipe | Kind::Membership)
+    kind.spec().may_need_repair || kind == Kind::Membership
 }
 
 #[cfg(test)]

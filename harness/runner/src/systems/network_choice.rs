@@ -64,10 +64,10 @@ pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) 
 /// The part of a plan that is not possible in virtual time.
 fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let faults = overrides.requested_faults(plan);
-    let kinds = faults.kinds();
-    let why = if let Some(kind) = kinds.as_slice().iter().find(|kind| !VIRTUAL_FAULTS.contains(kind)) {
+    let place = Capabilities::of(overrides);
+    let why = if let Some(kind) = faults.specs().find(|kind| !place.can_inject(kind)) {
         let known = itertools::join(VIRTUAL_FAULTS, ", ");
-        format!("the fault `{kind}`: virtual time supports only {known}")
+        format!("the fault `{}`: virtual time supports only {known}", kind.name)
     } else if faults.moments().any(|moment| moment.activity != Activity::Output) {
         "a step that waits for a sync, write or rename: virtual time supports `on` only for output".to_owned()
     } else if system.has_running_nodes() {

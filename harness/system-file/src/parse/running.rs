@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use nemesis::Kind;
+use nemesis::KindSpec;
 use serde::Deserialize;
 use system_url::{GivenLogin, Resolved, WrittenUrl, is_url};
 use toml::Spanned;
@@ -103,7 +103,8 @@ impl Reader<'_> {
         for (name, entry) in entries {
             let text = name.get_ref();
             Known::check_spelling(text).map_err(|why| self.error(name.span(), why))?;
-            let is_taken = text.parse::<Kind>().is_ok() || RESERVED_NAMES.contains(&text.as_str());
+            let is_taken = KindSpec::find(&text.to_ascii_lowercase()).is_some()
+                || RESERVED_NAMES.contains(&text.as_str());
             if is_taken || text.starts_with("heal-") || text.starts_with("await") {
                 let why = format!("the name `{text}` is reserved; choose another, such as `my-{text}`");
                 return Err(self.error(name.span(), why));

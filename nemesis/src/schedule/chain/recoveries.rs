@@ -13,7 +13,6 @@ use super::{lasting, lasting_for, takes_one_node_away};
 use crate::aim::random::magnitude;
 use crate::aim::shape::Shape;
 use crate::aim::{Aim, Who};
-use crate::fault::kind::Kind;
 use crate::fault::{Harm, Sever};
 use crate::schedule::Start;
 use crate::schedule::any::AnyStep;
@@ -139,7 +138,7 @@ fn isolate_leader(duration: Duration, rng: &mut impl Rng) -> AnyStep {
 
 /// True if a correct node may stay out of service after this step, until the end of the run repairs it.
 fn may_need_repair(step: &AnyStep) -> bool {
-    matches!(step.aim.kind(), None | Some(Kind::BitFlip | Kind::FullDisk | Kind::FailedSync | Kind::Wipe))
+    step.aim.spec().is_none_or(|spec| spec.may_need_repair)
 }
 
 fn builds_on_previous(step: &AnyStep) -> bool {

@@ -49,15 +49,7 @@ impl Reader<'_> {
                 let pace = pace.as_ref().ok_or_else(|| self.missing(entry, kind, "pace"))?;
                 Harm::SlowDisk(self.read::<Pace>(pace)?)
             }
-            Kind::Pause => Harm::Pause,
-            Kind::Power => Harm::Power,
-            Kind::FullDisk => Harm::FullDisk,
-            Kind::FailedSync => Harm::FailedSync,
-            Kind::BitFlip => Harm::BitFlip,
-            Kind::Wipe => Harm::Wipe,
-            Kind::Restart => Harm::Restart,
-            Kind::Transfer => Harm::Transfer,
-            Kind::Kill | Kind::Partition | Kind::Packets | Kind::Membership => Harm::Kill,
+            _ => kind.spec().harm.expect("every other kind harms nodes"),
         };
         Ok(match who {
             Who::These(nodes) => Aim::Exactly(harm.on(nodes)),

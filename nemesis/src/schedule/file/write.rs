@@ -51,8 +51,8 @@ impl AnySchedule {
                     with_parameters(&format!("nodes = \"{PREVIOUS}\""), *harm)
                 }
                 Aimed::BuiltIn(aim) => fields(aim),
-                Aimed::Own { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
-                Aimed::Own { who, .. } => format!("nodes = \"{who}\""),
+                Aimed::Named { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
+                Aimed::Named { who, .. } => format!("nodes = \"{who}\""),
             };
             let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
             let (timing, name) = (timing(step), step.aim.name());
@@ -136,15 +136,7 @@ fn with_parameters(nodes: &str, harm: Harm) -> String {
             format!("{nodes}\nskew = {{ strobe = \"{by}\", every = \"{every}\" }}")
         }
         Harm::SlowDisk(pace) => format!("{nodes}\npace = \"{pace}\""),
-        Harm::Kill
-        | Harm::Pause
-        | Harm::Power
-        | Harm::FullDisk
-        | Harm::FailedSync
-        | Harm::BitFlip
-        | Harm::Wipe
-        | Harm::Restart
-        | Harm::Transfer => nodes.to_owned(),
+        _ => nodes.to_owned(),
     }
 }
 

@@ -16,7 +16,7 @@ use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
 use itertools::Itertools as _;
-use nemesis::Kind;
+use nemesis::{FaultEntry, FaultList, Kind};
 use runner::system::System;
 use runner::{Plan, Variation};
 use workload::registry;
@@ -40,9 +40,9 @@ pub(super) struct Mix {
     settings: Settings,
     system: Arc<dyn System>,
     /// Entries of `--nemesis`.
-    faults: Vec<String>,
+    faults: Vec<FaultEntry>,
     /// The value of `--nemesis`, if it was given.
-    named_faults: Option<String>,
+    named_faults: Option<FaultList>,
     /// The value of `--chain`, if it was given.
     chain: Option<u32>,
     workloads: Vec<&'static str>,
@@ -86,10 +86,9 @@ impl Mix {
             first_seed: 0,
             pace: None,
         };
-        mix.faults = match mix.named_faults.as_deref().map(str::trim) {
-            Some("none") => Vec::new(),
-            Some("all") => mix.possible_faults(),
-            Some(list) => list.split(',').map(|entry| entry.trim().to_owned()).collect(),
+        mix.faults = match &mix.named_faults {
+            Some(list) if list.is_all() => mix.possible_faults(),
+            Some(list) => list.entries.clone(),
             None if mix.has_running_nodes() || mix.is_fixed("schedule") => Vec::new(),
             None => mix.possible_faults(),
         };
@@ -105,11 +104,12 @@ impl Mix {
     }
 
     /// The faults that the system allows, and that this machine can cause.
-    fn possible_faults(&self) -> Vec<String> {
+    fn possible_faults(&self) -> Vec<FaultEntry> {
         let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
-        let own = self.settings.layout.roles().own_faults().map(str::to_owned);
-        let all = fair.map(|kind| kind.to_string()).chain(own);
-        all.filter(|name| self.accepts(|flags| flags.common.nemesis = Some(name.clone()))).collect()
+        let own = self.settings.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
+        let all = fair.map(|kind| FaultEntry::new(kind.name(), None)).chain(own);
+        all.filter(|entry| self.accepts(|flags| flags.common.nemesis = Some(vec![entry.clone()].into())))
+            .collect()
     }
 
     /// The other workloads that the system serves. A client program may know only its usual one.
@@ -168,13 +168,10 @@ impl Mix {
 
     /// True if an entry of `--nemesis`, such as `kill` or `kill:db.leader`, can take nodes of the default role away
     /// with this fault.
-    fn is_on_default_role(&self, entry: &str, kind: Kind) -> bool {
-        let (name, target) = entry.split_once(':').unwrap_or((entry, ""));
-        let is_on_links = target.contains("->") || target.contains('→');
+    fn is_on_default_role(&self, entry: &FaultEntry, kind: Kind) -> bool {
         let roles = self.settings.layout.roles();
-        let named_role = target.split('.').next().unwrap_or_default().trim();
-        let mut other_roles = roles.as_slice().iter().filter(|role| *role != roles.default_role());
-        name.trim() == kind.name() && !is_on_links && other_roles.all(|role| role.name() != named_role)
+        let role = entry.role().and_then(|name| roles.get(name)).unwrap_or(roles.default_role());
+        entry.kind() == Some(kind) && !entry.targets_links() && role == roles.default_role()
     }
 
     /// True if the system should replace a leader that has failed, and a run would see that.
@@ -223,7 +220,7 @@ impl Mix {
 
     /// The kinds of fault that the user has asked for by their names.
     pub(super) fn listed_faults(&self) -> BTreeSet<String> {
-        let is_listed = self.named_faults.as_deref().is_some_and(|named| named.trim() != "all");
+        let is_listed = self.named_faults.as_ref().is_some_and(|list| !list.is_all());
         if is_listed { requested_faults(&self.settings, &self.plan) } else { BTreeSet::new() }
     }
 
@@ -237,8 +234,7 @@ impl Mix {
         rule: Rule,
     ) -> Definition {
         let mut flags = self.fixed.flags();
-        flags.common.nemesis =
-            Some(if self.faults.is_empty() { "none".to_owned() } else { self.faults.join(",") });
+        flags.common.nemesis = Some(self.faults.clone().into());
         flags.chain = self.chain;
         let ignored = ignored.iter().map(|pattern| format!(" --ignore {}", quote(pattern))).join("");
         let command = portable_command("search", &self.plan, flags);
@@ -258,7 +254,7 @@ impl fmt::Display for Mix {
         match &self.faults[..] {
             [] if self.is_fixed("schedule") => f.write_str(" and the schedule"),
             [] => f.write_str(" and no faults"),
-            faults => write!(f, " and the faults {}", faults.join(", ")),
+            faults => write!(f, " and the faults {}", faults.iter().join(", ")),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use faulty_disk::model::Sector;
 use frontend::exit::Refusal;
 use itertools::Itertools as _;
-use nemesis::{Kind, Roles};
+use nemesis::{FaultEntry, Kind, KindSpec, Roles};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -26,6 +26,8 @@ use crate::plan::resolve;
 const MAX_DRAWS: usize = 50;
 /// The maximum number of kinds of fault in one run.
 const MAX_KINDS: usize = 4;
+/// The [search weight](KindSpec::search_weight) of a user-defined fault.
+const USER_FAULT_WEIGHT: u32 = 2;
 /// The faults that the first run of a search gets, because they find the most bugs. On a slow system, there may be
 /// time for only a few runs.
 const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
@@ -90,30 +92,26 @@ impl Mix {
 
     /// Returns the faults of the run at this position, if it is one of the first runs. Together, those runs try every
     /// kind once.
-    fn opening_faults(&self, position: u64) -> Option<Vec<&String>> {
-        let rank = |entry: &&String| {
-            FIRST_FAULTS.iter().position(|kind| kind.name() == *entry).unwrap_or(usize::MAX)
+    fn opening_faults(&self, position: u64) -> Option<Vec<&FaultEntry>> {
+        let rank = |entry: &&FaultEntry| {
+            FIRST_FAULTS.iter().position(|kind| entry.is(kind.name())).unwrap_or(usize::MAX)
         };
         let ordered = self.faults.iter().sorted_by_key(rank).collect_vec();
         ordered.chunks(MAX_KINDS).nth(usize::try_from(position).ok()?).map(<[_]>::to_vec)
     }
 
-    fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&String> {
+    fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&FaultEntry> {
         // Many bugs need one of these combinations several times, and other faults would get in between.
         let pair = pick(rng, &STEERED_PAIRS);
-        let is_in_pair = |entry: &&String| pair.iter().any(|kind| kind.name() == *entry);
+        let is_in_pair = |entry: &&FaultEntry| pair.iter().any(|kind| entry.is(kind.name()));
         let paired = self.faults.iter().filter(is_in_pair).collect_vec();
         if paired.len() == pair.len() && self.expects_failover() && rng.random_ratio(2, 5) {
             return paired;
         }
 
-        // Faults that change the leader find the most. Replacements and flipped bits reach code that no other fault does.
-        let weight = |entry: &String| match entry.split(':').next().unwrap_or_default().parse() {
-            Ok(Kind::Partition | Kind::Kill) => 6.0,
-            Ok(Kind::Power) => 4.0,
-            Ok(Kind::Membership | Kind::BitFlip) => 3.0,
-            Ok(Kind::Pause) | Err(_) => 2.0,
-            Ok(_) => 1.0,
+        let weight = |entry: &FaultEntry| {
+            let spec = KindSpec::find(&entry.name.to_ascii_lowercase());
+            spec.map_or(USER_FAULT_WEIGHT, |spec| spec.search_weight)
         };
         // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
         // So a third of the runs on SQL databases have no faults.
@@ -127,11 +125,12 @@ impl Mix {
         let opening = position.and_then(|position| self.opening_faults(position));
         let mut chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
         let can_last_long =
-            |entry: &&String| LONG_FAULTS.iter().any(|kind| self.is_on_default_role(entry, *kind));
+            |entry: &&FaultEntry| LONG_FAULTS.iter().any(|kind| self.is_on_default_role(entry, *kind));
         let has_long_fault = self.long_fault(position).is_some();
         if has_long_fault {
             // The chain lengthens its first fault of these kinds, which must not be one that hits another role.
-            let is_long_kind = |entry: &str| LONG_FAULTS.iter().any(|kind| entry.starts_with(kind.name()));
+            let is_long_kind =
+                |entry: &FaultEntry| entry.kind().is_some_and(|kind| LONG_FAULTS.contains(&kind));
             chosen.retain(|entry| can_last_long(entry) || !is_long_kind(entry));
             if !chosen.iter().any(can_last_long) {
                 chosen.extend(self.faults.iter().find(can_last_long));
@@ -140,9 +139,12 @@ impl Mix {
         let may_hit_all_roles = !has_long_fault && self.settings.layout.roles().as_slice().len() > 1;
         let mut entries = Vec::new();
         for entry in chosen {
-            let is_for_all_roles =
-                may_hit_all_roles && entry.parse::<Kind>().is_ok() && rng.random_ratio(1, 3);
-            entries.push(if is_for_all_roles { format!("{entry}:{}", Roles::ALL) } else { entry.clone() });
+            let is_for_all_roles = may_hit_all_roles
+                && entry.kind().is_some()
+                && entry.target.is_none()
+                && rng.random_ratio(1, 3);
+            let target = if is_for_all_roles { Some(Roles::ALL) } else { entry.target.as_deref() };
+            entries.push(FaultEntry::new(&entry.name, target));
         }
 
         if entries.is_empty() {
@@ -152,9 +154,9 @@ impl Mix {
             }
             return;
         }
-        flags.common.nemesis = Some(entries.join(","));
+        flags.common.nemesis = Some(entries.clone().into());
         // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
-        if entries.iter().any(|entry| entry.split(':').next() == Some("power")) {
+        if entries.iter().any(|entry| entry.kind() == Some(Kind::Power)) {
             flags.crash_model =
                 flags.crash_model.with_sector(pick(rng, &[Sector::Small, Sector::Small, Sector::Page]));
         }
@@ -172,7 +174,7 @@ impl Mix {
         if flags.chain.is_none() {
             return;
         }
-        let has = |kind: Kind| flags.common.nemesis().split(',').any(|name| name == kind.name());
+        let has = |kind: Kind| flags.common.nemesis().contains(kind.name());
         if has(Kind::Partition) && self.expects_failover() {
             // Always steer the pairs that depend on it, and half of the other runs with partitions.
             let has_pair = STEERED_PAIRS.iter().any(|pair| pair.iter().copied().all(has));
@@ -330,7 +332,7 @@ mod tests {
     fn targeted_fault_counts_if_it_can_hit_the_default_role() {
         let has_partitions = |faults: &str| {
             let mut case = Case::default();
-            case.chosen.common.nemesis = Some(faults.to_owned());
+            case.chosen.common.nemesis = faults.parse().ok();
             Mix::new(case).unwrap().has_fault(Kind::Partition)
         };
         for faults in ["partition", "kill, partition:node", "partition:node.leader"] {

@@ -17,8 +17,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::OnceLock;
 
-use nemesis::{Activity, DiskCounts, Kind, NodeId, Nodes, Trouble};
-use system_file::DISK_FAULTS;
+use nemesis::{Activity, Capability, DiskCounts, Kind, NodeId, Nodes, Trouble};
 
 pub(crate) use self::power::PowerLoss;
 pub(crate) use self::recovery::{FailedRecovery, Repair};
@@ -52,7 +51,7 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, overrides: &Overrides) 
 }
 
 fn is_caused_by_mount(system: &dyn System, kind: Kind) -> bool {
-    DISK_FAULTS.contains(&kind) && system.faults_by_name().contains(&kind)
+    kind.needs(Capability::Disks) && system.faults_by_name().contains(&kind)
 }
 
 fn kind_of(trouble: Trouble) -> Kind {

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use itertools::Itertools as _;
-use nemesis::{Kind, NodeId, Nodes};
+use nemesis::{Capability, Kind, NodeId, Nodes};
 use nemesis_net::Launch;
-use system_file::{DISK_FAULTS, Timeouts, Variation};
+use system_file::{Timeouts, Variation};
 use workload::Isolation;
 use workload::registry::Entry;
 
@@ -57,7 +57,9 @@ pub trait System: Send + Sync {
     /// default these are the disk faults, which the harness can inject into any system that supports `kill`.
     fn faults_by_name(&self) -> Vec<Kind> {
         let own = self.faults();
-        DISK_FAULTS.iter().copied().filter(|kind| own.contains(&Kind::Kill) && !own.contains(kind)).collect()
+        Kind::needing(Capability::Disks)
+            .filter(|kind| own.contains(&Kind::Kill) && !own.contains(kind))
+            .collect()
     }
 
     /// Returns every fault that the system supports.

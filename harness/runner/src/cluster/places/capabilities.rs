@@ -1,7 +1,7 @@
 //! Describes what the nodes' environment supports. Nodes run either as ordinary processes or in virtual time. Other
 //! code queries these capabilities instead of checking for a specific environment.
 
-use nemesis::Kind;
+use nemesis::{Capability, Kind, KindSpec};
 
 use super::traced;
 use crate::settings::overrides::Overrides;
@@ -10,8 +10,8 @@ use crate::settings::overrides::Overrides;
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct Capabilities {
-    /// The faults that the environment supports, or `None` if it supports all faults.
-    pub(super) faults: Option<&'static [Kind]>,
+    /// The ways in which the environment can inject faults, or `None` if it has no restrictions.
+    pub(super) faults: Option<&'static [Capability]>,
     pub(super) default_rate: Option<f64>,
     pub(super) repeats_exactly: bool,
     pub(super) has_own_clock: bool,
@@ -38,7 +38,11 @@ impl Capabilities {
     /// True if this kind of fault can be injected in this environment. The system under test or the host machine
     /// may have further restrictions.
     pub fn supports(self, fault: Kind) -> bool {
-        self.faults.is_none_or(|faults| faults.contains(&fault))
+        self.can_inject(fault.spec())
+    }
+
+    pub(crate) fn can_inject(self, fault: &KindSpec) -> bool {
+        self.faults.is_none_or(|provided| fault.needs.iter().all(|need| provided.contains(need)))
     }
 
     /// Returns the default for `--rate` in operations per second, or `None` to use the general default. Virtual
@@ -66,5 +70,19 @@ impl Capabilities {
     /// True if the environment provides its own network, so `--network` doesn't apply.
     pub(crate) fn has_own_network(self) -> bool {
         self.has_own_network
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use itertools::{Itertools as _, assert_equal};
+
+    use super::*;
+
+    #[test]
+    fn released_lists_agree_with_the_table_of_faults() {
+        let supported = Kind::ALL.into_iter().filter(|kind| traced::CAPABILITIES.supports(*kind));
+        assert_equal(supported, traced::VIRTUAL_FAULTS.iter().copied().sorted());
+        assert_equal(Kind::needing(Capability::Disks), system_file::DISK_FAULTS.iter().copied());
     }
 }

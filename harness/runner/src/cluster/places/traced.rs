@@ -12,7 +12,9 @@ use std::time::{Duration, SystemTime};
 
 use engine::words::count;
 use itertools::Itertools as _;
-use nemesis::{ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever};
+use nemesis::{
+    Capability, ConnectionCounts, Kind, Link, LinkConditions, LinkCounts, LinkTraffic, NodeId, Sever,
+};
 use nemesis_net::process::{self, VIRTUAL_HOST};
 use nemesis_net::{Launch, LaunchError, Process, Supervisor};
 use private_net::{FILES_HELPER, address, on_host, variable_for_program, variable_on_host};
@@ -41,7 +43,7 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
 };
 
 pub(super) const CAPABILITIES: Capabilities = Capabilities {
-    faults: Some(VIRTUAL_FAULTS),
+    faults: Some(&[Capability::Links, Capability::Processes, Capability::Clocks, Capability::Disks]),
     // Without a limit, clients would keep the tracer busy, and hardly any virtual time would pass.
     default_rate: Some(50.0),
     repeats_exactly: true,

@@ -29,10 +29,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use nemesis::{Kind, NodeId, Roles};
+use nemesis::{Capability, Kind, NodeId, Roles};
 use nemesis_net::Launch;
 use nix::sys::signal::Signal;
-use system_file::{CommandLine, DISK_FAULTS, Description, Files, HTTP, Runs, Speaks, Variation};
+use system_file::{CommandLine, Description, Files, HTTP, Runs, Speaks, Variation};
 
 use self::launcher::{Launcher, Launchers};
 use self::probe::{FileProbe, LeaderQuestion, WithoutPort};
@@ -118,11 +118,11 @@ impl Described {
         // The harness causes the faults of disks even if the file makes them part of `all`.
         let no_disk = data_folder::obstacle(&file, &roster);
         let is_possible = |kind: &Kind| {
-            (no_disk.is_none() || !DISK_FAULTS.contains(kind))
+            (no_disk.is_none() || !kind.needs(Capability::Disks))
                 && (services.is_none() || services::obstacle(*kind).is_none())
         };
         faults.retain(is_possible);
-        let is_by_name = |kind: &Kind| DISK_FAULTS.contains(kind) || !faults.contains(kind);
+        let is_by_name = |kind: &Kind| kind.needs(Capability::Disks) || !faults.contains(kind);
         let mut faults_by_name = roster.roles.iter().flat_map(Role::allowed_faults).unique().collect_vec();
         faults_by_name
             .retain(|kind| is_by_name(kind) && is_possible(kind) && !file.unsupported.contains_key(kind));
@@ -259,7 +259,7 @@ impl System for Described {
         if let Some(why) = self.services.as_ref().and(services::obstacle(fault)) {
             return Some(why.to_owned());
         }
-        let no_disk = self.no_disk.as_ref().filter(|_| DISK_FAULTS.contains(&fault));
+        let no_disk = self.no_disk.as_ref().filter(|_| fault.needs(Capability::Disks));
         let no_clock = self.no_clock.as_ref().filter(|_| fault == Kind::Clock);
         let reason = self.file.unsupported.get(&fault).or(no_clock).or(no_disk).cloned();
         reason.or_else(|| self.running.obstacle().filter(|_| !self.allowed_faults().contains(&fault)))

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use history::meant_by;
 use itertools::Itertools as _;
-use nemesis::{Kind, NodeId, Nodes};
-use system_file::{CommandLine, DISK_FAULTS, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
+use nemesis::{Capability, Kind, NodeId, Nodes};
+use system_file::{CommandLine, Description, Files, Need, OptionSpec, RoleSpec, Runs, Timeouts};
 use system_url::Account;
 
 use super::error::Unfit;
@@ -82,7 +82,7 @@ impl Role {
     pub(super) fn allowed_faults(&self) -> Vec<Kind> {
         let mut kinds = [self.faults(), &self.spec.faults_by_name].concat();
         if kinds.contains(&Kind::Kill) {
-            kinds.extend(DISK_FAULTS);
+            kinds.extend(Kind::needing(Capability::Disks));
         }
         if !self.spec.services().is_empty() {
             kinds.retain(|kind| services::obstacle(*kind).is_none());
@@ -264,7 +264,7 @@ impl Roster {
         {
             let is_missing =
                 |kind: &Kind| !only.faults().contains(kind) && !file.unsupported.contains_key(kind);
-            only.link_faults = running::LINK_FAULTS.into_iter().filter(is_missing).collect();
+            only.link_faults = Kind::needing(Capability::Links).filter(is_missing).collect();
         }
 
         // The role that its clients use gets the name and the keys of `outer`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use connection::{Login, Remote};
-use nemesis::{Kind, Link, NodeId, Nodes};
+use nemesis::{Capability, Kind, Link, NodeId, Nodes};
 use system_file::{Description, RoleSpec};
 use system_url::Host;
 use workload::application::Ops;
@@ -18,9 +18,6 @@ use crate::error::Error;
 use crate::registry;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
-
-/// The network faults. The proxy for clients can inject both.
-pub(super) const LINK_FAULTS: [Kind; 2] = [Kind::Partition, Kind::Packets];
 
 /// Why there is no other built-in fault.
 const NOT_OURS: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
@@ -55,8 +52,8 @@ impl RunningRoles {
     /// Only the links from the clients to these nodes have proxies, so faults of links must be chosen by name.
     pub(super) fn restrict(&self, faults: &mut Vec<Kind>, faults_by_name: &mut Vec<Kind>) {
         if !self.is_empty() {
-            faults.retain(|kind| !LINK_FAULTS.contains(kind));
-            faults_by_name.extend(LINK_FAULTS);
+            faults.retain(|kind| !kind.needs(Capability::Links));
+            faults_by_name.extend(Kind::needing(Capability::Links));
         }
     }
 
@@ -133,7 +130,7 @@ pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
     }
     for RoleSpec { faults, faults_by_name, .. } in roster.roles.iter_mut().map(|role| &mut role.spec) {
         for kinds in faults.iter_mut().chain([faults_by_name]) {
-            kinds.retain(|kind| !LINK_FAULTS.contains(kind));
+            kinds.retain(|kind| !kind.needs(Capability::Links));
         }
     }
     Ok(())
@@ -182,7 +179,7 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
         |link: &Link| link.has_clients() && (nodes.contains(&link.from) || nodes.contains(&link.to));
     let faults = overrides.requested_faults(plan);
     for kind in faults.kinds().as_slice() {
-        if !LINK_FAULTS.contains(kind) {
+        if !kind.needs(Capability::Links) {
             if let Some(node) = faults.named_nodes(*kind).intersection(&nodes).next() {
                 return Err(Error::Plan(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}")));
             }

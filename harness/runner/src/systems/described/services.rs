@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use nemesis::Kind;
-use system_file::DISK_FAULTS;
+use nemesis::{Capability, Kind};
 
 use super::roster::Roster;
 use crate::error::Error;
@@ -36,7 +35,7 @@ pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &
 pub(super) fn obstacle(fault: Kind) -> Option<&'static str> {
     match fault {
         Kind::Clock => Some(NO_CLOCK),
-        _ if DISK_FAULTS.contains(&fault) => Some(NO_DISK),
+        _ if fault.needs(Capability::Disks) => Some(NO_DISK),
         _ => None,
     }
 }

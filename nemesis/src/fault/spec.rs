@@ -1,0 +1,117 @@
+//! The properties of a kind of fault. The [table](super::table) has their values.
+
+use super::Harm;
+use super::effect::{Effect, Observation};
+
+/// Something that a fault requires from the environment in which the nodes run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Capability {
+    /// Intercepting the traffic between nodes.
+    Links,
+    /// Delaying, dropping or reordering a part of that traffic.
+    TrafficShaping,
+    /// Signaling and starting processes.
+    Processes,
+    /// Changing the clocks of a node.
+    Clocks,
+    /// Intercepting a node's writes and syncs.
+    Disks,
+    /// Making a disk slow, fail, or return corrupt data.
+    DiskErrors,
+    /// Deleting a node's data.
+    Erasure,
+    /// Calling the system's admin API.
+    Admin,
+}
+
+/// The effect of a fault on the processes of its nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outage {
+    /// They keep running.
+    None,
+    /// They are suspended until the heal.
+    Suspended,
+    /// They may exit, in which case the heal restarts them.
+    MayExit,
+    /// They exit, and the heal restarts them.
+    Restarted,
+    /// They leave the cluster, and the heal adds new members.
+    Replaced,
+}
+
+/// One row of the table of faults.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct KindSpec {
+    /// The name in `--nemesis`, schedules and histories.
+    pub name: &'static str,
+    /// The sentence for `harness list faults`.
+    pub description: &'static str,
+    /// The capabilities that are required to inject the fault.
+    pub needs: &'static [Capability],
+    /// How often a search picks this kind, relative to the others.
+    pub search_weight: u32,
+    /// True if a correct node may stay out of service after the heal.
+    pub may_need_repair: bool,
+    pub(crate) min_nodes: usize,
+    pub(crate) outage: Outage,
+    /// The fault with its default parameters, if [`Harm`] has a variant for it.
+    pub(crate) harm: Option<Harm>,
+    /// The range of durations in random schedules, in milliseconds: long enough to have an effect, but short
+    /// enough to leave time for other faults.
+    pub(crate) millis: (u64, u64),
+    /// Looks for the evidence that the fault took effect.
+    pub(crate) evidence: fn(&Observation<'_>) -> Effect,
+
+    /// The singular and plural, as in "2 power failures".
+    pub noun: [&'static str; 2],
+    /// The instruction to inject the fault at `{target}`, and its past tense.
+    pub(crate) inject: [&'static str; 2],
+    /// The instruction to heal it. The words `{them}` and `{nodes}` are put in the singular if necessary.
+    pub(crate) heal: Option<&'static str>,
+    /// The template for a diagnosis. The checker fills in `{target}`, `{were}`, the times `{began}` and
+    /// `{confirmed}`, `{span}` ("from 2 s to 7 s") and `{restart}` (" and restarted at 7 s").
+    pub diagnosis: Option<&'static str>,
+}
+
+impl KindSpec {
+    /// Returns every kind, in the order of listings.
+    pub fn all() -> &'static [KindSpec] {
+        super::table::TABLE
+    }
+
+    /// Looks up a kind by its exact name.
+    pub fn find(name: &str) -> Option<&'static KindSpec> {
+        KindSpec::all().iter().find(|kind| kind.name == name)
+    }
+
+    /// Looks up a kind that has no variant in [`Kind`](crate::Kind).
+    pub(crate) fn find_table_only(name: &str) -> Option<&'static KindSpec> {
+        KindSpec::all().iter().skip(crate::Kind::ALL.len()).find(|kind| kind.name == name)
+    }
+
+    /// Returns an instruction such as `cut the power to n1`.
+    pub fn instruction(&self, target: &str) -> String {
+        self.inject[0].replace("{target}", target)
+    }
+
+    /// Returns a clause such as `killed n1`.
+    pub fn in_past_tense(&self, target: &str) -> String {
+        self.inject[1].replace("{target}", target)
+    }
+
+    /// Returns an instruction such as `Restart them`, or `None` if there is nothing to undo.
+    pub fn heal_instruction(&self, is_one_node: bool) -> Option<String> {
+        let (them, nodes) = if is_one_node { ("it", "node") } else { ("them", "nodes") };
+        Some(self.heal?.replace("{them}", them).replace("{nodes}", nodes))
+    }
+}
+
+impl PartialEq for KindSpec {
+    fn eq(&self, other: &KindSpec) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for KindSpec {}
