@@ -128,6 +128,11 @@ fn imported_history_proves_a_loss_only_if_it_ends_with_final_reads() {
         ("add 1, nemesis start-partition, pause, heal, nemesis stop-partition, read []", "lost write"),
         ("add 1, nemesis kill, nemesis start, nemesis start, read []", "lost write"),
         ("add 1, nemesis start, nemesis stop, nemesis start, read []", "missed write"),
+        ("add 1, nemesis bump-clock, nemesis reset-clock, read []", "lost write"),
+        ("add 1, nemesis bump-clock, read []", "missed write"),
+        ("add 1, nemesis stop-node, nemesis start-node, read []", "lost write"),
+        ("add 1, nemesis stop-node, read []", "missed write"),
+        ("add 1, nemesis restart, read []", "lost write"),
         // Without the names of nodes, the last read may just have gone to one that lags.
         ("add 1, pause, heal, read [], read [1], read []", "stale read"),
         ("on a, add 1, on b, add 2, pause, heal, read []", "missed write"),

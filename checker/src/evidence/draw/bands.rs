@@ -48,6 +48,8 @@ pub(super) struct Band<'a> {
     healing: Option<u64>,
     ended: Option<u64>,
     pub(super) error: Option<&'a str>,
+    /// True if the history shows that the fault is over. A band can also end because we guess that it's brief.
+    pub(super) is_healed: bool,
 }
 
 impl<'a> Band<'a> {
@@ -64,6 +66,7 @@ impl<'a> Band<'a> {
             healing: None,
             ended: None,
             error,
+            is_healed: false,
         }
     }
 
@@ -71,14 +74,15 @@ impl<'a> Band<'a> {
         self.to = Some(line.index);
         self.healing.get_or_insert(line.time);
         self.ended = Some(line.time);
+        self.is_healed = true;
     }
 }
 
-/// True if only our own runs write such a line.
-fn is_ours(line: &NemesisOp) -> bool {
-    line.f == "await-health"
-        || line.value.get("evidence").is_some()
-        || (line.f.starts_with(HEAL) && fault(line).is_some())
+/// True if only our own runs write such lines.
+fn are_ours(lines: &[&NemesisOp]) -> bool {
+    let has_heals = lines.iter().any(|line| line.f.starts_with(HEAL));
+    lines.iter().any(|line| line.f == "await-health" || line.value.get("evidence").is_some())
+        || (has_heals && lines.iter().all(|line| fault(line).is_some()))
 }
 
 /// Pairs the lines of our own runs, in which `heal-X` ends the fault `X` that has the same value.
@@ -101,6 +105,9 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
             Some(band) if band.confirmed.is_none() && band.to.is_none() => {
                 band.confirmed = Some(op.time);
                 band.error = op.error.as_deref();
+                // If the cluster didn't remove a member, there is nothing to heal.
+                let node = on["node"].as_str().unwrap_or_default();
+                band.is_healed = op.value["evidence"]["removals"][node]["refused"].is_string();
             }
             _ if heals => {}
             _ => bands.push(Band::new(op, on)),
@@ -109,14 +116,24 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
     bands
 }
 
-/// All faults of a history, in the order of their beginnings.
-pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
+fn bands(nemesis: &[NemesisOp]) -> Vec<Band<'_>> {
     let lines: Vec<_> = nemesis
         .iter()
         .filter(|op| ![ROLES, CALLS, INVARIANTS, INTERRUPTED].contains(&op.f.as_str()))
         .collect();
-    let bands = if nemesis.iter().any(is_ours) { own_bands(&lines) } else { imported_faults::bands(&lines) };
-    let drawn = bands.iter().map(|band| {
+    if are_ours(&lines) { own_bands(&lines) } else { imported_faults::bands(&lines) }
+}
+
+/// True if there were faults, and the history shows that all of them are over.
+pub(super) fn are_all_healed(nemesis: &[NemesisOp]) -> bool {
+    let mut bands = bands(nemesis);
+    bands.retain(|band| !band.f.starts_with("await"));
+    !bands.is_empty() && bands.iter().all(|band| band.is_healed)
+}
+
+/// All faults of a history, in the order of their beginnings.
+pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
+    let drawn = bands(nemesis).into_iter().map(|band| {
         let label = format!("{}{}", band.f, nodes_of(&band.on));
         let name = format!("{label}{}", details_of(&band.on));
         let until = band.to.map_or("to the end".to_owned(), |to| format!("to {to}"));
@@ -131,7 +148,7 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
             ended: band.ended,
             awaits: band.f.starts_with("await"),
             kind: band.f.to_owned(),
-            on: band.on.clone(),
+            on: band.on,
             confirmed: band.confirmed.unwrap_or(band.began),
             healing: band.healing,
         }
@@ -245,5 +262,23 @@ mod tests {
         let seen = faults(&nemesis);
         let bands: Vec<_> = seen.iter().map(|band| (band.name.as_str(), band.from, band.to)).collect();
         assert_eq!(bands, [("kill n1", 1, Some(6)), ("pause n2 n3", 3, None), ("kill n1", 7, None)]);
+    }
+
+    #[test]
+    fn rejected_removal_needs_no_heal() {
+        let is_healed = |refused: Option<&str>| {
+            let line = |index, value| NemesisOp {
+                index,
+                time: index,
+                f: "membership".to_owned(),
+                value,
+                error: None,
+            };
+            let result =
+                json!({ "node": "n1", "evidence": { "removals": { "n1": { "refused": refused } } } });
+            are_all_healed(&[line(0, json!({ "node": "n1" })), line(1, result)])
+        };
+        assert!(is_healed(Some("no quorum")));
+        assert!(!is_healed(None));
     }
 }

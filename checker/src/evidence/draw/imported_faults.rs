@@ -170,6 +170,8 @@ pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
             active.push((bands.len(), action));
         } else {
             band.end_at(action.last);
+            // A restart undoes itself. Any other op, such as `bump-clock`, may still be in effect.
+            band.is_healed = action.name.verb == "restart";
         }
         bands.push(band);
     }

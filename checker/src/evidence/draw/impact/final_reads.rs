@@ -9,11 +9,12 @@
 //! - The nemesis has ended every fault that it started. If the history names several nodes, at least two of them were read.
 //! - The history names several nodes, and every key was read at each of them.
 
-use history::{History, NemesisOp, Operation};
+use history::{History, Operation};
 use rustc_hash::FxHashSet;
 
 use super::accesses::{changes, places_read};
 use super::succeeded;
+use crate::evidence::draw::bands::are_all_healed;
 use crate::evidence::proof::{CALLS, INTERRUPTED, INVARIANTS, ROLES};
 
 /// The nemesis line with which a run records whether the healed cluster has recovered.
@@ -34,38 +35,9 @@ pub(crate) fn final_reads_start<O: Operation>(history: &History<O, O::Ret>) -> O
     let has_final_reads = match last_action {
         Some(line) if line.f == INTERRUPTED => false,
         Some(line) if line.f == AWAIT_HEALTH => line.value["healthy"] == true,
-        _ => ends_with_final_reads(history, start, is_healed(&history.nemesis)),
+        _ => ends_with_final_reads(history, start, are_all_healed(&history.nemesis)),
     };
     has_final_reads.then_some(start)
-}
-
-/// True if there were faults, and all have ended. It knows the names in our histories and the usual ones in Jepsen's.
-fn is_healed(nemesis: &[NemesisOp]) -> bool {
-    let mut active: FxHashSet<&str> = FxHashSet::default();
-    let mut has_healed = false;
-    // Jepsen's `start` begins a fault, unless it is there to start the nodes that were killed.
-    let has_kills = nemesis.iter().any(|line| line.f == "kill");
-    let actions = nemesis.iter().map(|line| line.f.as_str());
-    for action in
-        actions.filter(|action| ![ROLES, CALLS, INVARIANTS].contains(action) && !action.starts_with("await"))
-    {
-        match action {
-            "heal" | "stop" => active.clear(),
-            "resume" => drop(active.remove("pause")),
-            "start" if has_kills => drop(active.remove("kill")),
-            "restart" | "restart-all" => drop(active.remove("kill")),
-            _ => {
-                let Some(fault) = ["heal-", "stop-"].iter().find_map(|prefix| action.strip_prefix(prefix))
-                else {
-                    active.insert(action.strip_prefix("start-").unwrap_or(action));
-                    continue;
-                };
-                active.remove(fault);
-            }
-        }
-        has_healed = true;
-    }
-    has_healed && active.is_empty()
 }
 
 /// True if the reads after the line `start` of an imported history are thorough enough to be its final reads.
