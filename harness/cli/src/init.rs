@@ -10,10 +10,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use engine::words::program;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::{quote, unknown};
 use frontend::render;
-use runner::again::program;
 use runner::system::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};

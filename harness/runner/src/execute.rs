@@ -36,7 +36,7 @@ use crate::folder::{Folder, redact_output};
 use crate::logs::{Follower, Growth};
 use crate::paths::is_file;
 use crate::registry;
-use crate::report::again::Commands;
+use crate::report::commands::Commands;
 use crate::report::{Report, Results, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::overrides::Overrides;

@@ -53,7 +53,8 @@ pub use clients::command;
 pub use cluster::probe;
 pub use execution::{drive, latency, play, progress, recorder};
 pub use exports::{etcd, kurrent, protocol, redis, system};
-pub use report::again;
+#[doc(hidden)]
+pub use released::again;
 pub use settings::plan;
 
 #[doc(hidden)]
@@ -69,7 +70,7 @@ pub use execution::{ModelError, model_of, time_for_all, time_for_faults};
 pub use folder::KeptData;
 pub use heal::{heal, helper};
 pub use logs::{LogReport, ReportedLine};
-pub use report::again::Commands;
+pub use report::commands::Commands;
 pub use report::{Report, Results};
 pub use settings::overrides::{Overrides, ScriptedOp};
 pub use settings::plan::{Disk, Keep, NetworkKind, Plan, Reads};

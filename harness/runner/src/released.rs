@@ -1,5 +1,6 @@
 //! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
+pub mod again;
 pub mod system_file;
 pub(crate) mod systems;
 #[cfg(test)]

@@ -4,6 +4,9 @@
 //! re-exports counts for the module that it comes from. Comments, strings and items with `#[cfg(test)]` do not count, as
 //! dev-dependencies do not among crates.
 //!
+//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an import. Any
+//! path to that alias counts as an import of `released`.
+//!
 //! Left out: calls of methods, which only the compiler can resolve.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,13 +31,19 @@ pub(super) struct Graph {
 
 /// `read` returns the text of a file below `src`, if it exists.
 pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
-    let mut scanner =
-        Scanner { read, modules: BTreeSet::new(), reexports: BTreeMap::new(), paths: Vec::new() };
+    let mut scanner = Scanner {
+        read,
+        modules: BTreeSet::new(),
+        reexports: BTreeMap::new(),
+        aliases: Vec::new(),
+        paths: Vec::new(),
+    };
     scanner.scan_file(&[]);
 
     let mut imports = BTreeSet::new();
     for (file, from, path) in scanner.paths {
-        let first = path.first().map_or("*", String::as_str);
+        let is_alias = scanner.aliases.iter().any(|alias| path.starts_with(alias));
+        let first = if is_alias { "released" } else { path.first().map_or("*", String::as_str) };
         let to = scanner.reexports.get(first).map_or(first, String::as_str);
         // The root may also re-export an item of another crate.
         if to != from && (to == "*" || scanner.modules.contains(to)) {
@@ -49,6 +58,8 @@ struct Scanner<'a> {
     modules: BTreeSet<String>,
     /// For each name that the root imports, the first segment of its origin.
     reexports: BTreeMap<String, String>,
+    /// The paths under which other modules re-export items of `released`.
+    aliases: Vec<ItemPath>,
     /// The file, its top-level module, and a path that it names.
     paths: Vec<(String, String, ItemPath)>,
 }
@@ -68,6 +79,13 @@ impl Scanner<'_> {
             rest = match rest {
                 [] => return,
                 ["#", "[", "cfg", "(", "test", ")", "]", item @ ..] => &item[item_length(item)..],
+                ["#", "[", "doc", "(", "hidden", ")", "]", "pub", "use", tree @ ..]
+                    if !module.is_empty() && tree.starts_with(&["crate", "::", "released"]) =>
+                {
+                    let (leaves, after) = leaves(tree, module);
+                    self.aliases.extend(leaves.into_iter().map(|(_, name)| [module, &[name]].concat()));
+                    after
+                }
                 ["mod", name, body @ ..] => {
                     let inner = [module, &[(*name).to_owned()]].concat();
                     self.modules.insert(inner[0].clone());

@@ -14,7 +14,7 @@ use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
 use crate::logs::Growth;
-use crate::report::again::Commands;
+use crate::report::commands::Commands;
 use crate::report::details::write_logs;
 use crate::report::judgment::{Facts, Judgment};
 use crate::report::{Figures, Report, Results, html, note_on_service, suspects};

@@ -1,6 +1,6 @@
 //! The result of a run: verdict, evidence, figures, and the commands to repeat it.
 
-pub mod again;
+pub(crate) mod commands;
 mod conclude;
 mod damage;
 mod details;
@@ -32,7 +32,9 @@ pub use crate::execution::findings::{
 use crate::execution::recorder::{Counts, Tally, Violation};
 pub use crate::execution::{latency, progress};
 pub use crate::folder::{self, KeptData};
-use crate::report::again::Commands;
+#[doc(hidden)]
+pub use crate::released::again;
+use crate::report::commands::Commands;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -1,80 +1,43 @@
-//! The commands that check a run again or repeat it.
+//! Derives repeat commands from a plan, for library callers that have no case to render them from.
 //!
-//! They stand at the end of a run's output, in `results.json` and in the report page. Each is complete: pasted
-//! into a shell, it tests the same program with the same settings.
+//! The CLI never uses this module, so don't add new flags here.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 pub use engine::words::{program, quote};
-use itertools::Itertools as _;
-use serde::{Deserialize, Serialize};
 use system_file::Timeouts;
 use workload::registry::Choice;
 
 use crate::paths::is_file;
+pub use crate::report::commands::Commands;
+use crate::report::commands::DefaultCommands;
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{Disk, Plan, Reads};
 
-/// Shell commands that check or repeat a run.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Commands {
-    /// Checks the recorded history again.
-    pub check: String,
-    /// Injects the same faults at the same times; none if the run had no faults.
-    pub same_faults: Option<String>,
-    /// The original command, with its seed.
-    pub repeat: String,
-}
-
+#[doc(hidden)]
 impl Commands {
-    /// The commands for a run of this plan with this folder.
+    /// Returns the commands for a run of this plan in this directory.
     pub fn of(plan: &Plan, folder: &Path) -> Commands {
-        Commands::new(command_line_with_seed(plan), !plan.faults().is_empty(), &flags(plan), folder)
-    }
-
-    /// The same for a run with these settings. `requested` is its plan before the system has added to it.
-    pub(crate) fn of_run(requested: &Plan, settings: &Settings, folder: &Path) -> Commands {
-        let flags = match &settings.overrides.flags_without_faults {
-            Some(words) => {
-                let words = words.iter().map(|word| quote(word)).join(" ");
-                format!("{words} --time-limit {}", requested.time_limit.as_secs_f64())
-            }
-            None => flags_with(requested, &settings.overrides, &settings.layout),
-        };
-        // No flag can give a list of ops.
-        let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
-        let repeat = match &settings.overrides.repeat_flags {
-            Some(words) => format!("{} run {}", program(), words.iter().map(|word| quote(word)).join(" ")),
-            None => command_line_with_seed(requested),
-        };
-        Commands::new(repeat, can_repeat_faults, &flags, folder)
-    }
-
-    /// `flags` repeat the run except for its faults.
-    fn new(repeat: String, has_faults: bool, flags: &str, folder: &Path) -> Commands {
-        let program = program();
-        let path = quote(&folder.to_string_lossy());
-        let schedule = quote(&folder.join("schedule.toml").to_string_lossy());
-        Commands {
-            check: format!("{program} check {path}"),
-            same_faults: has_faults.then(|| format!("{program} run --schedule {schedule} {flags}")),
-            repeat,
-        }
+        Commands::new(plan.repeat_command(), !plan.faults().is_empty(), &flags(plan), folder)
     }
 }
 
-/// Returns the command line of a program that calls this library, with the seed added if the user didn't give one.
-fn command_line_with_seed(plan: &Plan) -> String {
-    let mut words = vec![program().to_owned()];
-    words.extend(plan.argv.iter().skip(1).map(|word| quote(word)));
-    if !plan.argv.iter().any(|word| word == "--seed" || word.starts_with("--seed=")) {
-        words.extend(["--seed".to_owned(), plan.seed.to_string()]);
+impl DefaultCommands for Plan {
+    fn repeat_command(&self) -> String {
+        let mut words = vec![program().to_owned()];
+        words.extend(self.argv.iter().skip(1).map(|word| quote(word)));
+        if !self.argv.iter().any(|word| word == "--seed" || word.starts_with("--seed=")) {
+            words.extend(["--seed".to_owned(), self.seed.to_string()]);
+        }
+        words.join(" ")
     }
-    words.join(" ")
+
+    fn flags_without_faults(&self, settings: &Settings) -> String {
+        flags_with(self, &settings.overrides, &settings.layout)
+    }
 }
 
 /// The flags that repeat a plan, except those that choose its faults.
