@@ -192,7 +192,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Complaint {
     fn new(ending: Ending, output: &str) -> Complaint {
         let is_undecided = !matches!(ending, Ending::Exited(_));
-        let message = title::of(output).chars().take(MAX_MESSAGE).collect::<String>();
+        let message = title::from_output(output).chars().take(MAX_MESSAGE).collect::<String>();
 
         // Numbers and paths tell where the damage is, not what it is.
         let is_general =

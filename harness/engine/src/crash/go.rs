@@ -80,6 +80,7 @@ fn parse_header(line: &Line, index: usize) -> Option<Trace> {
             trace.is_signal_or_panic = signal.is_fatal();
         }
     }
+    trace.headline = Some(message.to_owned());
     Some(trace)
 }
 

@@ -12,7 +12,8 @@ const RUNTIME_PACKAGES: [&str; 8] =
 pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
     let text = lines[start].text().trim_start_matches("Unhandled exception. ");
     let thread = text.split_once("Exception in thread \"").and_then(|(_, rest)| rest.split_once("\" "));
-    let mut cause = parse_class(thread.map_or(text, |(_, exception)| exception))?;
+    let mut headline = thread.map_or(text, |(_, exception)| exception);
+    let mut cause = parse_class(headline)?;
     let is_boundary = |line: &Line| parse_frame(line).is_some() || parse_class(line.text()).is_some();
     let mut end = find_line(lines, start + 1, MAX_MESSAGE_LINES, is_boundary)?;
     parse_frame(&lines[end])?;
@@ -37,6 +38,7 @@ pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
             && suppressed_indent.is_none_or(|indent| line.indent() < indent)
         {
             cause = class;
+            headline = line.text().trim_start_matches("Caused by: ");
             suppressed_indent = None;
             if frames.iter().any(|frame| !frame.is_runtime) {
                 enclosing = std::mem::take(&mut frames);
@@ -53,6 +55,7 @@ pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
     let is_main_thread = version.is_some() || thread.is_some_and(|(name, _)| name == "main");
     Some(Trace {
         cause: Some(cause.to_owned()),
+        headline: Some(headline.to_owned()),
         frames,
         effect: if is_main_thread { Effect::ExitsWith(1) } else { Effect::MayContinue },
         ..Trace::spanning(start..end)

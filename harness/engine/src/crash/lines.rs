@@ -33,6 +33,8 @@ impl Level {
 
 /// A line that isn't blank.
 pub(super) struct Line {
+    /// The line's index in the output, counting blank lines.
+    pub(super) position: usize,
     /// The whole line, without color codes.
     pub(super) full: String,
     /// The level in the log prefix.
@@ -44,12 +46,12 @@ pub(super) struct Line {
 }
 
 impl Line {
-    fn new(raw: &str) -> Line {
+    fn new(position: usize, raw: &str) -> Line {
         let mut full = strip_colors(raw);
         full.truncate(full.trim_end().len());
         let (prefix_end, level) = parse_prefix(&full);
         let text_start = full.len() - full[prefix_end..].trim_start().len();
-        Line { full, level, prefix_end, text_start }
+        Line { position, full, level, prefix_end, text_start }
     }
 
     /// Returns the line without its log prefix and its indentation.
@@ -64,8 +66,8 @@ impl Line {
 }
 
 pub(super) fn split(output: &str) -> Vec<Line> {
-    let lines = output.lines().filter(|raw| !raw.is_empty());
-    lines.map(Line::new).filter(|line| !line.text().is_empty()).collect()
+    let lines = output.lines().enumerate().filter(|(_, raw)| !raw.is_empty());
+    lines.map(|(position, raw)| Line::new(position, raw)).filter(|line| !line.text().is_empty()).collect()
 }
 
 /// Joins lines into a string of bounded size without control characters.

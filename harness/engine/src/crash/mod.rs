@@ -88,6 +88,13 @@ impl Crash {
         traces.map(|trace| Crash::from_trace(&trace, &lines, "stack trace")).collect()
     }
 
+    /// Returns the message of the last panic or exception in `output`, and the index of its trace's last line.
+    pub fn last_message(output: &str) -> Option<(String, usize)> {
+        let lines = lines::split(output);
+        let mut newest_first = trace::parse_all(&lines).into_iter().rev();
+        newest_first.find_map(|trace| Some((trace.headline?, lines[trace.end - 1].position)))
+    }
+
     /// Returns a short name for the crash. The same bug gets the same name on every run, node and machine. Examples
     /// are `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
     pub fn signature(&self) -> String {

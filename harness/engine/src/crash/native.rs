@@ -137,6 +137,7 @@ fn parse_error(lines: &[Line], index: usize) -> Option<Trace> {
         trace.cause = Some(class.trim_matches('\'').to_owned());
         if let Some(message) = lines.get(index + 1).and_then(|next| next.text().strip_prefix("what():")) {
             message.clone_into(&mut trace.message);
+            trace.headline = Some(message.trim().to_owned());
             trace.end += 1;
         }
     } else {

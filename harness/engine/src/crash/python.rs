@@ -38,7 +38,8 @@ pub(super) fn parse_traceback(lines: &[Line], start: usize) -> Option<Trace> {
 fn chain(first: Trace, mut next: Trace, is_wrapper: bool) -> Trace {
     next.evidence.start = first.evidence.start;
     if is_wrapper && first.frames.iter().any(|frame| !frame.is_runtime) {
-        return Trace { effect: next.effect, evidence: next.evidence, end: next.end, ..first };
+        let Trace { headline, effect, evidence, end, .. } = next;
+        return Trace { headline, effect, evidence, end, ..first };
     }
     // Either exception can be the bug, so the name has both locations.
     let site = |trace: &Trace| trace.application_frames().first().and_then(|frame| frame.location.clone());
@@ -79,6 +80,7 @@ fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
     Some(Trace {
         cause: Some(cause.to_owned()),
         message: message.to_owned(),
+        headline: Some(lines[index].text().to_owned()),
         frames,
         effect: if is_main_thread { Effect::ExitsWith(1) } else { Effect::MayContinue },
         ..Trace::spanning(start..end)

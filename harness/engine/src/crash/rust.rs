@@ -45,6 +45,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     let is_consequence = |line: &Line| CONSEQUENCES.iter().any(|part| line.full.contains(part));
     Some(Trace {
         cause: Some("panic".to_owned()),
+        headline: Some(lines[message_end - 1].full.trim().to_owned()),
         frames,
         location: Some(short_location(location).to_owned()),
         // A custom panic hook may not print the name of the thread.

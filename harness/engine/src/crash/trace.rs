@@ -60,6 +60,8 @@ pub(super) struct Trace {
     pub(super) signal: Option<Signal>,
     /// The error message. It only names a crash that has neither frames nor a location.
     pub(super) message: String,
+    /// The first line of the error for a reader, such as `OSError: torn page`. It is never part of a name.
+    pub(super) headline: Option<String>,
     /// The stack, innermost frame first.
     pub(super) frames: Vec<Frame>,
     /// The source line that the error itself names. It takes precedence over the location of the top frame.

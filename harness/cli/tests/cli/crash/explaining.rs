@@ -20,6 +20,8 @@ fn title_is_the_message_of_a_panic_or_exception() {
         ),
         ("Error: cannot open\n\nCaused by:\n    torn\n\nStack backtrace:\n   0: main", "Error: cannot open"),
         (&of_go, "torn"),
+        ("db.OpenError: x\n\tat Db.open(Db.java:1)\nCaused by: db.Torn: y\n\t... 1 more", "db.Torn: y"),
+        ("db.OpenError: x\n\tat Db.open(Db.java:1)\nkey is lost", "key is lost"),
         ("opening\nAborted transaction is visible", "Aborted transaction is visible"),
         (
             "Traceback (most recent call last):\n  File \"db.py\", line 1\nOSError: torn\nLINE 1",
