@@ -16,7 +16,6 @@ mod values;
 pub(crate) use common::Common;
 pub(crate) use common::{left_out_of_all, parse_schedule};
 pub(crate) use histories::{CheckArgs, ConvertArgs, Target};
-pub(crate) use layers::words_of_object;
 #[cfg(feature = "full")]
 pub(crate) use recheck::Changes;
 pub(crate) use recheck::RecheckArgs;

@@ -1,23 +1,24 @@
 //! The flags of `harness crash`, and the settings that they lead to.
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use faulty_disk::model::Rules;
 use frontend::Output;
-use frontend::crash_model::CrashModelArgs;
 use frontend::exit::Refusal;
-use frontend::flags::{LONGEST, did_you_mean, in_seconds, program, quote, seconds, writable_folder};
-use frontend::threads::use_threads;
+use frontend::flag_words::changed_flags;
+use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds, writable_folder};
 use itertools::Itertools;
+
+use crate::case::CrashCase;
 
 /// Stands for the data folder in all commands.
 pub(crate) const DATA: &str = "{data}";
 /// Stands for the file with the program's output in the check.
 pub(crate) const OUTPUT: &str = "{output}";
 
+const DEFAULT_OUT: &str = "histories/runs";
 /// The greatest value of `--max-states`. The result of each state is kept in memory.
 const MAX_STATES: usize = 1_000_000;
 /// How many letters of the program's name go into the name of a folder.
@@ -33,148 +34,96 @@ const MAX_NAME: usize = 40;
 Example:   harness crash --check './check.sh {data} {output}' -- ./save.py {data}"
 )]
 pub struct CrashArgs {
-    /// Shell command that exits with 0 if the files in {data} are acceptable; {output} is a file with what
-    /// the program had printed to standard output before the power failed
-    #[arg(long, value_name = "COMMAND")]
-    check: String,
-
-    /// Shell command that fills {data} before the program starts; everything that it writes is durable
-    #[arg(long, value_name = "COMMAND")]
-    setup: Option<String>,
-
     #[command(flatten)]
-    model: CrashModelArgs,
-
-    /// Maximum number of states to check; if there are more, a sample is checked
-    #[arg(long, value_name = "N", default_value_t = 2000)]
-    max_states: usize,
-
-    /// Random seed for the sample [default: chosen at random and printed]
-    #[arg(long, value_name = "N")]
-    seed: Option<u64>,
-
-    /// Time limit for the setup and for the program; if the program takes longer, only its beginning is
-    /// checked
-    #[arg(long, value_name = "SECONDS", default_value = "60", allow_negative_numbers = true, value_parser = in_seconds)]
-    time_limit: f64,
-
-    /// Time limit for each check; the verdict is unknown if a check takes longer
-    #[arg(long, value_name = "SECONDS", default_value = "30", allow_negative_numbers = true, value_parser = in_seconds)]
-    check_timeout: f64,
-
-    /// Report failures without reducing them, looking for missing fsyncs, or running the program again
-    #[arg(long)]
-    no_shrink: bool,
-
-    /// Time limit for reducing each failure and finding its missing fsyncs
-    #[arg(long, value_name = "TIME", default_value = "60", value_parser = in_seconds, conflicts_with = "no_shrink")]
-    reduce_for: f64,
-
-    /// Number of checks to run in parallel [default: one per core]
-    #[arg(long, value_name = "N")]
-    threads: Option<usize>,
+    pub(crate) case: CrashCase,
 
     /// Output directory; each run gets its own subdirectory
-    #[arg(long, value_name = "DIR", default_value = "histories/runs")]
-    out: PathBuf,
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
+    pub(crate) out: PathBuf,
 
     #[command(flatten)]
-    output: Output,
-
-    /// The program and its arguments, in which {data} is replaced by the directory
-    #[arg(value_name = "PROGRAM", last = true, required = true)]
-    program: Vec<OsString>,
+    pub(crate) output: Output,
 }
 
-/// The flags, checked.
+/// A validated case, and where its results go.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// Not empty.
-    pub(crate) program: Vec<OsString>,
-    pub(crate) setup: Option<String>,
-    pub(crate) check: String,
-    pub(crate) rules: Rules,
-    pub(crate) max_states: usize,
+    /// The case without its seed.
+    pub(crate) case: CrashCase,
     pub(crate) seed: u64,
+    pub(crate) rules: Rules,
     pub(crate) time_limit: Duration,
     pub(crate) check_timeout: Duration,
     /// None if failures are not to be explained.
     pub(crate) reduce_for: Option<Duration>,
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
-    /// The command line, without `--seed`.
-    pub(crate) argv: Vec<String>,
 }
 
-impl CrashArgs {
-    pub(crate) fn into_settings(self, argv: &[String]) -> Result<Settings, Refusal> {
-        if !self.check.contains(DATA) {
+impl Settings {
+    pub(crate) fn new(mut case: CrashCase, out: PathBuf, output: Output) -> Result<Settings, Refusal> {
+        if !case.check.contains(DATA) {
             return Err(Refusal::wrong(
                 "--check: the command must contain {data}, the directory with the files to check",
             ));
         }
-        refuse_misspelled_output(&self.check)?;
-        if !(1..=MAX_STATES).contains(&self.max_states) {
-            let states = self.max_states;
+        refuse_misspelled_output(&case.check)?;
+        if !(1..=MAX_STATES).contains(&case.max_states) {
+            let states = case.max_states;
             return Err(Refusal::wrong(format_args!(
                 "--max-states {states}: must be between 1 and {MAX_STATES}"
             )));
         }
-        use_threads(self.threads)?;
-        writable_folder("--out", &self.out)?;
-        self.output.reports.check()?;
+        writable_folder("--out", &out)?;
+        output.reports.check()?;
 
-        let seed = self.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-        let reduce_for = seconds("--reduce-for", self.reduce_for, LONGEST)?;
+        let reduce_for = seconds("--reduce-for", case.reduce_for, LONGEST)?;
         Ok(Settings {
-            reduce_for: (!self.no_shrink).then_some(reduce_for),
-            rules: self.model.rules(),
-            time_limit: seconds("--time-limit", self.time_limit, LONGEST)?,
-            check_timeout: seconds("--check-timeout", self.check_timeout, LONGEST)?,
-            program: self.program,
-            setup: self.setup,
-            check: self.check,
-            max_states: self.max_states,
-            seed,
-            out: self.out,
-            output: self.output,
-            argv: without_seed(argv),
+            seed: case.seed.take().unwrap_or_else(|| u64::from(rand::random::<u32>())),
+            reduce_for: (!case.no_shrink).then_some(reduce_for),
+            rules: case.model.rules(),
+            time_limit: seconds("--time-limit", case.time_limit, LONGEST)?,
+            check_timeout: seconds("--check-timeout", case.check_timeout, LONGEST)?,
+            case,
+            out,
+            output,
         })
     }
-}
 
-/// Removes `--seed` and its value from the words before the program.
-fn without_seed(argv: &[String]) -> Vec<String> {
-    let mut words = argv.to_vec();
-    let mut flags = argv.iter().take_while(|word| *word != "--");
-    if let Some(position) = flags.position(|word| word == "--seed" || word.starts_with("--seed=")) {
-        let length = if argv[position] == "--seed" { 2 } else { 1 };
-        words.drain(position..position + length);
-    }
-    words
-}
-
-impl Settings {
     pub(crate) fn with_seed(&self, seed: u64) -> Settings {
         Settings { seed, ..self.clone() }
     }
 
-    /// The command that repeats this run. The seed comes first, because the last words belong to the program.
+    pub(crate) fn saved_case(&self) -> CrashCase {
+        CrashCase { seed: Some(self.seed), ..self.case.clone() }
+    }
+
+    /// Returns the command line that repeats this run, starting with `harness`.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let mut words = ["harness", "crash", "--seed", &self.seed.to_string()].map(str::to_owned).to_vec();
+        words.extend(changed_flags(&self.output));
+        words.extend(changed_flags(&self.case));
+        if self.out != Path::new(DEFAULT_OUT) {
+            words.push(format!("--out={}", self.out.display()));
+        }
+        words.push("--".to_owned());
+        words.extend(self.case.program.iter().map(|word| word.to_string_lossy().into_owned()));
+        words
+    }
+
+    /// Returns the shell command that repeats this run.
     pub(crate) fn repeat(&self) -> String {
-        let words = self.argv.iter().skip(2).map(|word| shell_word(word)).join(" ");
-        format!("{} crash --seed {} {words}", program(), self.seed)
+        format!("{} {}", program(), self.words()[1..].iter().map(|word| shell_word(word)).join(" "))
     }
 
     /// The program and its arguments, as a user would type them.
     pub(crate) fn program_line(&self) -> String {
-        let words: Vec<String> =
-            self.program.iter().map(|word| shell_word(&word.to_string_lossy())).collect();
-        words.join(" ")
+        self.case.program.iter().map(|word| shell_word(&word.to_string_lossy())).join(" ")
     }
 
     /// The name of the folder for all runs of this program.
     pub(crate) fn group(&self) -> String {
-        let name = Path::new(&self.program[0]).file_name().unwrap_or_default().to_string_lossy();
+        let name = Path::new(&self.case.program[0]).file_name().unwrap_or_default().to_string_lossy();
         let plain = name.chars().filter(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(*letter));
         format!("crash-{}", plain.take(MAX_NAME).collect::<String>())
     }

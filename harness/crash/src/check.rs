@@ -77,7 +77,7 @@ impl<'a> Checker<'a> {
 
     /// Whether the check can see what the program has printed.
     pub(crate) fn reads_output(&self) -> bool {
-        self.settings.check.contains(OUTPUT)
+        self.settings.case.check.contains(OUTPUT)
     }
 
     /// How often the command has been started.
@@ -151,7 +151,7 @@ impl<'a> Checker<'a> {
         }
 
         let (data_path, output_path) = (data.to_string_lossy(), output.to_string_lossy());
-        let command = self.settings.check.replace(DATA, &data_path).replace(OUTPUT, &output_path);
+        let command = self.settings.case.check.replace(DATA, &data_path).replace(OUTPUT, &output_path);
         let answer = match self.commands.shell(&command, &log, self.settings.check_timeout)? {
             Ending::Exited(status) if status.success() => Answer::Passed,
             Ending::Stopped => Answer::Skipped,

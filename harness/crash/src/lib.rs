@@ -19,6 +19,7 @@
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
+mod case;
 mod check;
 mod commands;
 mod explore;
@@ -26,6 +27,7 @@ mod moments;
 mod orphans;
 mod record;
 mod recording;
+mod released;
 mod remedy;
 mod report;
 mod shrink;
@@ -34,6 +36,7 @@ mod steps;
 mod title;
 mod variations;
 
+use std::path::Path;
 use std::time::{Instant, SystemTime};
 
 use engine::{Folder, Verdict, stamp};
@@ -45,6 +48,7 @@ use itertools::Itertools as _;
 
 pub use crate::args::CrashArgs;
 use crate::args::Settings;
+pub use crate::case::CrashCase;
 use crate::check::{Answer, Checker};
 use crate::commands::Commands;
 use crate::explore::{Example, Explorer, Group, Purpose};
@@ -58,14 +62,15 @@ const MAX_KINDS: usize = 8;
 /// The number of moments at which a check that has passed every state is first tried on bad ones.
 const BLINDNESS_MOMENTS: usize = 8;
 
-/// Runs `harness crash`. `argv` is the command line, for the command that repeats it.
-pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
-    let settings = args.into_settings(argv)?;
+/// Runs `harness crash`. The command line `_argv` is ignored.
+pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
+    let settings = Settings::new(args.case, args.out, args.output)?;
+    frontend::threads::use_threads(settings.case.threads)?;
     faulty_disk::check_machine().map_err(Refusal::broken)?;
 
     let began = Instant::now();
     let board = Board::new();
-    let examined = examine(&settings, &board, Purpose::Search).and_then(|report| {
+    let examined = examine(&settings, &settings.out, &board, Purpose::Search).and_then(|report| {
         if report.verdict == Verdict::Invalid {
             variations::save_finding(&settings, &report, &board)?;
         }
@@ -90,8 +95,8 @@ pub fn crash(args: CrashArgs, argv: &[String]) -> Result<Exit, Refusal> {
     settings.output.report("power failures", cases, result)
 }
 
-/// Records the program, checks its states, and writes the folder of the run.
-fn examine(settings: &Settings, board: &Board, purpose: Purpose<'_>) -> Result<Report, Refusal> {
+/// Records the program, checks its states, and writes the run directory under `out`.
+fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>) -> Result<Report, Refusal> {
     let started = SystemTime::now();
     let commands = Commands::start()?;
     board.phase("recording");
@@ -107,7 +112,7 @@ fn examine(settings: &Settings, board: &Board, purpose: Purpose<'_>) -> Result<R
     };
 
     let name = format!("{}-{}", stamp(started), settings.seed);
-    let folder = Folder::begin_run(&settings.out, &settings.group(), &name)?;
+    let folder = Folder::begin_run(out, &settings.group(), &name)?;
     let report = Report::new(settings, &recorded, &findings, &checker, folder.path());
     report.save(&folder, &recorded, &findings)?;
     Ok(report)
@@ -145,7 +150,7 @@ fn find_failures(
     purpose: Purpose<'_>,
 ) -> Result<Findings, Refusal> {
     let recording = &recorded.recording;
-    let explored = explorer.explore(recording, settings.max_states, purpose)?;
+    let explored = explorer.explore(recording, settings.case.max_states, purpose)?;
     let mut kinds = Vec::new();
     for group in explored.groups.iter().take(MAX_KINDS) {
         explorer.board.phase(&format!("reducing failure {}", kinds.len() + 1));
@@ -154,11 +159,11 @@ fn find_failures(
     }
     explorer.checker.set_budget(settings.reduce_for);
     let remedies = kinds.iter().map(|finding| &finding.remedy);
-    let combined = remedy::combine(remedies, recording, explorer, settings.max_states)?;
+    let combined = remedy::combine(remedies, recording, explorer, settings.case.max_states)?;
     explorer.checker.set_budget(None);
 
     let blindness =
-        if kinds.is_empty() { find_blindness(recorded, explorer, settings.max_states)? } else { None };
+        if kinds.is_empty() { find_blindness(recorded, explorer, settings.case.max_states)? } else { None };
     Ok(Findings { explored, kinds, combined, blindness })
 }
 
@@ -236,7 +241,8 @@ fn examine_failure(
         Answer::Failed(_) => {
             finding.is_certain = true;
             if explains {
-                finding.remedy = remedy::find(&finding.example, recording, explorer, settings.max_states)?;
+                finding.remedy =
+                    remedy::find(&finding.example, recording, explorer, settings.case.max_states)?;
             }
         }
         Answer::Passed | Answer::Skipped => {}

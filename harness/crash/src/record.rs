@@ -183,7 +183,7 @@ fn record_once(
         Ending::Exited(status) if status.success() || flaw.is_some() => None,
         Ending::Exited(_) => {
             let said = if errors.is_empty() { last_lines(&recorder.output) } else { errors };
-            let program = with_folder(&settings.program[0], &data);
+            let program = with_folder(&settings.case.program[0], &data);
             let is_shell_command = program.as_bytes().contains(&b' ') && !Path::new(&program).exists();
             let why = if is_shell_command {
                 format!(
@@ -207,7 +207,7 @@ fn record_once(
 }
 
 fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), Refusal> {
-    let Some(setup) = &settings.setup else { return Ok(()) };
+    let Some(setup) = &settings.case.setup else { return Ok(()) };
     let log = commands.path("setup.log");
     match commands.shell(&setup.replace(DATA, &data.to_string_lossy()), &log, settings.time_limit)? {
         Ending::Exited(status) if status.success() => Ok(()),
@@ -219,7 +219,7 @@ fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), R
 
 /// How to start the program so that it sees the disk in place of the data folder.
 fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
-    let mut words = settings.program.iter().map(|word| with_folder(word, data));
+    let mut words = settings.case.program.iter().map(|word| with_folder(word, data));
     let program = words.next().expect("the parser requires a program");
     let mut arguments = disk.helper_arguments(Path::new(&program), &program);
     arguments.extend(words);

@@ -4,13 +4,14 @@
 use std::path::Path;
 
 use engine::{Coverage, Folder, Outcome};
-use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedCommand, SavedEngine, SavedFinding, Variations};
+use frontend::{Board, Output};
 use rayon::{ThreadPool, ThreadPoolBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::args::{CrashArgs, Settings};
+use crate::args::Settings;
+use crate::case::CrashCase;
 use crate::examine;
 use crate::explore::Purpose;
 use crate::report::Report;
@@ -30,10 +31,10 @@ struct Recordings {
     pool: ThreadPool,
 }
 
-impl CrashArgs {
-    /// Returns the variations of a saved finding. These arguments come from its command, which is `argv`.
-    pub fn variations(self, argv: &[String], saved: &SavedFinding) -> Result<Box<dyn Variations>, Refusal> {
-        let settings = self.into_settings(argv)?;
+impl CrashCase {
+    /// Returns the variations of a saved finding. Their repeat commands use the output directory `out`.
+    pub fn variations(self, out: &Path, saved: &SavedFinding) -> Result<Box<dyn Variations>, Refusal> {
+        let settings = Settings::new(self, out.to_owned(), Output::default())?;
         faulty_disk::check_machine().map_err(Refusal::broken)?;
         let seed = saved.setup::<Setup>()?.map_or(settings.seed, |setup| setup.seed);
         Ok(Box::new(Recordings::new(Settings { seed, ..settings }, saved.threads)?))
@@ -62,7 +63,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
 
 fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, Refusal> {
     let mut saved = SavedFinding::new(SavedEngine::Crash, SIGNATURE, &Coverage::default());
-    saved.command = Some(SavedCommand::new(&settings.argv));
+    saved.command = Some(SavedCommand::new(&settings.words()));
     saved.set_setup(&Setup { seed: settings.seed })?;
     Ok(saved)
 }
@@ -82,8 +83,8 @@ impl Variations for Recordings {
         _: &(dyn Fn() -> bool + Sync),
     ) -> Result<Option<Outcome>, Refusal> {
         let seed = self.settings.seed.wrapping_add(number);
-        let settings = Settings { out: out.to_owned(), ..self.settings.with_seed(seed) };
-        let report = self.pool.install(|| examine(&settings, &Board::hidden(), Purpose::Recheck))?;
+        let settings = self.settings.with_seed(seed);
+        let report = self.pool.install(|| examine(&settings, out, &Board::hidden(), Purpose::Recheck))?;
         Ok((!frontend::signals::is_interrupted()).then(|| report.outcome()))
     }
 

@@ -18,6 +18,8 @@
 pub mod bugs;
 pub mod crash_model;
 pub mod exit;
+#[doc(hidden)]
+pub mod flag_words;
 pub mod flags;
 mod output;
 pub mod past_runs;

@@ -11,15 +11,18 @@ use frontend::{Board, Output, flags};
 use history::NodeId;
 use itertools::Itertools as _;
 use maelstrom_core::{Choice, Distribution, FaultKind, MILLISECOND, SECOND, Settings, Topology, Workload};
+use serde::{Deserialize, Serialize};
 use strum::VariantNames;
 use transactions::Level;
 
+use crate::case::{NodeCase, lossy_path};
 use crate::course::ExampleArgs;
 use crate::program::Program;
 use crate::seeds::SeedArgs;
 use crate::serve::ServeArgs;
 use crate::test::{Logging, Test};
 
+pub(crate) const DEFAULT_OUT: &str = "store";
 const MAX_NODES: u16 = 200;
 const MAX_CLIENTS: usize = 2000;
 const MAX_RATE: f64 = 100_000.0;
@@ -46,7 +49,8 @@ pub(crate) enum Command {
 }
 
 /// Run a workload against several copies of a program, and check the results.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[command(args_override_self = true)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -58,6 +62,7 @@ pub(crate) struct TestArgs {
     workload: Workload,
 
     #[command(flatten)]
+    #[serde(flatten)]
     pub(crate) common: CommonArgs,
 
     /// Number of nodes, named n0, n1 and so on [default: 5, named n1 to n5]
@@ -70,6 +75,7 @@ pub(crate) struct TestArgs {
 
     /// File with the names of the nodes, one per line
     #[arg(long, value_name = "FILE")]
+    #[serde(default, serialize_with = "lossy_path")]
     nodes_file: Option<PathBuf>,
 
     /// Number of clients; 2n means two per node [default: 1n]
@@ -114,8 +120,8 @@ pub(crate) struct TestArgs {
     availability: Option<f64>,
 
     /// Isolation levels to check transactions against
-    #[arg(long, value_name = "LEVELS", default_value = "strict-serializable", value_delimiter = ',', value_parser = level)]
-    consistency_models: Vec<Level>,
+    #[arg(long, value_name = "LEVELS", default_value = "strict-serializable", value_delimiter = ',', value_parser = level_name)]
+    consistency_models: Vec<String>,
 
     /// Number of keys that transactions and logs use concurrently
     #[arg(long, value_name = "N", default_value = "10", value_parser = value_parser!(u16).range(1..))]
@@ -135,22 +141,26 @@ pub(crate) struct TestArgs {
 
     /// Run the test this many times with consecutive seeds, and stop at the first run that is not valid
     #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u64).range(1..))]
+    #[serde(skip, default = "single_run")]
     test_count: u64,
 
     /// Accepted for Maelstrom's scripts, and ignored: nodes always end with the run
     #[arg(long, hide = true)]
+    #[serde(skip)]
     leave_db_running: bool,
 
     /// Accepted for Maelstrom's scripts, and ignored: see --json
     #[arg(long, hide = true)]
+    #[serde(skip)]
     logging_json: bool,
 }
 
 /// The flags that `harness challenge` has, too.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CommonArgs {
     /// Program that runs a node
     #[arg(long, value_name = "FILE")]
+    #[serde(default, serialize_with = "lossy_path")]
     pub(crate) bin: Option<PathBuf>,
 
     /// Arguments for the program; put them after -- if one starts with a dash
@@ -166,22 +176,26 @@ pub(crate) struct CommonArgs {
     pub(crate) seed: Option<u64>,
 
     /// Output directory
-    #[arg(long, value_name = "DIR", default_value = "store")]
-    out: PathBuf,
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT)]
+    #[serde(skip)]
+    pub(crate) out: PathBuf,
 
     #[command(flatten)]
+    #[serde(skip)]
     pub(crate) output: Output,
 
     #[command(flatten)]
-    logging: Logging,
+    #[serde(flatten)]
+    pub(crate) logging: Logging,
 
     #[command(flatten)]
+    #[serde(flatten)]
     pub(crate) seeds: SeedArgs,
 }
 
 impl TestArgs {
-    /// Checks the flags. `argv` is the command line, for the command that repeats it.
-    pub(crate) fn into_test(self, argv: &[String]) -> Result<Test, Refusal> {
+    /// Checks the flags. `origin` is the case that they come from.
+    pub(crate) fn into_test(self, origin: &NodeCase) -> Result<Test, Refusal> {
         let settings = self.settings()?;
         let is_mixed = self.common.seeds.is_mixed(self.common.seed);
         for (flag, is_given) in
@@ -206,17 +220,15 @@ impl TestArgs {
             ));
         }
 
-        let is_drop_in = argv.first().is_some_and(crate::is_drop_in);
-        let (argv, count) = (argv.to_vec(), self.test_count);
         Ok(Test {
             settings,
             program,
             out,
             output,
             logging,
-            count,
-            argv,
-            is_drop_in,
+            count: self.test_count,
+            origin: origin.clone(),
+            is_drop_in: crate::is_drop_in(&origin.invoked_as),
             title: None,
             targets: None,
             seeds,
@@ -259,7 +271,8 @@ impl TestArgs {
 
         settings.topology = self.topology;
         settings.availability = self.availability;
-        settings.levels.clone_from(&self.consistency_models);
+        let levels = self.consistency_models.iter().map(|name| level(name));
+        settings.levels = levels.try_collect().map_err(flags::of("--consistency-models"))?;
         settings.key_count = self.key_count.into();
         settings.max_txn_length = self.max_txn_length.into();
         settings.max_writes_per_key = self.max_writes_per_key;
@@ -290,6 +303,10 @@ impl TestArgs {
         ];
         named.into_iter().filter(|(_, is_named)| !is_named).map(|(choice, _)| choice).collect()
     }
+}
+
+fn single_run() -> u64 {
+    1
 }
 
 /// Parses one of the names of an enum, and lists them in `--help`.
@@ -376,4 +393,8 @@ fn availability(text: &str) -> Result<f64, String> {
 /// A level by Elle's name. Without predicates, Elle's repeatable read forbids the same as serializable.
 fn level(name: &str) -> Result<Level, transactions::UnknownLevel> {
     if name.trim() == "repeatable-read" { "serializable".parse() } else { name.parse() }
+}
+
+fn level_name(name: &str) -> Result<String, transactions::UnknownLevel> {
+    level(name).map(|_| name.to_owned())
 }

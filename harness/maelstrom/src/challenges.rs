@@ -1,20 +1,17 @@
 //! `harness challenge`: the challenges of Gossip Glomers by name, with their flags and their targets.
 
-use std::path::Path;
-
 use clap::{Args, Parser};
 use frontend::exit::{Exit, Refusal};
-use frontend::recheck::{SavedFinding, Variations};
 use frontend::{flags, render};
 use maelstrom_core::{Record, Results};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::args::{CommonArgs, TestArgs};
-use crate::seeds::variations;
+use crate::case::NodeCase;
 use crate::test;
 
 /// Grade a solution of a Gossip Glomers challenge.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid or a target is missed, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness challenge 3c --bin ./node.py"
@@ -22,10 +19,11 @@ Example:   harness challenge 3c --bin ./node.py"
 pub struct ChallengeArgs {
     /// Challenge to grade, from 1 to 6c [default: list all challenges]
     #[arg(value_name = "CHALLENGE")]
-    name: Option<String>,
+    pub(crate) name: Option<String>,
 
     #[command(flatten)]
-    common: CommonArgs,
+    #[serde(flatten)]
+    pub(crate) common: CommonArgs,
 }
 
 struct Challenge {
@@ -154,25 +152,16 @@ pub(crate) fn parse(flags: &str) -> TestArgs {
     Flags::try_parse_from(flags.split(' ')).expect("a test parses the flags of every challenge").test
 }
 
-/// Runs `harness challenge`. `argv` is the command line, for the command that repeats it.
+/// Runs `harness challenge`. `argv` is the command line, of which only the program's name is used.
 pub fn challenge(args: &ChallengeArgs, argv: &[String]) -> Result<Exit, Refusal> {
-    let Some(name) = &args.name else { return list(args.common.output.json) };
-    test::command(tests(name, args, argv)?)
-}
-
-impl ChallengeArgs {
-    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
-    pub fn variations(
-        &self,
-        argv: &[String],
-        directory: &Path,
-        saved: &SavedFinding,
-    ) -> Result<Box<dyn Variations>, Refusal> {
-        variations(tests(self.name.as_deref().unwrap_or_default(), self, argv)?, directory, saved)
+    if args.name.is_none() {
+        return list(args.common.output.json);
     }
+    test::command(args.to_case(argv).tests()?)
 }
 
-fn tests(name: &str, args: &ChallengeArgs, argv: &[String]) -> Result<Vec<test::Test>, Refusal> {
+pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test::Test>, Refusal> {
+    let name = args.name.as_deref().unwrap_or_default();
     let Some(challenge) = CHALLENGES.iter().find(|challenge| challenge.name.eq_ignore_ascii_case(name))
     else {
         return Err(flags::unknown("challenge", "name", name, &CHALLENGES.map(|challenge| challenge.name)));
@@ -182,7 +171,7 @@ fn tests(name: &str, args: &ChallengeArgs, argv: &[String]) -> Result<Vec<test::
         let mut test_args = parse(flags);
         test_args.common = args.common.clone();
         let title = Some(format!("challenge {}: {} ({flags})", challenge.name, challenge.title));
-        let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(argv)? };
+        let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(origin)? };
         // A challenge prescribes its load, and its targets depend on it.
         test.settings.choices.retain(|choice| *choice == maelstrom_core::Choice::Interval);
         // Some challenges are solved best without any message that a partition could cut.

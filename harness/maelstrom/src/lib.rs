@@ -2,6 +2,7 @@
 //! Maelstrom. The logic that drives and checks a run is in the `maelstrom-core` crate, which does no I/O.
 //!
 //! - `args` parses Maelstrom's command line. `challenges` defines the Gossip Glomers challenges.
+//! - `case` holds the flags of any of the three commands. Each run saves its case.
 //! - `test` runs the nodes in real time, using the `program` and `pipes` modules. `live` shows progress and writes
 //!   the node logs.
 //! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the exercises in
@@ -12,6 +13,7 @@
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod args;
+mod case;
 mod challenges;
 mod course;
 mod coverage;
@@ -19,6 +21,7 @@ mod finding;
 mod live;
 mod pipes;
 mod program;
+mod released;
 mod report;
 mod seeds;
 mod serve;
@@ -28,10 +31,10 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use frontend::exit::{Exit, Refusal};
-use frontend::recheck::{SavedFinding, Variations};
 
 use crate::args::Command;
 pub use crate::args::MaelstromArgs;
+pub use crate::case::NodeCase;
 pub use crate::challenges::{ChallengeArgs, challenge};
 pub use crate::course::{CourseArgs, course};
 
@@ -47,26 +50,11 @@ fn is_drop_in(program: impl AsRef<Path>) -> bool {
     program.as_ref().ends_with("maelstrom")
 }
 
-/// Runs `harness maelstrom`. `argv` is the command line, for the command that repeats it.
+/// Runs `harness maelstrom`. `argv` is the command line, of which only the program's name is used.
 pub fn maelstrom(args: MaelstromArgs, argv: &[String]) -> Result<Exit, Refusal> {
     match args.command {
-        Command::Test(args) => test::command(vec![args.into_test(argv)?]),
+        Command::Test(_) => test::command(args.into_case(argv)?.tests()?),
         Command::Serve(args) => serve::serve(&args),
         Command::ExampleNode(args) => course::example_node(&args),
-    }
-}
-
-impl MaelstromArgs {
-    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
-    pub fn variations(
-        self,
-        argv: &[String],
-        directory: &Path,
-        saved: &SavedFinding,
-    ) -> Result<Box<dyn Variations>, Refusal> {
-        let Command::Test(args) = self.command else {
-            return Err(Refusal::wrong("the command in finding.json is not a test"));
-        };
-        seeds::variations(vec![args.into_test(argv)?], directory, saved)
     }
 }

@@ -14,7 +14,9 @@ use frontend::formats::TestCase;
 use frontend::{Output, render, signals};
 use maelstrom_core::{Choice, MILLISECOND, Record, Script, Settings};
 use maelstrom_search::Case;
+use serde::{Deserialize, Serialize};
 
+use crate::case::NodeCase;
 use crate::challenges::Targets;
 use crate::course::{Duty, Rule};
 use crate::live::Live;
@@ -34,7 +36,8 @@ pub(crate) struct Test {
     pub(crate) logging: Logging,
     /// How often it is repeated.
     pub(crate) count: u64,
-    pub(crate) argv: Vec<String>,
+    /// The case that this test was built from.
+    pub(crate) origin: NodeCase,
     /// Whether the harness was called as `maelstrom`. Then it also prints what scripts look for.
     pub(crate) is_drop_in: bool,
     /// The challenge that it belongs to, and its targets.
@@ -51,7 +54,8 @@ pub(crate) struct Test {
 }
 
 /// What is printed while a run goes on.
-#[derive(Args, Clone, Copy, Debug)]
+#[derive(Args, Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) struct Logging {
     /// Print the standard error of the nodes
     #[arg(long)]
@@ -127,22 +131,27 @@ impl Test {
     /// Records that a run of this test begins.
     pub(crate) fn log(&self, kind: RunKind) -> Result<(), Refusal> {
         let time_limit = Duration::from_nanos(self.settings.time_limit);
-        run_log::record(kind, time_limit, &self.argv).map_err(Refusal::broken)
+        run_log::record(kind, time_limit, &self.origin.words()).map_err(Refusal::broken)
     }
 
-    /// The command line with this seed.
+    /// Returns the case that selects only the run with this test's seed.
+    pub(crate) fn saved_case(&self) -> NodeCase {
+        let mut case = self.origin.with_seeds(None);
+        let flags = case.common_mut();
+        if self.seeds.as_ref().is_some_and(Seeds::is_series_of_one) {
+            flags.seeds.seeds = Some(self.settings.seed.to_string());
+        } else {
+            flags.seed = Some(self.settings.seed);
+        }
+        // On its own, `--seed` would select virtual time and generated settings.
+        flags.seeds.real_time = self.seeds.as_ref().is_none_or(|seeds| seeds.is_real_time);
+        flags.seeds.no_mix |= !self.is_mixed && flags.seeds.replay.is_none();
+        case
+    }
+
+    /// Returns the shell command that repeats the run with this test's seed.
     pub(crate) fn repeat(&self) -> String {
-        let (mut flags, rest) = seeds::without_flags(&self.argv, &[]);
-        let flag =
-            if self.seeds.as_ref().is_some_and(Seeds::is_series_of_one) { "--seeds" } else { "--seed" };
-        flags.push(format!("{flag} {}", self.settings.seed));
-        if self.seeds.is_none() && !flags.iter().any(|flag| flag == "--real-time") {
-            flags.push("--real-time".to_owned());
-        }
-        if self.seeds.is_none() && !self.is_mixed && !flags.iter().any(|flag| flag == "--no-mix") {
-            flags.push("--no-mix".to_owned());
-        }
-        [flags, rest].concat().join(" ")
+        self.saved_case().command()
     }
 }
 

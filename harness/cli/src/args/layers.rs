@@ -1,5 +1,6 @@
 //! Combines and renders [`RunFlags`]. This code works on their JSON form, so it needs no change for a new flag.
 
+use frontend::flag_words;
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
@@ -21,13 +22,7 @@ impl RunFlags {
     }
 
     fn to_map(&self) -> Map<String, Value> {
-        let Ok(Value::Object(mut flags)) = serde_json::to_value(self) else {
-            unreachable!("`check_limits` rejects flags that aren't JSON")
-        };
-        let is_absent =
-            |value: &Value| value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
-        flags.retain(|_, value| !is_absent(value));
-        flags
+        flag_words::given_flags(self)
     }
 
     /// Returns these flags, plus those of `lower` that they leave open.
@@ -66,38 +61,11 @@ impl RunFlags {
 
     /// Returns these flags as arguments of a command.
     pub(crate) fn words(&self) -> Vec<String> {
-        let mut words = Vec::new();
-        for (flag, value) in words_of_object(&self.to_object()) {
-            match value {
-                // As a word of its own, such a value would be taken for a flag.
-                Some(value) if value.starts_with('-') => words.push(format!("--{flag}={value}")),
-                value => words.extend([format!("--{flag}")].into_iter().chain(value)),
-            }
-        }
-        words
+        flag_words::words(&self.to_object())
     }
 }
 
 /// Returns the part of a value before its `=`, such as the role in `etcd=3`.
 fn name_of(item: &Value) -> Option<&str> {
     Some(item.as_str()?.split_once('=')?.0)
-}
-
-/// Returns the name and the value of each use of a flag in the JSON form of [`RunFlags`]. A switch has no value.
-pub(crate) fn words_of_object(object: &Value) -> Vec<(&str, Option<String>)> {
-    let mut uses = Vec::new();
-    for (flag, value) in object.as_object().into_iter().flatten() {
-        let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        for item in items {
-            let text = match item {
-                Value::Bool(_) => None,
-                Value::String(text) => Some(text.clone()),
-                // JSON would write 30 seconds as `30.0`.
-                Value::Number(number) if number.is_f64() => number.as_f64().map(|number| number.to_string()),
-                other => Some(other.to_string()),
-            };
-            uses.push((flag.as_str(), text));
-        }
-    }
-    uses
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Case, Environment, released};
-use crate::args::{RunFlags, words_of_object};
+use crate::args::RunFlags;
 
 /// The name of the file in a run directory.
 pub(crate) const FILE: &str = "case.json";
@@ -43,7 +43,7 @@ struct CaseFile {
 impl CaseFile {
     fn rendered_flags(&self) -> Vec<String> {
         let layers = [&self.generated, &self.chosen].into_iter().flatten();
-        layers.flat_map(words_of_object).map(|(name, value)| join(name, value)).collect()
+        layers.flat_map(frontend::flag_words::uses).map(|(name, value)| join(name, value)).collect()
     }
 }
 

@@ -3,7 +3,9 @@
 //! [`frontend::recheck`] decides when a finding counts as fixed.
 
 #[cfg(feature = "full")]
-mod saved_command;
+mod programs;
+#[cfg(feature = "full")]
+mod released;
 
 use std::fs;
 use std::path::Path;
@@ -121,7 +123,7 @@ fn recheck_one(
         #[cfg(feature = "full")]
         SavedEngine::Sim => run(&*crate::sim::variations(directory, saved, &args.changes)?, &out),
         #[cfg(feature = "full")]
-        _ => saved_command::with_variations(located, &args.changes, &out, |variations| run(variations, &out)),
+        _ => programs::with_variations(located, &args.changes, &out, |variations| run(variations, &out)),
         #[cfg(not(feature = "full"))]
         _ => unreachable!("the full build has taken over"),
     }

@@ -1,6 +1,7 @@
 //! `harness crash`: the states that a power failure leaves of small programs, of `SQLite` and of Redis.
 
 mod explaining;
+mod recheck;
 mod rules;
 
 use std::fs;

@@ -101,7 +101,7 @@ impl Failure {
             remedy: describe_remedy(&finding.remedy),
             same_as: None,
             folder,
-            check_again: settings.check.replace(DATA, &data).replace(OUTPUT, &output),
+            check_again: settings.case.check.replace(DATA, &data).replace(OUTPUT, &output),
             number,
             title: complaint.summary(),
             explanation: explain(&recorded.recording.steps, &finding.example),

@@ -21,6 +21,7 @@ use self::failure::{Failure, MissingSync};
 use self::fix::Fix;
 use self::trace::Row;
 use crate::args::Settings;
+use crate::case::CrashCase;
 use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
@@ -80,6 +81,7 @@ pub(crate) struct Report {
     coverage: Coverage,
     folder: PathBuf,
     commands: Commands,
+    case: CrashCase,
     #[serde(skip)]
     synopsis: Synopsis,
     #[serde(skip)]
@@ -140,6 +142,7 @@ impl Report {
             coverage: coverage(settings, &findings.explored),
             folder: folder.to_owned(),
             commands: Commands { repeat: settings.repeat() },
+            case: settings.saved_case(),
             synopsis,
             fix: findings.combined.as_ref().map(Fix::new),
             acknowledges_nothing: checker.reads_output()

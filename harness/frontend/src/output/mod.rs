@@ -8,13 +8,14 @@ pub mod render;
 pub(crate) mod summary;
 
 use clap::Args;
+use serde::Serialize;
 
 use self::formats::{Reports, TestCase};
 use self::summary::TerminalSummary;
 use crate::exit::{Exit, Refusal};
 
 /// The flags for the results of a command.
-#[derive(Args, Clone, Debug, Default)]
+#[derive(Args, Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Output {
     /// Print the result as one JSON object, with no other text on standard output
@@ -27,6 +28,7 @@ pub struct Output {
 
     /// The files for build servers.
     #[command(flatten)]
+    #[serde(skip)]
     pub reports: Reports,
 }
 

@@ -76,7 +76,7 @@ impl TryFrom<String> for Part {
 }
 
 /// The flag `--part`.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct PartArgs {
     /// Run one resumable part of --seeds, such as 3/64, and save its results in --out for `harness merge`
     /// [default: the task index in a Slurm array or a Kubernetes indexed job; otherwise none]

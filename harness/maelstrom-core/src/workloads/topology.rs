@@ -6,6 +6,8 @@ use serde_json::{Map, Value, json};
 /// A shape of neighbourhood.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "lowercase")]
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Topology {
     /// A square, with up to four neighbours.

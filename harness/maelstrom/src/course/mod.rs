@@ -8,23 +8,24 @@ mod raft_node;
 mod rules;
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use engine::words::program;
 use frontend::exit::{Exit, Refusal};
-use frontend::recheck::{SavedFinding, Variations};
 use frontend::{bugs, flags, render};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub(crate) use self::majority::{Duty, MAJORITY_TIME, extended, has_served_without_minority};
 pub(crate) use self::rules::Rule;
 use crate::args::CommonArgs;
-use crate::seeds::{Seeds, variations};
+use crate::case::NodeCase;
+use crate::seeds::Seeds;
 use crate::test::{self, Test};
 
 /// Grade a step of the course in which you write a node.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[command(
     after_help = "The program is ./STEP.py, unless you pass --bin. `harness init course` writes the skeletons.
 
@@ -34,10 +35,11 @@ Example:   harness course gossip"
 pub struct CourseArgs {
     /// Step to grade, by name or number [default: list all steps]
     #[arg(value_name = "STEP")]
-    step: Option<String>,
+    pub(crate) step: Option<String>,
 
     #[command(flatten)]
-    common: CommonArgs,
+    #[serde(flatten)]
+    pub(crate) common: CommonArgs,
 }
 
 /// Run our Raft core as a node program for the workload lin-kv.
@@ -140,10 +142,10 @@ const STEPS: [Step; 9] = [
     },
 ];
 
-/// Runs `harness course`. `argv` is the command line, for the command that repeats it.
+/// Runs `harness course`. `argv` is the command line, of which only the program's name is used.
 pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let Some(name) = &args.step else { return list(args.common.output.json) };
-    let test = test_of_step(name, args, argv)?;
+    let test = test_of_step(args, &args.to_case(argv))?;
 
     // Passing one seed, one case or one part of the seeds doesn't complete a step.
     let is_part = test.seeds.as_ref().is_some_and(Seeds::is_part);
@@ -170,20 +172,6 @@ fn next_step_hint(passed: usize) -> String {
 }
 
 impl CourseArgs {
-    /// Returns the variations of the finding in `directory`. These arguments come from its command, which is `argv`.
-    pub fn variations(
-        &self,
-        argv: &[String],
-        directory: &Path,
-        saved: &SavedFinding,
-    ) -> Result<Box<dyn Variations>, Refusal> {
-        variations(
-            vec![test_of_step(self.step.as_deref().unwrap_or_default(), self, argv)?],
-            directory,
-            saved,
-        )
-    }
-
     fn uses_default_seeds(&self) -> bool {
         self.common.seed.is_none() && !self.common.seeds.chooses_runs()
     }
@@ -197,8 +185,8 @@ fn find_step(name: &str) -> Result<(usize, Step), Refusal> {
         .ok_or_else(|| flags::unknown("course", "step", name, &STEPS.map(|step| step.name)))
 }
 
-fn test_of_step(name: &str, args: &CourseArgs, argv: &[String]) -> Result<Test, Refusal> {
-    let (number, step) = find_step(name)?;
+pub(crate) fn test_of_step(args: &CourseArgs, origin: &NodeCase) -> Result<Test, Refusal> {
+    let (number, step) = find_step(args.step.as_deref().unwrap_or_default())?;
 
     let mut common = args.common.clone();
     common.strict = true;
@@ -214,7 +202,7 @@ fn test_of_step(name: &str, args: &CourseArgs, argv: &[String]) -> Result<Test, 
     let mut test_args = crate::challenges::parse(step.flags);
     test_args.common = common;
     let title = Some(format!("step {number}, {}: {}", step.name, step.title));
-    Ok(Test { title, rules: step.rules, majority: step.majority, ..test_args.into_test(argv)? })
+    Ok(Test { title, rules: step.rules, majority: step.majority, ..test_args.into_test(origin)? })
 }
 
 fn own_file(step: &Step) -> Result<PathBuf, Refusal> {

@@ -25,6 +25,7 @@ use maelstrom_core::{
 use serde::Serialize;
 
 pub(crate) use self::text::{announcement, print};
+use crate::case::NodeCase;
 use crate::challenges::Grade;
 use crate::coverage::coverage;
 use crate::test::Test;
@@ -72,6 +73,7 @@ pub(crate) struct Report {
     faults: Vec<FaultText>,
     folder: PathBuf,
     commands: Commands,
+    case: NodeCase,
     /// What the drop-in prints for scripts.
     #[serde(skip)]
     edn: Option<String>,
@@ -244,6 +246,7 @@ impl Report {
             faults: faults.collect(),
             folder: folder.path().to_owned(),
             commands: Commands { repeat: test.repeat() },
+            case: test.saved_case(),
             edn: None,
             synopsis: finding.map(|finding| crate::finding::convert(finding, record).synopsis()),
         }

@@ -7,20 +7,18 @@ use clap::Args;
 use engine::{Folder, Rule};
 use frontend::exit::Refusal;
 use frontend::flags::quote;
-use frontend::formats;
 use frontend::series::{self, Part, PartArgs};
 use frontend::threads;
 use maelstrom_core::{MILLISECOND, SECOND, Script, Settings, Variation};
 use maelstrom_search::Case;
 use serde::{Deserialize, Serialize};
 
+use crate::case::lossy_path;
 use crate::course::MAJORITY_TIME;
 use crate::test::Test;
 
-/// The flags that select runs, and do not decide what the run of a seed is.
-const SELECTING: [&str; 5] = ["--seed", "--seeds", "--part", "--threads", "--test-count"];
-
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct SeedArgs {
     /// Run these seeds in virtual time, such as 0..200 (end excluded), and stop at the first invalid run
@@ -29,15 +27,16 @@ pub(crate) struct SeedArgs {
 
     /// Run the case of --seed or --replay in real time
     #[arg(long, conflicts_with_all = ["seeds", "part"])]
-    real_time: bool,
+    pub(crate) real_time: bool,
 
     /// Don't vary the settings and faults by seed, as in a test without --seed
     #[arg(long)]
-    no_mix: bool,
+    pub(crate) no_mix: bool,
 
     /// Run the case.json that an invalid run has saved
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "part"])]
-    replay: Option<PathBuf>,
+    #[serde(default, serialize_with = "lossy_path")]
+    pub(crate) replay: Option<PathBuf>,
 
     /// Report an invalid run without reducing it
     #[arg(long)]
@@ -49,9 +48,11 @@ pub(crate) struct SeedArgs {
 
     /// Number of concurrent runs [default: one per core]
     #[arg(long, value_name = "N")]
+    #[serde(skip)]
     threads: Option<usize>,
 
     #[command(flatten)]
+    #[serde(skip)]
     part: PartArgs,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Seeds {
     pub(crate) rule: Rule,
     pub(super) replay: Option<CaseFile>,
     pub(super) shrinks: bool,
-    pub(super) is_real_time: bool,
+    pub(crate) is_real_time: bool,
     pub(super) threads: Option<usize>,
 }
 
@@ -230,22 +231,4 @@ impl CaseFile {
         }
         Ok(file)
     }
-}
-
-/// A command line without the flags that select runs or name reports, and without `others`: the words before `--`, and
-/// those from it on. All of these flags take a value.
-pub(crate) fn without_flags(argv: &[String], others: &[&str]) -> (Vec<String>, Vec<String>) {
-    let (flags, rest) = argv.split_at(argv.iter().position(|word| word == "--").unwrap_or(argv.len()));
-    let (mut words, mut kept) = (flags.iter(), Vec::new());
-    while let Some(word) = words.next() {
-        let (flag, value) =
-            word.split_once('=').map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
-        let is_report = formats::flags().any(|name| flag.strip_prefix("--") == Some(name));
-        if !SELECTING.contains(&flag) && !others.contains(&flag) && !is_report {
-            kept.push(quote(word));
-        } else if value.is_none() {
-            words.next();
-        }
-    }
-    (kept, rest.iter().map(|word| quote(word)).collect())
 }

@@ -22,11 +22,10 @@ use frontend::flags::count;
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Series, Summary};
-use itertools::Itertools as _;
 use maelstrom_core::Verdict;
 use serde_json::{Value, json};
 
-pub(crate) use self::args::{CaseFile, SeedArgs, Seeds, without_flags};
+pub(crate) use self::args::{CaseFile, SeedArgs, Seeds};
 use self::save::Saved;
 use self::trials::{Trial, Trials};
 pub(crate) use self::variations::{save_finding, variations};
@@ -66,15 +65,11 @@ pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit,
 /// Begins the series of a test, and says so.
 fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     let Trials { test, seeds, .. } = trials;
-    let (flags, rest) = without_flags(&test.argv, &["--out"]);
-    let command = flags.into_iter().skip(1).filter(|word| word != "--json").chain(rest).join(" ");
     // A program need not be readable.
     let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
-    let definition = Definition::new(command, files, seeds.range.clone(), seeds.rule);
+    let definition = Definition::new(test.origin.series_name(), files, seeds.range.clone(), seeds.rule);
     let mut series = Series::open(&test.out, definition, seeds.part)?;
-    let (mut flags, rest) = without_flags(&test.argv, &[]);
-    flags.push(format!("--seeds {:?}", seeds.range));
-    series.set_command([flags, rest].concat().join(" "));
+    series.set_command(test.origin.with_seeds(Some(format!("{:?}", seeds.range))).command());
     test.output.print(&(trials.announcement() + &series.announcement()))?;
     Ok(series)
 }

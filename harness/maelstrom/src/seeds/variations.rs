@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::trials::{Trial, Trials};
 use super::{CaseFile, Seeds, save};
+use crate::case::NodeCase;
 use crate::test::Test;
 
 /// The limits of measuring a failure rate. A learner is waiting for the verdict.
@@ -44,15 +45,15 @@ struct NodeVariations {
     invalid: Mutex<BTreeMap<u64, Trial>>,
 }
 
-/// Returns the variations of the finding in `directory`. `tests` come from its saved command.
+/// Returns the variations of the finding in `directory`. `origin` is its saved case.
 pub(crate) fn variations(
-    tests: Vec<Test>,
+    origin: &NodeCase,
     directory: &Path,
     saved: &SavedFinding,
 ) -> Result<Box<dyn Variations>, Refusal> {
     let setup: Setup = saved.setup()?.ok_or_else(|| Refusal::wrong("finding.json has no `setup`"))?;
-    let test = tests.into_iter().find(|test| test.title == setup.title);
-    let test = test.ok_or_else(|| Refusal::wrong("the command in finding.json no longer has this test"))?;
+    let test = origin.tests()?.into_iter().find(|test| test.title == setup.title);
+    let test = test.ok_or_else(|| Refusal::wrong("the saved case no longer has this test"))?;
     let test = Test { is_mixed: setup.is_mixed, ..test.with_seed(setup.seed) };
     Ok(Box::new(NodeVariations::new(test, directory, setup.is_real_time, saved.threads)?))
 }
@@ -66,7 +67,7 @@ pub(crate) fn save_finding(
     is_real_time: bool,
 ) -> Result<(), Refusal> {
     let mut saved = SavedFinding::new(SavedEngine::Maelstrom, signature, coverage);
-    saved.command = Some(SavedCommand::new(&test.argv));
+    saved.command = Some(SavedCommand::new(&test.origin.words()));
     let Test { title, is_mixed, settings, .. } = test.clone();
     saved.set_setup(&Setup { seed: settings.seed, title, is_mixed, is_real_time })?;
 
@@ -140,8 +141,7 @@ impl Variations for NodeVariations {
         if let Some(case) = test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
             let folder = Folder::create(out, "tries")?;
             case.write(&folder)?;
-            let position = test.argv.iter().position(|word| word == "--").unwrap_or(test.argv.len());
-            test.argv.insert(position, format!("--replay={}", folder.file(CaseFile::NAME).display()));
+            test.origin.common_mut().seeds.replay = Some(folder.file(CaseFile::NAME));
         }
         let finding = trial.run.finding().cloned();
         let saved = save::save(&Trials::new(&test)?, out, trial, finding.as_ref())?;

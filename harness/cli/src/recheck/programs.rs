@@ -1,0 +1,97 @@
+//! Rechecks the findings of node programs and of `harness crash`, whose cases name a program of the user.
+
+use std::env;
+use std::path::{self, Path, PathBuf};
+
+use crash::CrashCase;
+use frontend::Board;
+use frontend::exit::Refusal;
+use frontend::recheck::{SavedCommand, SavedEngine, Variations};
+use maelstrom::NodeCase;
+use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
+
+use super::released;
+use crate::args::Changes;
+use crate::saved_findings::Located;
+
+pub(super) enum ProgramCase {
+    Crash(CrashCase),
+    Node(NodeCase),
+}
+
+/// Calls `work` with the variations of a finding, in the working directory that its command needs.
+pub(super) fn with_variations<T>(
+    Located { directory, saved }: &Located,
+    changes: &Changes,
+    out: &Path,
+    work: impl FnOnce(&dyn Variations) -> Result<T, Refusal>,
+) -> Result<T, Refusal> {
+    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", directory.display()));
+    let command = saved.command.as_ref().ok_or_else(|| wrong(&"finding.json has no `command`"))?;
+    let case = match saved.engine {
+        SavedEngine::Crash => read_case(directory)?.map(ProgramCase::Crash),
+        _ => read_case(directory)?.map(ProgramCase::Node),
+    };
+    let case = match case {
+        Some(case) => case,
+        None => released::case_from_command(command).map_err(|error| wrong(&error.why()))?,
+    };
+    let bin = changed_bin(changes)?;
+
+    let here = env::current_dir().map_err(Refusal::broken)?;
+    let absolute = here.join(directory);
+    if changes.words.is_empty() && needs_own_directory(command, &here) {
+        Board::new().line(&format!(
+            "note: its files aren't here, so its command runs in {}",
+            command.directory.display()
+        ));
+        env::set_current_dir(&command.directory).map_err(|error| wrong(&error))?;
+    }
+    let variations = match case {
+        ProgramCase::Crash(mut case) => {
+            case.change_program(bin, &changes.words);
+            case.variations(out, saved)
+        }
+        ProgramCase::Node(mut case) => {
+            case.change_program(bin, &changes.words);
+            case.variations(out, &absolute, saved)
+        }
+    };
+    let result = variations.and_then(|variations| work(&*variations));
+    env::set_current_dir(here).map_err(Refusal::broken)?;
+    result
+}
+
+/// True if the files that a command names are in its original directory, and none of them is `here`. Another checkout of
+/// the project must test its own files.
+fn needs_own_directory(command: &SavedCommand, here: &Path) -> bool {
+    let parts = command.words.iter().skip(1).flat_map(|word| word.split([' ', '=', '\'', '"', ';']));
+    let mut files: Vec<String> = parts.map(str::to_owned).collect();
+    // The course implies the name of the program.
+    files.extend(command.words.iter().map(|word| format!("{word}.py")));
+    files.retain(|file| Path::new(file).is_relative() && command.directory.join(file).is_file());
+    !files.is_empty() && !files.iter().any(|file| here.join(file).is_file())
+}
+
+/// Returns the case that a run saved. Runs of earlier releases have none.
+fn read_case<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, Refusal> {
+    let path = directory.join(engine::Folder::RESULTS);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
+    let text = history::read_text(&path).map_err(|error| wrong(&error))?;
+    let results: serde_json::Value = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
+    Option::deserialize(&results["case"]).map_err(|error| wrong(&error))
+}
+
+fn changed_bin(changes: &Changes) -> Result<Option<PathBuf>, Refusal> {
+    match &changes.bin[..] {
+        [] => Ok(None),
+        // A bare name may be on the PATH. A path must survive a change of the working directory.
+        [bin] if bin.exists() => path::absolute(bin).map(Some).map_err(Refusal::broken),
+        [bin] => Ok(Some(bin.clone())),
+        _ => Err(Refusal::wrong("--bin: this finding has only one program")),
+    }
+}
