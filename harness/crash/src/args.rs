@@ -12,6 +12,7 @@ use frontend::flags::{LONGEST, did_you_mean, program, quote, seconds, writable_f
 use itertools::Itertools;
 
 use crate::case::CrashCase;
+use crate::work::Work;
 
 /// Stands for the data folder in all commands.
 pub(crate) const DATA: &str = "{data}";
@@ -58,6 +59,8 @@ pub(crate) struct Settings {
     pub(crate) reduce_for: Option<Duration>,
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
+    /// The work of the failed run, if this run is one of its variations.
+    pub(crate) expected_work: Option<Work>,
 }
 
 impl Settings {
@@ -87,6 +90,7 @@ impl Settings {
             case,
             out,
             output,
+            expected_work: None,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -135,6 +135,27 @@ impl<'a> Checker<'a> {
         self.run(printed, |data| image.save(data).and_then(|()| ruin(data)))
     }
 
+    /// True if the check fails when these files of a state are overwritten, or when they are deleted.
+    pub(crate) fn needs_files(
+        &self,
+        image: &Image,
+        printed: usize,
+        files: &[PathBuf],
+    ) -> Result<bool, Refusal> {
+        let damages: [fn(&Path) -> io::Result<()>; 2] = [ruin_file, |path| fs::remove_file(path)];
+        for damage in damages {
+            let save = |data: &Path| {
+                image.save(data)?;
+                let mut paths = files.iter().map(|file| data.join(file)).filter(|path| !path.is_dir());
+                paths.try_for_each(|path| damage(&path))
+            };
+            if matches!(self.run(printed, save)?, Answer::Failed(_)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Runs the command on the folder that `save` creates.
     fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<Answer, Refusal> {
         if self.is_interrupted() {
@@ -177,12 +198,16 @@ fn ruin(folder: &Path) -> io::Result<()> {
         if kind.is_dir() {
             ruin(&entry.path())?;
         } else if kind.is_file() {
-            // The file may be read-only.
-            fs::remove_file(entry.path())?;
-            fs::write(entry.path(), [0xa5; 512])?;
+            ruin_file(&entry.path())?;
         }
     }
     Ok(())
+}
+
+fn ruin_file(path: &Path) -> io::Result<()> {
+    // The file may be read-only.
+    fs::remove_file(path)?;
+    fs::write(path, [0xa5; 512])
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -10,7 +10,7 @@
 //!    `remedy` then finds the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
 //! 5. After a failure, `variations` runs the program a few more times to measure how often the failure recurs.
-//!    `harness recheck` uses this failure rate.
+//!    `harness recheck` uses this failure rate, and `work` tells it whether a changed program still does its job.
 //!
 //! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
 //! crate doesn't test a second power failure during recovery. It also tests only the thread interleaving that was
@@ -35,6 +35,7 @@ mod states;
 mod steps;
 mod title;
 mod variations;
+mod work;
 
 use std::path::Path;
 use std::time::{Instant, SystemTime};
@@ -56,6 +57,7 @@ use crate::record::Recorded;
 use crate::recording::Recording;
 use crate::remedy::Remedy;
 use crate::report::{Blindness, Finding, Findings, Report};
+use crate::work::Work;
 
 /// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
 const MAX_KINDS: usize = 8;
@@ -164,7 +166,16 @@ fn find_failures(
 
     let blindness =
         if kinds.is_empty() { find_blindness(recorded, explorer, settings.case.max_states)? } else { None };
-    Ok(Findings { explored, kinds, combined, blindness })
+
+    let work = Work::measure(recorded, explorer.checker);
+    let shortfall = if kinds.is_empty() {
+        work.shortfall(settings.expected_work.as_ref(), recording, blindness, explorer.checker)?
+    } else {
+        None
+    };
+    // A program that was stopped has to do less in order to finish, so its work sets no standard.
+    let work = recorded.cut.is_none().then_some(work);
+    Ok(Findings { explored, kinds, combined, blindness, work, shortfall })
 }
 
 /// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.

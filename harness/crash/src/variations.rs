@@ -15,6 +15,7 @@ use crate::case::CrashCase;
 use crate::examine;
 use crate::explore::Purpose;
 use crate::report::Report;
+use crate::work::Work;
 
 /// The signature of every failure. The message of a check usually has details that differ in each state.
 pub(crate) const SIGNATURE: &str = "the check fails after a power failure";
@@ -23,6 +24,8 @@ const MAX_MEASURED_RUNS: u64 = 20;
 #[derive(Serialize, Deserialize)]
 struct Setup {
     seed: u64,
+    /// Release 0.1.5 didn't record this.
+    work: Option<Work>,
 }
 
 struct Recordings {
@@ -34,23 +37,27 @@ struct Recordings {
 impl CrashCase {
     /// Returns the variations of a saved finding. Their repeat commands use the output directory `out`.
     pub fn variations(self, out: &Path, saved: &SavedFinding) -> Result<Box<dyn Variations>, Refusal> {
-        let settings = Settings::new(self, out.to_owned(), Output::default())?;
+        let mut settings = Settings::new(self, out.to_owned(), Output::default())?;
         faulty_disk::check_machine().map_err(Refusal::broken)?;
-        let seed = saved.setup::<Setup>()?.map_or(settings.seed, |setup| setup.seed);
-        Ok(Box::new(Recordings::new(Settings { seed, ..settings }, saved.threads)?))
+        if let Some(Setup { seed, work }) = saved.setup()? {
+            settings.seed = seed;
+            settings.expected_work = work;
+        }
+        Ok(Box::new(Recordings::new(settings, saved.threads)?))
     }
 }
 
 /// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off reducing.
 pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), Refusal> {
-    let mut saved = unmeasured_finding(settings)?;
+    let settings = Settings { expected_work: report.work.clone(), ..settings.clone() };
+    let mut saved = unmeasured_finding(&settings)?;
     let folder = Folder::open(report.directory())?.in_use();
     saved.write(&folder)?;
     let Some(budget) = settings.reduce_for else { return Ok(()) };
 
     board.phase("measuring how often it fails");
     let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
-    let recordings = Recordings::new(settings.clone(), saved.threads)?;
+    let recordings = Recordings::new(settings, saved.threads)?;
     // The verdict stands even if the program can't run a second time.
     match saved.measure(&recordings, scratch.path(), MAX_MEASURED_RUNS, budget) {
         Ok(()) => saved.write(&folder),
@@ -64,7 +71,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
 fn unmeasured_finding(settings: &Settings) -> Result<SavedFinding, Refusal> {
     let mut saved = SavedFinding::new(SavedEngine::Crash, SIGNATURE, &Coverage::default());
     saved.command = Some(SavedCommand::new(&settings.words()));
-    saved.set_setup(&Setup { seed: settings.seed })?;
+    saved.set_setup(&Setup { seed: settings.seed, work: settings.expected_work.clone() })?;
     Ok(saved)
 }
 

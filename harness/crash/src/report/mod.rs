@@ -29,6 +29,7 @@ use crate::record::Recorded;
 use crate::remedy::{CombinedSyncs, Remedy};
 use crate::states::Moments;
 use crate::variations::SIGNATURE;
+use crate::work::Work;
 
 /// What the checks have found.
 #[derive(Default)]
@@ -39,6 +40,10 @@ pub(crate) struct Findings {
     pub(crate) combined: Option<CombinedSyncs>,
     /// What the check does not notice, if it has passed all states.
     pub(crate) blindness: Option<Blindness>,
+    /// The work that a fixed program must still do.
+    pub(crate) work: Option<Work>,
+    /// The reason why a run without failures is no evidence of a fix.
+    pub(crate) shortfall: Option<String>,
 }
 
 /// What a check accepts although it should not.
@@ -86,9 +91,10 @@ pub(crate) struct Report {
     synopsis: Synopsis,
     #[serde(skip)]
     fix: Option<Fix>,
-    /// True if the check reads the program's output, but that output obliges the program to keep nothing.
     #[serde(skip)]
-    acknowledges_nothing: bool,
+    pub(crate) work: Option<Work>,
+    #[serde(skip)]
+    shortfall: Option<String>,
     /// The ops, for a report without a failure.
     #[serde(skip)]
     trace: Vec<Row>,
@@ -145,8 +151,8 @@ impl Report {
             case: settings.saved_case(),
             synopsis,
             fix: findings.combined.as_ref().map(Fix::new),
-            acknowledges_nothing: checker.reads_output()
-                && (recorded.output.is_empty() || findings.blindness.is_some()),
+            work: findings.work.clone(),
+            shortfall: findings.shortfall.clone(),
             trace: trace::of_program(recorded, page::MAX_FULL_ROWS),
         }
     }
@@ -165,12 +171,9 @@ impl Report {
                 Some(engine::Finding::new(Kind::Undecided, "", reason))
             }
             Verdict::Unknown => Some(engine::Finding::new(Kind::Inconclusive, "", reason)),
-            // A program that rejects every request passes such a check.
-            Verdict::Valid if self.acknowledges_nothing => {
-                let why = "the program acknowledged no write that the check requires to survive";
-                Some(engine::Finding::new(Kind::Inconclusive, "", why))
+            Verdict::Valid => {
+                self.shortfall.as_ref().map(|why| engine::Finding::new(Kind::Inconclusive, "", why))
             }
-            Verdict::Valid => None,
         };
         let mut outcome = Outcome::default();
         outcome.set_findings(finding);

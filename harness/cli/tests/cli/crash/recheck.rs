@@ -45,3 +45,60 @@ fn saved_command_is_used_only_if_the_run_has_no_case() {
     assert_eq!(from_command["status"], "still-fails", "{from_command}");
     assert_contains(&from_command["repeat"], "--max-states 9");
 }
+
+/// Accepts a missing `db` or `db.v`, but not a damaged one.
+const IS_INTACT: &str = "for f in {data}/db {data}/db.v; do ! test -e $f || grep -q end $f || exit 1; done";
+const COMMIT: &str = "sync new; mv new db; sync .";
+
+/// Returns a directory whose latest run is a finding of this script, which runs in `{data}`.
+fn with_finding(check: &str, script: &str) -> Place {
+    let place = Place::new();
+    place.report("invalid", &["--no-shrink"], check, &format!("cd {{data}}; {script}"));
+    // With this failure rate, two passing variations confirm a fix.
+    edit(&place, "finding.json", |finding| finding["rate"] = json!({ "failed": 100, "runs": 100 }));
+    place
+}
+
+#[track_caller]
+fn assert_status(place: &Place, script: &str, status: &str, reason: &str) {
+    let result = recheck(place, &["--", "sh", "-c", &format!("cd {{data}}; {script}")]);
+    assert_eq!(result["status"], status, "{script}: {result}");
+    assert_contains(&result["reason"], reason);
+}
+
+#[test]
+fn fix_must_still_write_its_data_to_the_faulty_disk() {
+    if !has_fuse() {
+        return;
+    }
+    let place = with_finding(IS_INTACT, "for i in $(seq 20); do echo $i; done > db; echo end >> db");
+    let batch = "echo $(seq 20) end";
+    assert_status(&place, &format!("{batch} > new; {COMMIT}"), "fixed", "");
+    assert_status(&place, &format!("{batch} > new; sync new; mv new db.v"), "fixed", "");
+
+    let outside = format!("{batch} > $OLDPWD/db");
+    assert_status(&place, &outside, "unknown", "changed nothing");
+    assert_status(&place, &format!("{outside}; {batch} > log"), "unknown", "no longer writes");
+    assert_status(&place, &format!("{outside}; ln -s $OLDPWD/db db"), "unknown", "no longer writes");
+    let far_less = format!("echo end > new; {COMMIT}");
+    assert_status(&place, &far_less, "unknown", "wrote far less");
+
+    // Release 0.1.5 didn't record the work.
+    edit(&place, "finding.json", |finding| finding["setup"] = json!({ "seed": 1 }));
+    assert_status(&place, &far_less, "fixed", "");
+}
+
+#[test]
+fn fix_must_acknowledge_as_much_as_the_failed_run() {
+    if !has_fuse() {
+        return;
+    }
+    let check = format!("{IS_INTACT}; ! test -s {{output}} || test -e {{data}}/db");
+    let save = format!("echo end > new; {COMMIT}");
+    let place = with_finding(&check, "echo end > db; seq 10");
+    assert_status(&place, &format!("{save}; seq 10"), "fixed", "");
+    assert_status(&place, &format!("{save}; seq 1"), "unknown", "acknowledged far less");
+
+    let always_silent = with_finding(&check, "echo end > db");
+    assert_status(&always_silent, &save, "fixed", "");
+}

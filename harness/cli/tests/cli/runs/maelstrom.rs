@@ -289,3 +289,24 @@ fn wrong_arguments_are_refused_with_a_remedy() {
         assert!(run.code == Some(254) && run.stderr.contains(remedy), "{words}: {}", run.stderr);
     }
 }
+
+#[test]
+fn recheck_accepts_a_fixed_node_but_not_one_that_rejects_requests() {
+    if super::virtual_time::is_skipped() {
+        return;
+    }
+    let folder = folder(&[]);
+    test_in(folder.path(), "echo shouts", "--rate 10").assert_verdict("invalid");
+    // With this failure rate, two passing variations confirm a fix.
+    let path = folder.path().join("store/latest/finding.json");
+    let mut finding: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    finding["rate"] = serde_json::json!({ "failed": 100, "runs": 100 });
+    fs::write(path, finding.to_string()).unwrap();
+
+    for (node, status) in [("", "still-fails"), ("-- echo refuses", "other-bug"), ("-- echo", "fixed")] {
+        let mut harness = Command::new(HARNESS);
+        harness.args(["recheck", "--json", "store/latest"]).args(node.split_whitespace());
+        let recheck = Run::of(harness.current_dir(&folder).env("PATH", &*PYTHON_PATH));
+        assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
+    }
+}
