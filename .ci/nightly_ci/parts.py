@@ -134,6 +134,14 @@ def searches(context: Context) -> Iterator[Check]:
     yield from single_tests(context, Group.NEEDS_IDLE_MACHINE, DEFAULT_ATTEMPTS)
 
 
+def orders(context: Context) -> Iterator[Check]:
+    """verdicts, rechecks and known findings on the `orders` example"""
+    # Naming the packages instead of the file gives changed requirements a new environment.
+    requirements = (context.root / "docs/examples/orders/requirements.txt").read_text().split()
+    python = installs.pypi(context, " ".join(requirements))
+    yield from single_tests(context, Group.NEEDS_ORDERS_PACKAGES, DEFAULT_ATTEMPTS, PATH=path_with(python))
+
+
 def suites(context: Context) -> Iterator[Check]:
     """the simulator searches for the known bugs without a stored seed, and sweeps the correct code"""
     harness = quote(optimized_harness(context))
@@ -300,6 +308,7 @@ PARTS = [
     # Real runs mostly wait, so more of them run concurrently than a small machine has cores.
     Part(timing, threads=3),
     Part(searches),
+    Part(orders, threads=2),
     Part(features),
     Part(interop),
     Part(readme),

@@ -33,6 +33,7 @@ class Group(enum.Enum):
     DETERMINISTIC_RUNS = enum.auto()
     REAL_RUNS = enum.auto()
     NEEDS_IDLE_MACHINE = enum.auto()
+    NEEDS_ORDERS_PACKAGES = enum.auto()
     NEEDS_ROOT = enum.auto()
     NEEDS_RECENT_ETCD = enum.auto()
     NEEDS_SHARED_INPUTS = enum.auto()
@@ -54,6 +55,8 @@ def classify(test: str, is_ignored: bool) -> Group:
         return Group.NEEDS_ROOT
     if test.startswith("auth::differential::"):
         return Group.NEEDS_RECENT_ETCD
+    if test.startswith("runs::orders::"):
+        return Group.NEEDS_ORDERS_PACKAGES
     if test.startswith(("runs::searches::", *NEED_IDLE_MACHINE)):
         return Group.NEEDS_IDLE_MACHINE
     if test.startswith(("runs::course::", "runs::file_system::", "runs::virtual_")):

@@ -59,6 +59,18 @@ pub(super) static EXAMPLES: &[Example] = &[
         ],
     },
     Example {
+        name: "orders",
+        about: "an API, PostgreSQL, a Celery worker and a payment provider, with three mistakes to switch on",
+        files: files!("docs/examples/orders":
+            "system.toml", "requirements.txt", "mistakes.py", "api.py", "outbox.py", "worker.py", "jobs.py",
+            "database.py", "schema.sql", "provider.py", "schedules/no-idempotency-key.toml",
+            "schedules/no-outbox.toml", "schedules/done-before-work.toml"),
+        commands: &[
+            "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
+            "{harness} run --system system.toml --schedule schedules/no-idempotency-key.toml --time-limit 5",
+        ],
+    },
+    Example {
         name: "schedules",
         about: "fault schedules",
         files: files!("docs/examples":

@@ -39,6 +39,7 @@ mod links;
 pub(crate) mod machine;
 mod maelstrom;
 mod manual;
+mod orders;
 mod other_systems;
 mod outcome;
 mod own_faults;

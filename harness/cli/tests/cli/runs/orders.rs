@@ -1,0 +1,256 @@
+//! Verdicts, rechecks and known findings on a real application: the example of `harness init orders`.
+//!
+//! Each test edits its own copy of the project, as a team would. The tests need the packages in the example's
+//! `requirements.txt`, which `.ci/nightly orders` installs.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::Run;
+use super::machine::PYTHON_PATH;
+
+const CHARGED_TWICE: &str = "no order is charged twice";
+const UNPAID: &str = "each order is paid";
+
+/// Lasts long enough to partition and to kill each of the five roles.
+const RUN_WITH_ALL_FAULTS: &str =
+    "run --system system.toml --nemesis partition:all-roles,kill:all-roles --interval 2,2 --time-limit 50";
+
+#[derive(Clone, Copy)]
+struct Mistake {
+    /// The constant in `mistakes.py`.
+    switch: &'static str,
+    schedule: &'static str,
+    invariant: &'static str,
+}
+
+const NO_IDEMPOTENCY_KEY: Mistake = Mistake {
+    switch: "NO_IDEMPOTENCY_KEY",
+    schedule: "schedules/no-idempotency-key.toml",
+    invariant: CHARGED_TWICE,
+};
+const NO_OUTBOX: Mistake =
+    Mistake { switch: "NO_OUTBOX", schedule: "schedules/no-outbox.toml", invariant: UNPAID };
+const DONE_BEFORE_WORK: Mistake =
+    Mistake { switch: "DONE_BEFORE_WORK", schedule: "schedules/done-before-work.toml", invariant: UNPAID };
+
+struct Project(TempDir);
+
+impl Project {
+    fn correct() -> Project {
+        let project = Project(tempfile::tempdir().unwrap());
+        let init = Run::of(&mut project.command("init orders ."));
+        assert_eq!(init.code, Some(0), "{init}");
+        project.fix(NO_IDEMPOTENCY_KEY);
+        project
+    }
+
+    /// Returns a project with this mistake, whose latest run has failed because of it.
+    fn with_failed_run(mistake: Mistake) -> Project {
+        let project = Project::correct();
+        project.introduce(mistake);
+        let run = project.harness(&format!("run {}", schedule_flags(mistake.schedule)));
+        run.assert_invalid_with_luck();
+        assert_only_violates(&run, mistake.invariant);
+        project
+    }
+
+    /// Returns a project with this mistake, and with its bug report in `known/`.
+    fn with_bug_report(mistake: Mistake) -> Project {
+        let project = Project::with_failed_run(mistake);
+        // The schedule is already minimal, so the reducer only confirms it and measures its failure rate.
+        project.harness("reduce latest --for 1ms").assert_verdict("invalid");
+        project.move_to_known("histories/runs/latest/reduced");
+        project
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.0.path().join(file)
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap()
+    }
+
+    #[track_caller]
+    fn edit(&self, file: &str, old: &str, new: &str) {
+        let text = self.read(file);
+        assert_eq!(text.matches(old).count(), 1, "{file} must contain `{old}` exactly once");
+        fs::write(self.path(file), text.replace(old, new)).unwrap();
+    }
+
+    fn introduce(&self, Mistake { switch, .. }: Mistake) {
+        self.edit("mistakes.py", &format!("{switch} = False"), &format!("{switch} = True"));
+    }
+
+    fn fix(&self, Mistake { switch, .. }: Mistake) {
+        self.edit("mistakes.py", &format!("{switch} = True"), &format!("{switch} = False"));
+    }
+
+    fn move_to_known(&self, directory: &str) {
+        fs::create_dir(self.path("known")).unwrap();
+        fs::rename(self.path(directory).canonicalize().unwrap(), self.path("known/bug")).unwrap();
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
+        harness.args(words.split_whitespace());
+        harness.current_dir(&self.0).env("PATH", &*PYTHON_PATH).stdin(Stdio::null());
+        harness
+    }
+
+    fn harness(&self, words: &str) -> Run {
+        Run::of(self.command(words).arg("--json"))
+    }
+
+    /// Makes a search that consists of one run with this schedule.
+    fn search(&self, schedule: &str) -> Run {
+        let flags = schedule_flags(schedule);
+        self.harness(&format!(
+            "search {flags} --seeds 0..1 --rate 5 --link-delay 0 --no-shrink --known known"
+        ))
+    }
+
+    #[track_caller]
+    fn assert_recheck(&self, code: i32, status: &str) {
+        let recheck = self.harness("recheck known");
+        assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
+        assert_eq!(recheck.code, Some(code), "{recheck}");
+    }
+
+    #[track_caller]
+    fn assert_known(&self, mistake: Mistake) {
+        let search = self.search(mistake.schedule);
+        assert_eq!(search.report["known"][0]["runs"], 1, "{search}");
+        search.assert_verdict("valid");
+    }
+}
+
+fn schedule_flags(schedule: &str) -> String {
+    format!("--system system.toml --schedule {schedule} --time-limit 5")
+}
+
+#[track_caller]
+fn assert_only_violates(run: &Run, invariant: &str) {
+    run.assert_verdict("invalid");
+    let findings = run.report["findings"].as_array().unwrap();
+    let is_expected = |finding: &Value| finding["name"].as_str().unwrap().contains(invariant);
+    assert!(!findings.is_empty() && findings.iter().all(is_expected), "expected `{invariant}`: {run}");
+}
+
+#[track_caller]
+fn assert_partitioned_and_killed(run: &Run, roles: &[&str]) {
+    for fault in ["partition", "kill"] {
+        for role in roles {
+            let count = run.report["coverage"]["faults_by_role"][fault][role].as_u64().unwrap();
+            assert!(count > 0, "no {fault} hit {role}: {run}");
+        }
+    }
+}
+
+#[track_caller]
+fn assert_fix_is_confirmed(mistake: Mistake) {
+    let project = Project::with_bug_report(mistake);
+    project.fix(mistake);
+    project.assert_recheck(0, "fixed");
+}
+
+#[test]
+#[ignore = "night: a recheck makes many real runs"]
+fn idempotency_key_is_a_fix() {
+    assert_fix_is_confirmed(NO_IDEMPOTENCY_KEY);
+}
+
+#[test]
+#[ignore = "night: a recheck makes many real runs"]
+fn outbox_is_a_fix() {
+    assert_fix_is_confirmed(NO_OUTBOX);
+}
+
+#[test]
+#[ignore = "night: a recheck makes many real runs"]
+fn done_after_work_is_a_fix() {
+    assert_fix_is_confirmed(DONE_BEFORE_WORK);
+}
+
+#[test]
+#[ignore = "night: a bug report takes many real runs"]
+fn added_replica_still_fails() {
+    let project = Project::with_bug_report(NO_IDEMPOTENCY_KEY);
+    project.edit("system.toml", "[role.api]\nnodes = 1", "[role.api]\nnodes = 2");
+    project.assert_recheck(1, "still-fails");
+}
+
+#[test]
+#[ignore = "night: a bug report takes many real runs"]
+fn reordered_roles_still_fail() {
+    let project = Project::with_bug_report(NO_IDEMPOTENCY_KEY);
+    let system = project.read("system.toml");
+    let table = |header: &str| system.split_inclusive("\n\n").find(|text| text.starts_with(header)).unwrap();
+    let worker = table("[role.worker]");
+    let provider = table("[role.provider]");
+    // Another role gets the node number that the paused provider had.
+    project.edit("system.toml", &format!("{worker}{provider}"), &format!("{provider}{worker}"));
+    project.assert_recheck(1, "still-fails");
+}
+
+#[test]
+#[ignore = "night: a recheck makes many real runs"]
+fn tenfold_timeout_still_fails() {
+    let project = Project::with_bug_report(NO_IDEMPOTENCY_KEY);
+    project.edit("worker.py", "PROVIDER_TIMEOUT_SECONDS = 1\n", "PROVIDER_TIMEOUT_SECONDS = 10\n");
+    project.assert_recheck(1, "still-fails");
+}
+
+#[test]
+#[ignore = "night: a bug report takes many real runs"]
+fn known_outbox_bug_does_not_hide_the_worker_bug() {
+    let project = Project::with_bug_report(NO_OUTBOX);
+    // Without this check, a report that matches nothing would pass the test.
+    project.assert_known(NO_OUTBOX);
+
+    project.fix(NO_OUTBOX);
+    project.introduce(DONE_BEFORE_WORK);
+    // The run has every fault of the known bug. They come last, so that the worker still gets a job to lose.
+    project.edit(NO_OUTBOX.schedule, "at = \"1s\"", "at = \"2.6s\"");
+    project.edit(NO_OUTBOX.schedule, "at = \"2.5s\"", "at = \"4.1s\"");
+    let both = project.read(DONE_BEFORE_WORK.schedule) + &project.read(NO_OUTBOX.schedule);
+    fs::write(project.path("both.toml"), both).unwrap();
+
+    let search = project.search("both.toml");
+    assert_only_violates(&search, UNPAID);
+    assert_partitioned_and_killed(&search, &["api", "worker"]);
+}
+
+#[test]
+#[ignore = "night: needs packages from PyPI"]
+fn failed_run_makes_its_own_bug_known() {
+    let project = Project::with_failed_run(NO_IDEMPOTENCY_KEY);
+    project.move_to_known("histories/runs/latest");
+    project.assert_known(NO_IDEMPOTENCY_KEY);
+}
+
+#[test]
+#[ignore = "night: five long runs"]
+fn correct_service_is_valid_in_five_runs() {
+    let project = Project::correct();
+    for seed in 0..5 {
+        let run = project.harness(&format!("{RUN_WITH_ALL_FAULTS} --strict --seed {seed}"));
+        // An inconclusive run isn't bad luck here: it would block a correct change.
+        assert_eq!(run.report["verdict"], "valid", "{run}");
+        assert_partitioned_and_killed(&run, &["api", "worker", "provider", "db", "broker"]);
+    }
+}
+
+#[test]
+#[ignore = "night: a long run"]
+fn idle_worker_is_invalid() {
+    let project = Project::correct();
+    // The worker starts and reports that it is ready, but it listens to the wrong queue.
+    project.edit("worker.py", "celery.Worker(", "celery.Worker(queues=[\"unused\"], ");
+    assert_only_violates(&project.harness(RUN_WITH_ALL_FAULTS), UNPAID);
+}
