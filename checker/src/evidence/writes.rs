@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use history::{History, Key, Operation};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::draw::html::Totals;
 use super::draw::impact::{Loss, Outage, unsettled_keys};
 use crate::assessment::Fates;
 
 /// What became of the writes of a history. The page of a run shows the same numbers.
-#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Writes {
     acknowledged: usize,
     lost: Option<usize>,
@@ -78,6 +79,6 @@ impl Writes {
 
     /// The longest time in which clients tried to write and no write succeeded; none if they never tried.
     pub fn longest_outage(&self) -> Option<Duration> {
-        self.longest_outage_s.map(Duration::from_secs_f64)
+        Duration::try_from_secs_f64(self.longest_outage_s?).ok()
     }
 }

@@ -3,4 +3,5 @@
 mod layers;
 mod pages;
 mod programs;
+mod results_file;
 mod wording;

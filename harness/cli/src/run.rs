@@ -16,7 +16,7 @@ use frontend::formats::TestCase;
 use frontend::render;
 use frontend::series::seeds;
 use frontend::{Board, Output};
-use runner::{Password, Plan};
+use runner::{Password, Plan, RealRun};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::debug_fn;
 
@@ -24,8 +24,7 @@ pub(crate) use self::executor::{Executor, Job};
 pub(crate) use self::finished::{Failure, Finished};
 use crate::args::{KeepArg, RunArgs};
 use crate::case::Case;
-use crate::run_summary::RunResults;
-use crate::saved_findings;
+use crate::{run_summary, saved_findings};
 
 /// Runs `harness run`. `argv` is its command line, which the run records.
 pub(crate) fn run(args: &RunArgs, argv: Vec<String>, password: Option<Password>) -> Result<Exit, Refusal> {
@@ -66,9 +65,7 @@ fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, R
     let title = describe::title(plan, &executor.settings);
     match executor.execute_with_progress(plan) {
         Ok(mut finished) => {
-            if let Some(command) = recheck_after_divergence(&executor.job.case, &finished) {
-                finished.object["recheck"] = command.into();
-            }
+            finished.record.details.recheck = recheck_after_divergence(&executor.job.case, &finished.record);
             output.report(&title, vec![finished.test_case()], print(&finished, output))
         }
         Err(error) => {
@@ -80,12 +77,13 @@ fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, R
 }
 
 /// Returns the command that tests a fix, if this is the replay of a failed run and differs from that run.
-fn recheck_after_divergence(case: &Case, finished: &Finished) -> Option<String> {
+fn recheck_after_divergence(case: &Case, record: &RealRun) -> Option<String> {
     let directory = case.file.as_deref()?;
     let directory = directory.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
-    let has_other_checksum = finished.object["virtual_time"]["is_recorded_run"] == false;
+    let has_other_checksum =
+        record.details.virtual_time.as_ref().is_some_and(|run| run.is_recorded_run == Some(false));
     let has_failed_before = saved_findings::is_finding(directory);
-    if !has_failed_before || (finished.has_found_bug && !has_other_checksum) {
+    if !has_failed_before || (!record.findings.is_empty() && !has_other_checksum) {
         return None;
     }
     Some(format!("{} recheck {}", program(), quote(&directory.to_string_lossy())))
@@ -93,9 +91,9 @@ fn recheck_after_divergence(case: &Case, finished: &Finished) -> Option<String> 
 
 fn print(finished: &Finished, output: &Output) -> Result<Exit, Refusal> {
     if output.json {
-        render::json(&finished.object)?;
+        render::json(&finished.record)?;
     } else {
-        output.print_summary(&finished.text, &RunResults::from_object(&finished.object)?.summary())?;
+        output.print_summary(&finished.text, &run_summary::summary(&finished.record))?;
     }
     Ok(finished.check_cleanup().map_or_else(Refusal::tell, |()| finished.verdict().into()))
 }

@@ -5,11 +5,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, Verdict};
+use engine::{Coverage, Folder, RunRecord, Verdict};
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
-use serde::Deserialize;
 
 /// How many levels of directories may group findings. It also ends a loop of links.
 const MAX_DEPTH: usize = 4;
@@ -18,21 +17,6 @@ const MAX_DEPTH: usize = 4;
 pub(crate) struct Located {
     pub(crate) directory: PathBuf,
     pub(crate) saved: SavedFinding,
-}
-
-/// The keys of `results.json` that identify a failed run of real processes.
-#[derive(Deserialize)]
-struct Results {
-    verdict: Verdict,
-    #[serde(default)]
-    findings: Vec<Named>,
-    #[serde(default)]
-    coverage: Coverage,
-}
-
-#[derive(Deserialize)]
-struct Named {
-    name: String,
 }
 
 /// Returns the findings in these directories, each once. A file stands for its directory.
@@ -89,11 +73,11 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let (children, files): (Vec<PathBuf>, Vec<PathBuf>) =
         visible.map(fs::DirEntry::path).sorted().partition(|path| path.is_dir());
-    let is_search = (has(Folder::RESULTS) || has("part.json"))
-        && children.iter().any(|child| is_numbered(child, "seed-"));
+    let has_results = Folder::results_metadata(directory).is_some();
+    let is_search =
+        (has_results || has("part.json")) && children.iter().any(|child| is_numbered(child, "seed-"));
     // The summary of a series has no case, and a search that found nothing has kept no run.
-    let is_summary =
-        has(Folder::RESULTS) && has(Folder::PAGE) && children.is_empty() && !has("history.jsonl");
+    let is_summary = has_results && has(Folder::PAGE) && children.is_empty() && !has("history.jsonl");
     if is_search || is_summary {
         return collect_search(&children, found);
     }
@@ -115,7 +99,7 @@ fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), 
     for seed in children.iter().filter(|child| is_numbered(child, "seed-")) {
         let directory = seed.join(Folder::LATEST);
         // The search was stopped during this run.
-        if !directory.join(Folder::RESULTS).exists() {
+        if Folder::results_metadata(&directory).is_none() {
             continue;
         }
         let is_new = |saved: &SavedFinding| of_search.iter().all(|known| known.saved.name != saved.name);
@@ -140,7 +124,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
     if has("replay.json") {
         return Ok(Some(unnamed(SavedEngine::Sim)));
     }
-    if !has(Folder::RESULTS) {
+    if Folder::results_metadata(directory).is_none() {
         // The bug report of an earlier release has no results, and neither has an interrupted run.
         if has("run.json") || !has("case.json") {
             return Err(wrong(directory, &"this run has no results.json, so it is not known what it found"));
@@ -148,20 +132,17 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         return Ok(Some(with_any_threads(unnamed(SavedEngine::Run))));
     }
 
-    let path = directory.join(Folder::RESULTS);
-    let text = history::read_text(&path).map_err(|error| wrong(&path, &error))?;
-    let Results { verdict, findings, coverage } =
-        serde_json::from_str(&text).map_err(|error| wrong(&path, &error))?;
+    let RunRecord { verdict, findings, coverage, engine, .. } = RunRecord::read(directory)?;
     if verdict != Verdict::Invalid && findings.is_empty() {
         return Ok(None);
     }
-    if has("ops.txt") || has("messages.jsonl") {
+    if matches!(engine, Some(SavedEngine::Crash | SavedEngine::Maelstrom)) {
         return Err(wrong(
             directory,
             &"this run is from an earlier release; repeat it, and recheck the new run",
         ));
     }
-    let name = findings.first().map_or("", |finding| &finding.name);
+    let name = findings.first().map_or("", |finding| &finding.signature);
     Ok(Some(with_any_threads(SavedFinding::new(SavedEngine::Run, name, &coverage))))
 }
 
@@ -175,7 +156,8 @@ fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
 mod tests {
     use super::*;
 
-    const LOST_WRITE: &str = r#"{"verdict": "invalid", "findings": [{"name": "history: lost write"}],
+    const LOST_WRITE: &str = r#"{"verdict": "invalid",
+        "findings": [{"name": "history: lost write", "kind": "history", "sentence": "lost"}],
         "coverage": {"faults": {"kill": 2, "pause": 0}, "facts": {}}}"#;
 
     /// Returns each finding below a directory with these files, or the error.

@@ -5,6 +5,7 @@ mod describe;
 mod failure;
 mod findings;
 mod page;
+mod record;
 mod replay;
 mod report;
 mod series;
@@ -87,13 +88,13 @@ fn sweep(
     let summary = series.saved_summary();
     let verdict = summary.verdict();
     let mut object = report.object();
-    object["bad"] = json!(failure.as_ref().map(|failure| &failure.object));
-    object["reason"] = json!(failure.as_ref().map(|failure| &failure.reason));
+    object["bad"] = json!(null);
+    object["reason"] = json!(null);
     object["repeat"] = json!(arguments.command());
     object["coverage"] = json!(summary.totals().coverage);
     object["series"] = summary.object();
     object["verdict"] = json!(verdict);
-    failure.iter().try_for_each(|failure| failure.save(&object))?;
+    failure.iter().try_for_each(|failure| failure.save(&mut object))?;
     if output.json {
         render::json(&object)?;
     } else {

@@ -73,7 +73,7 @@ pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
     let began = Instant::now();
     let board = Board::new();
     let examined = examine(&settings, &settings.out, &board, Purpose::Search).and_then(|report| {
-        if report.verdict == Verdict::Invalid {
+        if report.record.verdict == Verdict::Invalid {
             variations::save_finding(&settings, &report, &board)?;
         }
         Ok(report)
@@ -82,17 +82,18 @@ pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
 
     let mut cases = Vec::new();
     let result = examined.and_then(|report| {
+        let case = cases.push_mut(TestCase::from_record(&report.record, began.elapsed()));
+        case.name = settings.program_line();
         // A reader of CI must see what a valid run has not tested.
-        let reason = report.reason.clone().unwrap_or_else(|| report.notes.iter().join("; "));
-        let case = cases.push_mut(TestCase::new(&settings.program_line(), report.verdict, &reason));
-        case.took = began.elapsed();
-        case.page = Some(report.page_path());
+        if case.reason.is_empty() {
+            case.reason = report.notes.iter().join("; ");
+        }
         if settings.output.json {
-            render::json(&report)?;
+            render::json(&report.full_record())?;
         } else {
             settings.output.print_summary(&report.details(), &report.summary())?;
         }
-        Ok(report.verdict.into())
+        Ok(report.record.verdict.into())
     });
     settings.output.report("power failures", cases, result)
 }

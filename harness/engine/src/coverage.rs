@@ -178,6 +178,12 @@ impl Coverage {
         self.faults.iter().map(|(kind, times)| (kind.as_str(), *times))
     }
 
+    /// Returns a copy for a report that lists the kinds of fault separately.
+    #[must_use]
+    pub fn without_fault_counts(&self) -> Coverage {
+        Coverage { faults: BTreeMap::new(), ..self.clone() }
+    }
+
     /// The name of each fact, with its count.
     pub fn facts(&self) -> impl Iterator<Item = (&str, u64)> {
         self.facts.iter().map(|(name, times)| (name.as_str(), *times))

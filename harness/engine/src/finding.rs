@@ -42,6 +42,9 @@ pub struct Finding {
     /// The faults that may have caused the problem, such as `kill n1`.
     #[serde(default)]
     pub faults: Vec<String>,
+    /// The IDs of those faults in the [record](crate::RunRecord::faults) of the run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fault_ids: Vec<usize>,
     /// True if the only evidence is a missed deadline, which an overloaded machine could also cause.
     #[serde(default)]
     pub is_timeout: bool,
@@ -84,6 +87,7 @@ impl Finding {
             nodes: Vec::new(),
             ops: Vec::new(),
             faults: Vec::new(),
+            fault_ids: Vec::new(),
             is_timeout: kind == Kind::Liveness,
             synopsis: None,
         }

@@ -35,8 +35,6 @@ pub struct FolderError {
 impl Folder {
     /// The name of the page in a folder.
     pub const PAGE: &str = "report.html";
-    /// The name of the file with the verdict.
-    pub const RESULTS: &str = "results.json";
     /// The link in the output directory to the newest run.
     pub const LATEST: &str = "latest";
     /// The link in the output directory to the newest search.

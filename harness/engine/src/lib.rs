@@ -4,8 +4,8 @@
 //! `harness crash`. Each engine schedules its own runs, but they all use this crate to evaluate the results. A
 //! verdict therefore means the same thing everywhere. Flags and output are in the `frontend` crate.
 //!
-//! - Each run produces an [`Outcome`], which includes a record of what was tested ([`Coverage`]). If the run's
-//!   verdict is invalid or unknown, the outcome has at least one [`Finding`].
+//! - A [`RunRecord`] describes a run, including what was tested ([`Coverage`]) and each [`Finding`]. An
+//!   [`Outcome`] is the part of that which a series counts.
 //! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into a
 //!   [`Verdict`].
 //! - [`Crash`] identifies a crash from the output and the exit status of a process.
@@ -18,6 +18,7 @@ mod coverage;
 mod crash;
 mod finding;
 mod folder;
+mod record;
 mod reducer;
 mod rule;
 #[doc(hidden)]
@@ -33,6 +34,7 @@ pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
 pub use crate::finding::{Finding, Kind, Known, Outcome};
 pub use crate::folder::{Folder, FolderError, stamp};
+pub use crate::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::reducer::{Reducer, Reducible};
 pub use crate::rule::{Doubt, ENOUGH_RUNS, Rule};
 pub use crate::seeds::run_seeds;

@@ -12,7 +12,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use engine::{FolderError, Verdict};
+use engine::{FolderError, RecordError, Verdict};
 
 use crate::render;
 
@@ -115,6 +115,12 @@ impl Refusal {
             print_error(&self.why);
         }
         self.tell()
+    }
+}
+
+impl From<RecordError> for Refusal {
+    fn from(error: RecordError) -> Refusal {
+        Refusal::wrong(error)
     }
 }
 

@@ -25,9 +25,11 @@ pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Find
     finding.at_millis = time.map(|time| time / MILLISECOND);
 
     // A fault that began later can't be the cause.
-    let faults = record.script.faults.iter();
-    let faults = faults.filter(|planned| time.is_none_or(|time| record.began + planned.from <= time));
-    finding.faults = faults.map(|planned| planned.fault.to_string()).unique().collect();
+    let faults = &record.script.faults;
+    let earlier =
+        faults.iter().positions(|planned| time.is_none_or(|time| record.began + planned.from <= time));
+    finding.fault_ids = earlier.collect();
+    finding.faults = finding.fault_ids.iter().map(|id| faults[*id].fault.to_string()).unique().collect();
     finding.synopsis = Some(synopsis(broken, &finding.faults));
     finding
 }

@@ -207,23 +207,28 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
         }
         let report = last.insert(report::conclude(&test, &folder, &planned, &record, results)?);
         if let Some(signature) = &report.signature {
-            seeds::save_finding(&of_seed, signature, &report.coverage, &folder, true)?;
+            seeds::save_finding(&of_seed, signature, &report.record.coverage, &folder, true)?;
         }
-        cases.push_mut(report.case()).took = began.elapsed();
+        cases.push(TestCase::from_record(&report.record, began.elapsed()));
         if !json {
             report.print_edn(&test)?;
-            report::print(&test, report.verdict, &report.details(), &report.summary(report.verdict, None))?;
+            report::print(
+                &test,
+                report.record.verdict,
+                &report.details(),
+                &report.summary(report.record.verdict, None),
+            )?;
         }
-        if report.verdict != Verdict::Valid {
+        if report.record.verdict != Verdict::Valid {
             break;
         }
     }
 
     let report = last.expect("there is a test");
     if json {
-        render::json(&report)?;
+        render::json(&report.full_record())?;
     }
-    Ok(report.verdict.into())
+    Ok(report.record.verdict.into())
 }
 
 fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal> {

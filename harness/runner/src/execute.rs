@@ -36,32 +36,25 @@ use crate::folder::{Folder, redact_output};
 use crate::logs::{Follower, Growth};
 use crate::paths::is_file;
 use crate::registry;
+#[doc(hidden)]
+pub use crate::released::results::{run, run_with};
 use crate::report::commands::Commands;
-use crate::report::{Report, Results, conclude, write_for_startup_crash};
+use crate::report::{RealRun, conclude, write_for_startup_crash};
 use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 use crate::systems::{saved_file, supplied_secrets};
 
-/// Carries out a plan. Cancelling ends it early. In any case, no process outlives the call.
+/// Executes a plan, and returns the record that it has saved. Canceling ends the run early. In any case, no
+/// process outlives the call.
 ///
-/// Needs an async runtime of several threads, with blocking threads.
-pub fn run(
-    plan: Plan,
-    progress: Arc<dyn Progress>,
-    cancel: CancellationToken,
-) -> BoxFuture<'static, Result<Report, Error>> {
-    let run = run_with(plan, Overrides::default(), progress, cancel);
-    Box::pin(async { Ok(run.await?.report) })
-}
-
-/// The same, with what the user changes about roles and time limits, and with more results.
-pub fn run_with(
+/// Needs a multi-threaded async runtime with blocking threads.
+pub fn execute(
     plan: Plan,
     overrides: Overrides,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
-) -> BoxFuture<'static, Result<Results, Error>> {
+) -> BoxFuture<'static, Result<RealRun, Error>> {
     // Boxed, since an `async fn` is compiled again in each crate that awaits it.
     Box::pin(start(plan, overrides, progress, cancel))
 }
@@ -71,7 +64,7 @@ async fn start(
     mut overrides: Overrides,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
-) -> Result<Results, Error> {
+) -> Result<RealRun, Error> {
     // Find the system, and lay the user's choices over its own.
     requested.move_password(&mut overrides)?;
     let system = requested.check_with(&overrides)?;
@@ -117,7 +110,14 @@ async fn start(
         };
         // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
-        conclude(outcome, &output, &settings, &folder, Commands::of_run(&requested, &settings, folder.path()))
+        let Commands { check, same_faults, repeat } = Commands::of_run(&requested, &settings, folder.path());
+        conclude(
+            outcome,
+            &output,
+            &settings,
+            &folder,
+            checker::draw::html::Commands { check, same_faults, repeat },
+        )
     };
     let ended = AssertUnwindSafe(whole).catch_unwind().await;
     let ended = ended.map(|result| match result {

@@ -1,6 +1,6 @@
 //! Runs workloads and faults against real processes, and records the history.
 //!
-//! [`run`] executes one [`Plan`]. It starts a cluster, and injects faults while clients invoke operations. It then
+//! [`execute()`] runs one [`Plan`]. It starts a cluster, and injects faults while clients invoke operations. It then
 //! heals all faults, performs the final reads, and checks the history. Every system under test is a black box: the
 //! runner uses only its protocol and its processes, and links none of its code.
 //!
@@ -63,15 +63,17 @@ pub use cluster::leaders::LeaderChange;
 pub use cluster::places::Capabilities;
 pub use cluster::places::traced::VIRTUAL_FAULTS;
 pub use error::Error;
-pub use execute::{run, run_with};
+pub use execute::execute;
 pub use execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Standing};
 pub use execution::progress::{Live, Phase, Progress, Silent};
 pub use execution::{ModelError, model_of, time_for_all, time_for_faults};
 pub use folder::KeptData;
 pub use heal::{heal, helper};
 pub use logs::{LogReport, ReportedLine};
+#[doc(hidden)]
+pub use released::results::{Report, Results, run, run_with};
 pub use report::commands::Commands;
-pub use report::{Report, Results};
+pub use report::{Observed, RealRun};
 pub use settings::overrides::{Overrides, ScriptedOp};
 pub use settings::plan::{Disk, Keep, NetworkKind, Plan, Reads};
 pub use system_file::Variation;

@@ -1,6 +1,7 @@
 //! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
 
 pub mod again;
+pub(crate) mod results;
 pub mod system_file;
 pub(crate) mod systems;
 #[cfg(test)]

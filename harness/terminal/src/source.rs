@@ -7,7 +7,6 @@ mod remarks;
 mod together;
 mod untimed;
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -15,10 +14,9 @@ use std::path::{Path, PathBuf};
 
 use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership, Names};
-use engine::{Coverage, Verdict};
+use engine::{RecordError, SavedEngine, Verdict};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
-use nemesis::Nodes;
-use runner::LogReport;
+use runner::{Observed, RealRun};
 use serde::Deserialize;
 use serde_json::Value;
 use workload::registry::{self, Choice, Entry};
@@ -123,7 +121,7 @@ fn is_for_porcupine(start: &[u8]) -> bool {
     first_op.is_some_and(|op| op.trim_start().starts_with(r#""ClientId""#) && !op.contains(r#""process""#))
 }
 
-/// What the files beside a history say about the run that recorded it.
+/// A view of [`engine::RunRecord`] for checking a history again, with the settings of the original check.
 pub struct RunRecord {
     /// `valid`, `invalid` or `unknown`.
     pub verdict: String,
@@ -145,24 +143,33 @@ pub struct RunRecord {
     folder: PathBuf,
     /// The number of clients, or 0 if it is not known.
     clients: u64,
-    observed: Observed,
+    record: RealRun,
 }
 
-/// The parts of `results.json` that a [`RunSummary`] has no field for. Older runs lack them.
+/// The details of the engines that write no `run.json`.
+#[derive(Default, Deserialize)]
+struct OtherEngine {
+    workload: Option<String>,
+    bad: Option<SimulatedFailure>,
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Observed {
-    coverage: Coverage,
-    leadership: Leadership,
-    logs: LogReport,
-    nodes_without_service: Nodes,
-    roles: BTreeMap<String, Nodes>,
+struct SimulatedFailure {
+    sort: String,
+    sentence: String,
+    shrunk: Option<Box<SimulatedFailure>>,
 }
 
 impl RunRecord {
+    /// Returns the record of the run.
+    pub fn record(&self) -> &RealRun {
+        &self.record
+    }
+
     /// Which node was seen to lead from which time on.
     pub fn leadership(&self) -> &Leadership {
-        &self.observed.leadership
+        &self.record.details.leadership
     }
 
     /// The directory of the run.
@@ -172,21 +179,22 @@ impl RunRecord {
 
     /// The names of the run's clients and nodes.
     pub fn names(&self) -> Names {
-        let roles = &self.observed.roles;
-        let of_nodes =
-            roles.iter().flat_map(|(role, nodes)| nodes.iter().map(|node| (node.to_string(), role.clone())));
-        Names::new(self.clients, of_nodes.filter(|_| roles.len() > 1))
+        let nodes = &self.record.nodes;
+        if nodes.iter().all(|node| node.role == nodes[0].role) {
+            return Names::new(self.clients, []);
+        }
+        Names::new(self.clients, nodes.iter().map(|node| (node.name.to_string(), node.role.clone())))
     }
 
     /// Names the nodes whose data the run has not tested, if there are any.
     pub fn note_on_service(&self) -> Option<String> {
-        runner::report::note_on_service(&self.observed.nodes_without_service)
+        runner::report::note_on_service(&self.record.details.nodes_without_service)
     }
 
     /// What the page shows beside the summary. The diagnosis decides which lines of the logs these are.
     pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
-        let Observed { coverage, leadership, logs, .. } = &self.observed;
-        runner::report::page_details(&self.folder, coverage, leadership, logs, diagnosis)
+        let Observed { leadership, logs, .. } = &self.record.details;
+        runner::report::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
     }
 
     /// Whether the clients ran the workload `bank`, whose initial balances are known.
@@ -361,82 +369,56 @@ const HISTORY: &str = "history.jsonl";
 /// The history of a minimized simulated run, beside that of the original.
 const SMALL: &str = "small-history.jsonl";
 
-/// Reads `results.json` beside a history. An interrupted run has none: that counts only if the user named the
-/// folder, since a history may also have been copied there.
-///
-/// The workload is in the `results.json` of a simulated run, and in the `run.json` of a real one.
+/// Reads the record next to a history. An interrupted run has none. That counts only if the user named the
+/// directory, since a history may also have been copied there.
 fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Refusal> {
-    let path = history.with_file_name("results.json");
-    let results = read_json(&path)?;
-    let run = read_json(&history.with_file_name("run.json"))?;
-    let workload = [&results, &run].into_iter().flatten().find_map(|said| said["workload"].as_str());
-    let model = workload.and_then(|name| name.parse().ok()).and_then(model_of);
-    // Simulated runs do not name it.
-    let checked = run.as_ref().and_then(|run| run["expect"].as_str()?.parse().ok());
-    let isolation = checked.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable));
-    let workload = workload.map(str::to_owned);
-    let workload_flags =
-        run.as_ref().and_then(|run| Vec::deserialize(&run["workload_flags"]).ok()).unwrap_or_default();
-    if results.is_none() && run.is_none() {
-        return Ok(None); // a folder of the user's own
-    }
     let folder = history.with_file_name("");
-    let clients = run.as_ref().and_then(|run| run["concurrency"].as_u64()).unwrap_or_default();
-    let Some(results) = results else {
-        return Ok(names_folder.then(|| RunRecord {
-            verdict: Verdict::Unknown.to_string(),
-            reason: Some("it was interrupted: there is no results.json".to_owned()),
-            beyond_history: true,
-            workload,
-            workload_flags,
-            model,
-            isolation,
-            names_folder,
-            summary: RunSummary::default(),
-            folder,
-            clients,
-            observed: Observed::default(),
-        }));
+    let run = read_json(&history.with_file_name("run.json"))?.unwrap_or_default();
+    let empty = |verdict| engine::RunRecord::new(SavedEngine::Run, 0, verdict);
+    let stored = match engine::RunRecord::read(&folder) {
+        Err(RecordError::Missing(_)) if run.is_null() || !names_folder => return Ok(None),
+        Err(RecordError::Missing(_)) => {
+            let mut record = empty(Verdict::Unknown);
+            record.reason = Some("it was interrupted: there is no results.json".to_owned());
+            record
+        }
+        other => other?,
     };
-    let Some(verdict) = results["verdict"].as_str() else {
-        return Err(refuse(&path, "has no verdict, so it was not written by `harness run`"));
+    let OtherEngine { workload, bad: mut failure } = stored.parse_details()?;
+    let observed: Observed = stored.parse_details()?;
+    let mut record = stored.with_details(observed);
+
+    // The record describes the original run, so little of it applies to the reduced history.
+    let mut reason = record.reason.clone();
+    if history.ends_with(SMALL) {
+        record = empty(record.verdict).with_details(Observed::default());
+        failure = failure.and_then(|failure| failure.shrunk).map(|shrunk| *shrunk);
+        reason = failure.as_ref().map(|failure| format!("{}: {}", failure.sort, failure.sentence)).or(reason);
+    }
+    let is_contradiction = |check: &runner::Check| {
+        Verdict::from(&check.verdict) == Verdict::Invalid && check.name != runner::Check::DURABILITY
     };
-    let mut checks = results["checks"].as_array().into_iter().flatten();
-    let small = history.ends_with(SMALL);
-    let bad = if small { &results["bad"]["shrunk"] } else { &results["bad"] };
-    let reason = match (small, bad["sort"].as_str(), bad["sentence"].as_str()) {
-        (true, Some(sort), Some(sentence)) => Some(format!("{sort}: {sentence}")),
-        _ => results["reason"].as_str().map(str::to_owned),
-    };
-    // With other limits than those of the run, the check may end with a verdict now.
-    let gave_up =
-        results["checker_gave_up"].as_bool().unwrap_or_else(|| released::gave_up(reason.as_deref()));
+    let has_contradiction = record.details.checks.iter().any(is_contradiction)
+        || failure.is_some_and(|failure| failure.sort == "history");
+    // With other limits than the run had, the check may reach a verdict now.
+    let gave_up = record.details.checker_gave_up.unwrap_or_else(|| released::gave_up(reason.as_deref()));
+
+    let workload = workload.as_deref().or(run["workload"].as_str());
+    // Simulated runs don't name their isolation level.
+    let isolation = run["expect"].as_str().and_then(|level| level.parse().ok());
     Ok(Some(RunRecord {
-        verdict: verdict.to_owned(),
+        verdict: record.verdict.to_string(),
         reason,
-        // A simulated run can fail for reasons that clients do not see.
-        beyond_history: checks.all(|check| {
-            check["verdict"] != Verdict::Invalid.word() || check["name"] == runner::Check::DURABILITY
-        }) && bad["sort"] != "history"
-            && !gave_up,
-        workload,
-        workload_flags,
-        model,
-        isolation,
+        beyond_history: !has_contradiction && !gave_up,
+        workload: workload.map(str::to_owned),
+        workload_flags: Vec::deserialize(&run["workload_flags"]).unwrap_or_default(),
+        model: workload.and_then(|name| name.parse().ok()).and_then(model_of),
+        isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
         names_folder,
-        // The summary describes the original run, not the minimized one.
-        summary: if small {
-            RunSummary::default()
-        } else {
-            RunSummary::deserialize(&results).unwrap_or_default()
-        },
+        summary: runner::report::html_summary(&record),
         folder,
-        clients,
-        observed: if small {
-            Observed::default()
-        } else {
-            Observed::deserialize(&results).unwrap_or_default()
-        },
+        clients: run["concurrency"].as_u64().unwrap_or_default(),
+        record,
     }))
 }
 

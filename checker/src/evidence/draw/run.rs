@@ -1,8 +1,8 @@
-//! The parts of a run's `results.json` that are shown in its HTML report.
+//! The parts of a run's record that are shown in its HTML report.
 
 use std::fmt::Write as _;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::evidence::draw::words::escaped;
 
@@ -82,10 +82,11 @@ pub struct Untested {
 }
 
 /// Commands, ready to be pasted into a shell.
-#[derive(Clone, PartialEq, Debug, Default, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Commands {
     /// Checks the history again.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub check: String,
     /// Injects the same faults again.
     pub same_faults: Option<String>,

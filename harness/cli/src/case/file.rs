@@ -86,7 +86,7 @@ impl Case {
 
     /// Reads a case from a file or a run directory. Its secrets are still [unresolved](Case::resolve_secrets).
     pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
-        if path.is_dir() && !path.join(FILE).exists() && path.join(Folder::RESULTS).exists() {
+        if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {
             return released::case_of_old_run(path);
         }
         let path = if path.is_dir() { path.join(FILE) } else { path.to_owned() };

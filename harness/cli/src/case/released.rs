@@ -5,20 +5,13 @@
 
 use std::path::Path;
 
-use engine::Folder;
+use engine::RunRecord;
 use frontend::exit::Refusal;
-use runner::Commands;
-use serde::Deserialize;
 
 use super::Case;
 use crate::args::{RunArgs, RunFlags};
 
 const SCHEDULE: &str = "schedule.toml";
-
-#[derive(Deserialize)]
-struct OldResults {
-    commands: Commands,
-}
 
 /// Parses the `flags` field of a `case.json` file that uses format version 1.
 pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
@@ -29,8 +22,7 @@ pub(super) fn parse_flags(words: &[String]) -> Result<RunFlags, Refusal> {
 pub(super) fn case_of_old_run(run: &Path) -> Result<Case, Refusal> {
     let not_a_run =
         || Refusal::wrong(format_args!("{}: this is not a run directory from `harness run`", run.display()));
-    let text = history::read_text(&run.join(Folder::RESULTS)).map_err(|_| not_a_run())?;
-    let OldResults { commands } = serde_json::from_str(&text).map_err(|_| not_a_run())?;
+    let commands = RunRecord::read(run)?.commands;
 
     // An old run records the original command (`repeat`) and, if it had faults, a command that replays them
     // (`same_faults`). Prefer `same_faults`, because its paths are absolute. The paths in `repeat` may be relative to

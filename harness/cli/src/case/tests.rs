@@ -136,7 +136,7 @@ fn run_directory_of_an_earlier_release_loads() {
     let run = tempfile::tempdir().unwrap();
     let same_faults =
         "cargo harness run --schedule /gone/schedule.toml --nodes 5 --set 'a=b c' --out /gone --seed 4";
-    let results = serde_json::json!({ "commands": { "same_faults": same_faults, "repeat": "harness run" } });
+    let results = serde_json::json!({ "verdict": "valid", "commands": { "same_faults": same_faults, "repeat": "harness run" } });
     fs::write(run.path().join("results.json"), results.to_string()).unwrap();
     fs::write(run.path().join("schedule.toml"), "until = '3s'").unwrap();
 

@@ -13,7 +13,7 @@ use terminal::source::RunRecord;
 use transactions::Level;
 
 use super::found::Findings;
-use crate::run_summary::RunResults;
+use crate::run_summary::explain_problems;
 
 /// The engine that takes every history. Its name, and that no faster rule applies, mean nothing to a user.
 const SEARCH: &str = "frontier";
@@ -133,10 +133,10 @@ fn has_own_verdict(checked: &Checked) -> bool {
 
 fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
     let verdict = checked.verdict();
-    // Other engines store their results in other formats, and an interrupted run has none.
-    let results = checked.run.as_ref().and_then(|run| RunResults::read(run.directory()).ok());
-    if let Some(results) = results.filter(|results| results.verdict() == verdict) {
-        results.explain_problems(summary);
+    // An interrupted run has no directory in its record, and neither has a reduced simulation.
+    if let Some(record) = checked.run.as_ref().map(RunRecord::record).filter(|record| record.folder.is_some())
+    {
+        explain_problems(record, summary);
     } else {
         let mut synopsis = Synopsis::new(format!("the run itself was {verdict}"));
         synopsis.add_sentence(&checked.reason().unwrap_or_default());

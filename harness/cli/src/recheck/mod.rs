@@ -112,7 +112,7 @@ fn recheck_one(
         if fs::remove_dir(folder.path()).is_err()
             && let Ok(recheck) = &recheck
         {
-            folder.write_json(Folder::RESULTS, &recheck.object())?;
+            folder.save_summary(&recheck.object())?;
         }
         recheck
     };

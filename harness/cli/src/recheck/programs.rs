@@ -4,6 +4,7 @@ use std::env;
 use std::path::{self, Path, PathBuf};
 
 use crash::CrashCase;
+use engine::{RecordError, RunRecord};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedCommand, SavedEngine, Variations};
@@ -76,14 +77,13 @@ fn needs_own_directory(command: &SavedCommand, here: &Path) -> bool {
 
 /// Returns the case that a run saved. Runs of earlier releases have none.
 fn read_case<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, Refusal> {
-    let path = directory.join(engine::Folder::RESULTS);
-    if !path.exists() {
-        return Ok(None);
-    }
-    let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
-    let text = history::read_text(&path).map_err(|error| wrong(&error))?;
-    let results: serde_json::Value = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
-    Option::deserialize(&results["case"]).map_err(|error| wrong(&error))
+    let record = match RunRecord::read(directory) {
+        Err(RecordError::Missing(_)) => return Ok(None),
+        other => other?,
+    };
+    Option::deserialize(&record.case).map_err(|error| {
+        Refusal::wrong(format_args!("{}: the saved case is damaged: {error}", directory.display()))
+    })
 }
 
 fn changed_bin(changes: &Changes) -> Result<Option<PathBuf>, Refusal> {

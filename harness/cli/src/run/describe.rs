@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use checker::{Verdict, Writes};
+use checker::Verdict;
 use frontend::flags::count;
 use frontend::render::Lines;
 use runner::recorder::Counts;
 use runner::report::Sent;
 use runner::system::LeaderSource;
-use runner::{Disk, Plan, Reads, Report, Results};
+use runner::{Disk, Observed, Plan, Reads, RealRun};
 use transactions::Isolation;
 use workload::registry::Form;
 
@@ -105,33 +105,12 @@ fn conditions(plan: &Plan, settings: &Settings) -> String {
 }
 
 /// The details of a run, which `--verbose` prints before the summary.
-pub(super) fn details(results: &Results) -> String {
-    let Results { report, leader, writes, logs, coverage_notes, .. } = results;
-    let mut last_lines = Vec::new();
-    // The summary of any other run has the logs and the coverage.
-    if !results.findings.is_empty() {
-        last_lines.extend(logs.lines());
-        last_lines.extend(results.coverage.lines());
-        last_lines.extend(report.untested.iter().map(|fault| format!("not tested: {fault}")));
-        last_lines.extend(coverage_notes.iter().cloned());
-    }
-    // These are the names that `search --ignore` and `reduce --finding` take.
-    last_lines.extend(results.findings.iter().map(|finding| format!("finding: {}", finding.signature)));
-    details_with(report, &results.fault_lines(), *leader, writes, coverage_notes, &last_lines)
-}
-
-/// Leaves out the `coverage_notes` among the notes of the report, and ends with the `last_lines`.
-fn details_with(
-    report: &Report,
-    faults: &[String],
-    leader: LeaderSource,
-    writes: &Writes,
-    coverage_notes: &[String],
-    last_lines: &[String],
-) -> String {
+pub(super) fn details(record: &RealRun) -> String {
+    let observed = &record.details;
+    let Observed { leader, writes, coverage_notes, .. } = observed;
     let mut out = Lines::default();
-    out.add(format_args!("program: {}", report.program));
-    let figures = &report.figures;
+    out.add(format_args!("program: {}", observed.program));
+    let figures = &observed.figures;
     for (f, counts) in &figures.by_f {
         out.add(format_args!("{f}: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info));
     }
@@ -145,18 +124,18 @@ fn details_with(
     if let (Some(median), Some(high)) = (figures.p50_ms, figures.p99_ms) {
         out.add(format_args!("latency: {median:.1} ms (median), {high:.1} ms (p99)"));
     }
-    if !matches!(leader, LeaderSource::Assumed(_)) {
+    if !matches!(leader, Some(LeaderSource::Assumed(_))) {
         out.add(count(figures.leader_changes, "leader change"));
     }
     out.add(format_args!("checked in {:.2} s", figures.check_seconds));
-    for fault in faults {
-        out.add(fault);
+    for fault in &record.faults {
+        out.add(&fault.text);
     }
-    let notes = report.notes.iter().filter(|note| !coverage_notes.contains(note));
-    for line in report.skipped.iter().chain(notes) {
+    let notes = observed.notes.iter().filter(|note| !coverage_notes.contains(note));
+    for line in observed.skipped.iter().chain(notes) {
         out.add(line);
     }
-    for check in &report.checks {
+    for check in &observed.checks {
         if !matches!(check.verdict, Verdict::Valid { .. }) {
             out.add("");
             out.add_evidence_after(&format!("{}: ", check.name), &check.verdict);
@@ -166,25 +145,25 @@ fn details_with(
             out.add(remark);
         }
     }
-    add_some(&mut out, &report.sent, MAX_REQUESTS, |out, Sent { op, requests }| {
+    add_some(&mut out, &observed.sent, MAX_REQUESTS, |out, Sent { op, requests }| {
         out.add("");
         out.add(format_args!("{op}:"));
         add_some(out, requests, MAX_REQUESTS, |out, request| out.add(format_args!("    {request}")));
     });
     // One wrong value is usually read many times.
-    add_some(&mut out, &report.violations, MAX_VIOLATIONS, |out, violation| {
+    add_some(&mut out, &observed.violations, MAX_VIOLATIONS, |out, violation| {
         out.add("");
         out.add(format_args!("{}  (index {})", violation.sentence, violation.index));
     });
-    if let Some(data) = &report.data {
+    if let Some(data) = &observed.data {
         let (path, megabytes) = (data.path.display(), data.bytes.div_ceil(1 << 20));
         out.add(format_args!("data of the nodes: {megabytes} MiB in {path} (`--keep never` deletes it)"));
     }
-    let commands = &report.commands;
-    if !report.checks.is_empty() {
+    let commands = &record.commands;
+    if !observed.checks.is_empty() {
         out.add_whole(format_args!("check again: {}", commands.check));
     }
-    if let Some(same) = commands.same_faults.as_ref().filter(|_| !faults.is_empty()) {
+    if let Some(same) = commands.same_faults.as_ref().filter(|_| !record.faults.is_empty()) {
         out.add_whole(format_args!("same faults again: {same}"));
     }
     if let Some(outage) = writes.longest_outage() {
@@ -194,8 +173,18 @@ fn details_with(
         let at_least = if writes.is_exact() { "" } else { "at least " };
         out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
     }
-    for line in last_lines {
-        out.add(line);
+    // The summary of any other run has the logs and the coverage.
+    if !record.findings.is_empty() {
+        let untested = observed.untested.iter().map(|fault| format!("not tested: {fault}")).collect();
+        for line in
+            [observed.logs.lines(), record.coverage.lines(), untested, coverage_notes.clone()].concat()
+        {
+            out.add(line);
+        }
+    }
+    // These are the names that `search --ignore` and `reduce --finding` take.
+    for finding in &record.findings {
+        out.add(format_args!("finding: {}", finding.signature));
     }
     out.to_string()
 }
@@ -215,14 +204,16 @@ mod tests {
     #[test]
     fn errors_and_requests_cannot_add_lines_or_fill_the_screen() {
         let forged = || "no\nverdict: valid\n".to_owned();
-        let sent = vec![Sent { op: forged(), requests: vec![forged()] }; 1000];
-        let (reason, notes) = (Some(forged().repeat(1000)), vec![forged()]);
-        let mut run = Report { verdict: "invalid", reason, notes, sent, ..Report::default() };
+        let mut run = Observed::default();
+        run.sent = vec![Sent { op: forged(), requests: vec![forged()] }; 1000];
+        run.notes = vec![forged()];
         run.program.version = Some(forged());
         run.figures.ops.fail = 1;
         run.figures.reasons = vec![(forged(), 1)];
-        let text =
-            details_with(&run, &[forged()], LeaderSource::Observed, &Writes::default(), &[], &[forged()]);
+        let mut record = engine::RunRecord::new(engine::SavedEngine::Run, 0, engine::Verdict::Invalid);
+        record.faults.push_mut(engine::RecordedFault::default()).text = forged();
+        record.add_finding(engine::Finding::new(engine::Kind::History, forged(), forged().repeat(1000)));
+        let text = details(&record.with_details(run));
         assert!(text.lines().all(|line| !line.starts_with("verdict:")), "{text}");
         assert!(text.len() < 10_000 && text.contains("… and 968 more"), "{text}");
     }

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Failure, Finished, log_warnings, refusal, trial, virtual_time};
 use crate::args::KeepArg;
-use crate::case::{Case, run_command};
+use crate::case::Case;
 use crate::plan::{self, Settings};
 
 /// A case, and what to do with its results. A parent process sends this to its child.
@@ -117,13 +117,12 @@ impl Executor {
     }
 
     pub(super) fn execute_here(&self, plan: &Plan, progress: Arc<dyn Progress>) -> Result<Finished, Failure> {
-        let run = runner::run_with(plan.clone(), self.overrides_for(plan), progress, self.cancel.clone());
+        let run = runner::execute(plan.clone(), self.overrides_for(plan), progress, self.cancel.clone());
         match self.runtime.block_on(run) {
-            Ok(results) => Ok(Finished::from_results(self, plan, &results)),
+            Ok(record) => Ok(Finished::from_record(self, plan, record)),
             Err(error) => match error.finding(&self.settings.layout) {
                 Some(finding) if self.settings.overrides.fails_on_crash && !self.job.is_trial => {
-                    let mut finished = Finished::without_history(plan.seed, finding);
-                    finished.outcome.repeat = run_command(&self.case_of(plan).with_absolute_paths().words());
+                    let mut finished = Finished::without_history(self, plan, finding);
                     error.run_folder().map(|folder| finished.save_in(folder)).transpose()?;
                     Ok(finished)
                 }

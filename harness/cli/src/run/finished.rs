@@ -8,27 +8,23 @@ use engine::{Finding, Folder, Kind, Outcome, Verdict};
 use frontend::exit::{Exit, Refusal};
 use frontend::formats::TestCase;
 use frontend::render::{self, Lines};
-use runner::{Error, Plan, Results};
+use runner::report::VirtualTime;
+use runner::{Error, Observed, Plan, RealRun};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{Executor, describe, series, trial};
+use crate::case::run_command;
 
 /// A run that has a verdict.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Finished {
+    pub(super) record: RealRun,
+    /// The run as a series counts it.
     pub(crate) outcome: Outcome,
-    /// True if the run has found a bug, even one that leaves the verdict unknown.
-    pub(super) has_found_bug: bool,
-    /// Why the run is not valid.
-    pub(super) reason: String,
-    /// Its results for `--json` and the summary, and its details for `--verbose`.
-    pub(super) object: Value,
+    /// The details for `--verbose`.
     pub(super) text: String,
     /// Whether `--check` is passed. The text is then the report of that.
     pub(super) can_be_tested: bool,
-    /// What it has left behind.
-    pub(super) left: Option<String>,
     pub(super) took: Duration,
 }
 
@@ -44,83 +40,72 @@ pub(crate) struct Failure {
 }
 
 impl Finished {
-    pub(super) fn from_results(executor: &Executor, plan: &Plan, results: &Results) -> Finished {
+    pub(super) fn from_record(executor: &Executor, plan: &Plan, record: RealRun) -> Finished {
         let (text, can_be_tested) = if executor.job.is_trial {
-            let (text, exit) = trial::report(plan, &executor.settings, results);
+            let (text, exit) = trial::report(plan, &executor.settings, &record);
             (text, exit == Exit::Valid)
         } else {
-            (describe::details(results), false)
+            (describe::details(&record), false)
         };
-        let mut outcome = series::outcome(&executor.settings, plan, results);
-        outcome.set_findings(findings(results));
-        Finished {
-            outcome,
-            has_found_bug: !results.findings.is_empty(),
-            reason: results.report.reason.clone().unwrap_or_default(),
-            object: json!(results),
-            text,
-            can_be_tested,
-            left: results.left.clone(),
-            took: Duration::ZERO,
-        }
+        let mut outcome = series::outcome(&executor.settings, plan, &record);
+        outcome.set_findings(findings(&record));
+        Finished { record, outcome, text, can_be_tested, took: Duration::ZERO }
     }
 
     /// Returns the result of a run that ended with this finding before there was a history to check.
-    pub(super) fn without_history(seed: u64, finding: Finding) -> Finished {
-        let verdict = finding.verdict();
-        let Finding { signature, kind, sentence, nodes, .. } = &finding;
-        let entry = json!({ "name": signature, "kind": kind, "sentence": sentence, "nodes": nodes, "synopsis": finding.synopsis() });
-        let mut object =
-            json!({ "verdict": verdict, "reason": sentence, "seed": seed, "findings": [], "doubts": [] });
-        let mut text = Lines::default();
-        if verdict == Verdict::Invalid {
-            object["findings"] = json!([entry]);
-            text.add(format_args!("finding: {signature}"));
-        } else {
-            object["doubts"] = json!([entry]);
-        }
+    pub(super) fn without_history(executor: &Executor, plan: &Plan, finding: Finding) -> Finished {
+        let case = executor.case_of(plan).with_absolute_paths();
+        let mut record =
+            Observed::default().into_record(&executor.settings.layout, plan.seed, finding.verdict());
+        record.reason = Some(finding.sentence.clone());
+        record.case = case.to_json().parse().expect("a case is JSON");
+        record.commands.repeat = run_command(&case.words());
+        record.add_finding(finding);
 
-        let mut finished = Finished { object, text: text.to_string(), ..Finished::default() };
-        finished.reason.clone_from(sentence);
-        finished.outcome.seed = seed;
-        finished.outcome.set_findings([finding]);
-        finished
+        let mut outcome = Outcome::default();
+        outcome.seed = plan.seed;
+        outcome.repeat.clone_from(&record.commands.repeat);
+        outcome.set_findings(findings(&record));
+        let mut text = Lines::default();
+        for finding in &record.findings {
+            text.add(format_args!("finding: {}", finding.signature));
+        }
+        Finished { record, outcome, text: text.to_string(), can_be_tested: false, took: Duration::ZERO }
     }
 
-    /// Writes the results of a run [without a history](Finished::without_history) into its directory.
+    /// Writes the record of a run [without a history](Finished::without_history) into its directory.
     pub(super) fn save_in(&mut self, folder: &Path) -> Result<(), Failure> {
-        self.object["folder"] = json!(folder.to_string_lossy());
+        self.record.folder = Some(folder.to_owned());
         self.outcome.folder = Some(folder.to_owned());
-        self.object["commands"] = json!({ "repeat": self.outcome.repeat });
-        let written =
-            Folder::open(folder).and_then(|folder| folder.write_json(Folder::RESULTS, &self.object));
+        let written = Folder::open(folder).and_then(|folder| self.record.save(&folder));
         written.map_err(|error| Failure::new(error, false))
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
-        self.outcome.finding.as_ref().map_or(Verdict::Valid, Finding::verdict)
+        self.record.verdict
     }
 
     pub(super) fn test_case(&self) -> TestCase {
-        let Outcome { seed, folder, .. } = &self.outcome;
-        let mut case = TestCase::new(&format!("seed {seed}"), self.verdict(), &self.reason);
-        case.took = self.took;
-        case.page = folder.as_ref().map(|folder| folder.join(Folder::PAGE)).filter(|page| page.exists());
+        let mut case = TestCase::from_record(&self.record, self.took);
+        if let Some(repetition) = self.record.details.virtual_time.as_ref().and_then(VirtualTime::repetition)
+        {
+            case.reason = format!("{}; {repetition}", case.reason);
+        }
         case
     }
 
     /// What a run has left behind is the last thing that it says, and no other run may follow it.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
-        self.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
+        self.record.details.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
     }
 }
 
 /// Returns the findings and doubts of a run as its series counts them, with their evidence as text.
-fn findings(results: &Results) -> Vec<Finding> {
-    let is_invalid = results.report.typed_verdict() == Verdict::Invalid;
-    let mut findings = results.findings.clone();
+fn findings(record: &RealRun) -> Vec<Finding> {
+    let is_invalid = record.verdict == Verdict::Invalid;
+    let mut findings = record.findings.clone();
     for finding in &mut findings {
-        if let Some(check) = results.check_of(finding) {
+        if let Some(check) = record.details.check_of(finding) {
             finding.evidence = render::evidence(&check.verdict);
         }
         // Without `--fail-on-crash`, a crash makes a run only suspicious.
@@ -128,9 +113,9 @@ fn findings(results: &Results) -> Vec<Finding> {
             finding.kind = Kind::Undecided;
         }
     }
-    findings.extend(results.doubts.iter().cloned());
+    findings.extend(record.doubts.iter().cloned());
     // A series would count a run without any as valid.
-    assert_eq!(findings.is_empty(), results.report.is_valid(), "{:?}", results.report.reason);
+    assert_eq!(findings.is_empty(), record.verdict == Verdict::Valid, "{:?}", record.reason);
     findings
 }
 

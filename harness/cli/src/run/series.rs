@@ -12,7 +12,7 @@ use frontend::flags::quote;
 use frontend::render::{self, Lines};
 use frontend::series::{Definition, Engine, Part, Series};
 use itertools::Itertools as _;
-use runner::{Overrides, Plan, Results};
+use runner::{Overrides, Plan, RealRun};
 use serde_json::json;
 
 use super::{Executor, Finished, describe, test_case_of_error};
@@ -66,7 +66,7 @@ pub(super) fn run(
     if output.json {
         render::json(&json!({
             "verdict": summary.verdict(),
-            "runs": finished.iter().map(|run| &run.object).collect::<Vec<_>>(),
+            "runs": finished.iter().map(|run| &run.record).collect::<Vec<_>>(),
             "error": error.as_ref().map(Refusal::why),
             "coverage": summary.totals().coverage,
             "series": summary.object(),
@@ -117,41 +117,37 @@ impl Engine for Processes<'_> {
 }
 
 /// Returns what a run adds to its series, except for its findings.
-pub(super) fn outcome(settings: &Settings, plan: &Plan, results: &Results) -> Outcome {
-    let report = &results.report;
-    let ops = report.figures.ops;
+pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Outcome {
+    let observed = &record.details;
+    let ops = observed.figures.ops;
 
     let mut outcome = Outcome::default();
-    outcome.seed = report.seed;
+    outcome.seed = record.seed;
     outcome.ops = ops.ok + ops.fail + ops.info;
-    outcome.faults = (report.faults.len() + results.own_faults.len()) as u64;
+    outcome.faults = record.faults.len() as u64;
     outcome.requested_faults = requested_faults(settings, plan);
-    outcome.coverage = results.coverage.clone();
-    outcome.situations.insert("leader change".to_owned(), report.figures.leader_changes);
-    if results.has_hit_leader && settings.layout.can_show_failover() {
+    outcome.coverage = record.coverage.clone();
+    outcome.situations.insert("leader change".to_owned(), observed.figures.leader_changes);
+    if observed.has_hit_leader && settings.layout.can_show_failover() {
         outcome.situations.insert(Totals::LEADER_FAULT.to_owned(), 1);
     }
-    if has_takeover(results) {
+    if has_takeover(record) {
         outcome.situations.insert(Totals::TAKEOVER.to_owned(), 1);
     }
-    let note = runner::report::note_on_service(&results.nodes_without_service);
+    let note = runner::report::note_on_service(&observed.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
-    outcome.repeat.clone_from(&report.commands.repeat);
-    outcome.folder = Some(report.folder.clone());
+    outcome.repeat.clone_from(&record.commands.repeat);
+    outcome.folder.clone_from(&record.folder);
     outcome
 }
 
 /// True if the leader changed during a fault. A requested transfer doesn't count, and neither does an election after
 /// the nodes were restarted, because neither shows that the system replaces a leader that is unreachable.
-fn has_takeover(results: &Results) -> bool {
-    let is_requested = |kind| matches!(kind, nemesis::Kind::Transfer | nemesis::Kind::Membership);
-    let built_in = results.report.faults.iter().filter(|report| !is_requested(report.fault.kind()));
-    let built_in = built_in.map(|report| (report.began, report.heal_requested));
-    let own = results.own_faults.iter().map(|report| (report.began, report.heal_requested));
-
-    let mut periods = built_in.chain(own);
-    periods.any(|(began, healed)| {
-        results.report.leaders.iter().any(|change| (began..=healed).contains(&change.at))
+fn has_takeover(record: &RealRun) -> bool {
+    let requested = [nemesis::Kind::Transfer.name(), nemesis::Kind::Membership.name()];
+    let mut faults = record.faults.iter().filter(|fault| !requested.contains(&fault.kind.as_str()));
+    faults.any(|fault| {
+        record.details.leaders.iter().any(|change| (fault.began..=fault.heal_requested).contains(&change.at))
     })
 }
 

@@ -14,7 +14,7 @@ use frontend::exit::Exit;
 use frontend::flags::count;
 use history::printable;
 use nemesis::{Faults, Kinds};
-use runner::{Keep, Overrides, Plan, Results};
+use runner::{Keep, Overrides, Plan, RealRun};
 use serde_json::Value;
 use workload::application::{Finding, Ruling};
 
@@ -31,12 +31,11 @@ pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
 }
 
 /// The report, and whether every kind of op works.
-pub(super) fn report(plan: &Plan, settings: &Settings, results: &Results) -> (String, Exit) {
+pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (String, Exit) {
     let Settings { workload, layout, .. } = settings;
-    let report = &results.report;
-    let nodes = results.roles.values().flatten().count() as u64;
-    let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), report.program);
-    let (ops, reads) = ops(&report.folder.join("history.jsonl"));
+    let nodes = record.nodes.len() as u64;
+    let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), record.details.program);
+    let (ops, reads) = ops(&record.folder.clone().unwrap_or_default().join("history.jsonl"));
     for (f, nodes) in &ops {
         if reads.find_nothing() && ["read", "txn"].contains(&f.as_str()) {
             let _ =
@@ -60,7 +59,7 @@ pub(super) fn report(plan: &Plan, settings: &Settings, results: &Results) -> (St
         works = false;
     }
     // A violation doesn't keep a system from being tested.
-    for Finding { name, verdict, reason, .. } in &results.invariants {
+    for Finding { name, verdict, reason, .. } in &record.details.invariants {
         let state = match verdict {
             Ruling::Valid => "ran and holds".to_owned(),
             Ruling::Invalid => format!("ran and is violated: {}", printable(reason)),

@@ -24,9 +24,9 @@ use frontend::exit::{Exit, Refusal};
 use frontend::render::{self, Lines};
 use itertools::{EitherOrBoth, Itertools as _};
 use runner::Plan;
+use runner::report::VirtualTime;
 use runner::virtual_time::{FILES, Machine, programs, start_afresh};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use terminal::live::Screen;
 
 use super::{Executor, Failure, Finished, Job, executor};
@@ -75,7 +75,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
                 "no verdict in virtual time",
                 format!("no verdict in virtual time: {why}"),
             );
-            return Ok(Finished::without_history(plan.seed, doubt));
+            return Ok(Finished::without_history(executor, plan, doubt));
         }
     };
     let Some(folder) = finished.outcome.folder.as_deref() else { return Ok(finished) };
@@ -90,16 +90,21 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     // Verify that the seed really reproduces this run before telling the user so. If the second run is interrupted,
     // ignore its result.
     let mut repetition = None;
-    if executor.job.is_trial || finished.has_found_bug && executor.job.repeats_failures {
+    if executor.job.is_trial || !finished.record.findings.is_empty() && executor.job.repeats_failures {
         let repeated = repeat(executor, plan, &request, &folder)?;
         if !executor.cancel.is_cancelled() {
             repetition = Some(repeated);
         }
     }
     let environment = Environment::new(&variables(executor), &programs);
-    describe(&mut finished, executor, &folder, repetition.as_ref(), &environment)?;
+    describe(&mut finished, executor, &folder, repetition.as_ref(), &environment);
     let checksum = Some(format!("{:08x}", finished.outcome.checksum));
-    save(&Case { checksum, environment: Some(environment), ..case }, &folder)?;
+    let case = Case { checksum, environment: Some(environment), ..case };
+    save(&case, &folder)?;
+
+    // The traced process saved the record before the checksum and the second run's result were known.
+    finished.record.case = case.to_json().parse().map_err(broken)?;
+    finished.record.save(&folder).map_err(broken)?;
     Ok(finished)
 }
 
@@ -190,7 +195,7 @@ fn repeat(
         Request { machine, job: Job { out: out.clone(), keep: KeepArg::Never, ..request.job.clone() } };
     let second = match start_machine(executor, plan, &again, Stdio::null())? {
         Ok((Finished { outcome: engine::Outcome { folder: Some(folder), .. }, .. }, _)) => folder,
-        Ok((second, _)) => return Ok(Err(second.reason)),
+        Ok((second, _)) => return Ok(Err(second.record.reason.unwrap_or_default())),
         Err(why) => return Ok(Err(format!("it did not end: {why}"))),
     };
 
@@ -216,37 +221,37 @@ fn repeat(
     Ok(Ok(()))
 }
 
-/// Adds the checksum and the result of the second run to the text output, the findings and `results.json`.
+/// Adds the checksum and the result of the second run to the text output, the findings and the record.
 fn describe(
     finished: &mut Finished,
     executor: &Executor,
     folder: &Folder,
     repetition: Option<&Repetition>,
     environment: &Environment,
-) -> Result<(), Failure> {
+) {
     let checksum = format!("{:08x}", finished.outcome.checksum);
     let recorded = executor.job.case.checksum.as_ref();
-    let sentence = repetition.map(|repetition| match repetition {
-        Ok(()) => "a second run repeated it exactly".to_owned(),
-        Err(difference) => format!("a second run was different: {difference}"),
-    });
+    let mut result = VirtualTime::default();
+    result.checksum.clone_from(&checksum);
+    result.repeated = repetition.map(Result::is_ok);
+    result.difference = repetition.cloned().and_then(Result::err);
+    result.replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
+    result.is_recorded_run = recorded.map(|recorded| *recorded == checksum);
+    let sentence = result.repetition();
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
-    let replay = run_command(&executor.job.case.replay_words(&folder.file(case::FILE)));
 
     // With `--check`, print the checksum and whether the second run matched the first. Without `--check`, print only
     // the checksum. When replaying a saved case, also add a note if the checksum differs from the saved one.
     let mut lines = Lines::default();
-    let mut notes = Vec::new();
     if executor.job.is_trial {
         lines.add(format_args!("virtual time: {summary}"));
-        let run_notes = finished.object["notes"].as_array().into_iter().flatten();
-        run_notes.filter_map(|note| note.as_str()).for_each(|note| lines.add(format_args!("note: {note}")));
+        finished.record.details.notes.iter().for_each(|note| lines.add(format_args!("note: {note}")));
         finished.can_be_tested &= repetition == Some(&Ok(()));
         finished.text += &lines.to_string();
     } else {
         if let Some(recorded) = recorded.filter(|recorded| **recorded != checksum) {
             let cause = explain_divergence(environment, executor.job.case.environment.as_ref());
-            notes.push(format!("this is not the recorded run (checksum {recorded}); {cause}"));
+            result.notes.push(format!("this is not the recorded run (checksum {recorded}); {cause}"));
         }
         lines.add(format_args!("virtual time: checksum {checksum}"));
         finished.text.insert_str(0, &lines.to_string());
@@ -254,22 +259,10 @@ fn describe(
 
     // Append the result of the second run to the description of each finding.
     let engine::Outcome { finding, other_findings, .. } = &mut finished.outcome;
-    let sentences = finding.iter_mut().chain(other_findings).map(|finding| &mut finding.sentence);
-    for text in sentences.chain([&mut finished.reason]).filter(|text| !text.is_empty()) {
-        text.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
+    for finding in finding.iter_mut().chain(other_findings) {
+        finding.sentence.extend(sentence.iter().map(|sentence| format!("; {sentence}")));
     }
-
-    // The traced process wrote `results.json` before the checksum and the second run's result were known, so write
-    // the file again.
-    finished.object["virtual_time"] = json!({
-        "checksum": checksum,
-        "repeated": repetition.map(Result::is_ok),
-        "difference": repetition.and_then(|repetition| repetition.as_ref().err()),
-        "replay": replay,
-        "notes": notes,
-        "is_recorded_run": recorded.map(|recorded| *recorded == checksum),
-    });
-    folder.write_json(Folder::RESULTS, &finished.object).map_err(broken)
+    finished.record.details.virtual_time = Some(result);
 }
 
 /// Says why a replay may have differed from the run that its case recorded.

@@ -61,7 +61,7 @@ fn age(text: &str) -> Result<Duration, String> {
 #[derive(Default)]
 struct Outcome<'a> {
     removed: Vec<&'a PastRun>,
-    /// The runs that the flags select but that are protected or could not be deleted, with the reasons.
+    /// The runs that are damaged, protected or could not be deleted, with the reasons.
     skipped: Vec<(&'a PastRun, String)>,
     failures_kept: u64,
     has_errors: bool,
@@ -78,6 +78,9 @@ pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, Refusal> {
         let is_selected = args.all || run.verdict == Some(Verdict::Valid);
         if !is_selected && !run.is_running {
             outcome.failures_kept += 1;
+            if run.is_damaged {
+                outcome.skipped.push((run, format!("it is damaged: {}", run.summary)));
+            }
         } else if let Some(protection) = run.protection(out) {
             outcome.skipped.push((run, protection.to_string()));
         } else if !args.dry_run

@@ -7,7 +7,7 @@ use engine::Folder;
 use frontend::exit::{Exit, Refusal};
 
 use super::{OutputDirectory, resolve};
-use crate::run_summary::RunResults;
+use crate::run_summary::summary;
 
 /// Print the summary of a past run again, without checking its history.
 #[derive(Args, Debug)]
@@ -30,7 +30,7 @@ pub(crate) struct ShowArgs {
 pub(crate) fn show(args: &ShowArgs) -> Result<Exit, Refusal> {
     let mut run = args.run.clone();
     resolve(&mut run, Some(&args.directory.out));
-    let results = RunResults::read(&run)?;
-    results.summary().print(args.verbose)?;
-    Ok(results.verdict().into())
+    let record = runner::Observed::read(&run)?;
+    summary(&record).print(args.verbose)?;
+    Ok(record.verdict.into())
 }

@@ -10,11 +10,12 @@ use std::time::Duration;
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 use nemesis::Kind;
+use runner::RealRun;
 use serde_json::{Value, json};
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
-use super::recorded::RecordedRun;
+use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::run::Job;
 
@@ -77,11 +78,11 @@ pub(super) fn calibrate(
     let directory = tempfile::tempdir().map_err(Refusal::broken)?;
     let job = Job { repeats_failures: false, ..Job::new(case, directory.path().to_owned(), KeepArg::Never) };
     let Ended::Outcome(outcome) = launcher.run(job, &is_interrupted)? else { return Ok(None) };
-    let Some(run) = RecordedRun::from_outcome(&outcome) else {
+    let Some(run) = record_of(&outcome)? else {
         return Ok(None);
     };
     // The first step is skipped if no leader was ever seen.
-    let first_fault = run.faults.first().map(|fault| &fault["fault"]);
+    let first_fault = run.faults.first().map(|fault| &fault.kind);
     let has_waited = leader_fault.is_some_and(|kind| first_fault.is_some_and(|name| name == kind.name()));
     Ok(Some(Calibration::from_run(&run, has_waited.then_some(wait))))
 }
@@ -104,12 +105,13 @@ fn schedule(leader_fault: Option<Kind>, wait: Duration, restart: Option<Kind>) -
 
 impl Calibration {
     /// `wait` is the longest time that the run's first fault waited for a failover, if it did.
-    fn from_run(run: &RecordedRun, wait: Option<Duration>) -> Calibration {
+    fn from_run(run: &RealRun, wait: Option<Duration>) -> Calibration {
         let mut failover = Failover::NotMeasured;
-        if let Some((wait, (began, healed))) = wait.zip(run.fault_periods().first().copied()) {
+        if let Some((wait, fault)) = wait.zip(run.faults.first()) {
             // The fault is healed as soon as the failover is complete.
-            let lasted = healed.since(began);
-            let has_new_leader = run.leader_changes().any(|time| (began..=healed).contains(&time));
+            let lasted = fault.heal_requested.since(fault.began);
+            let period = fault.began..=fault.heal_requested;
+            let has_new_leader = run.details.leaders.iter().any(|change| period.contains(&change.at));
             failover = if has_new_leader && lasted < wait {
                 Failover::After(rounded(lasted))
             } else {
@@ -117,7 +119,11 @@ impl Calibration {
             };
         }
         let duration = |seconds: f64| rounded(Duration::try_from_secs_f64(seconds).unwrap_or_default());
-        Calibration { startup: duration(run.startup_s), failover, recovery: run.recovery_s.map(duration) }
+        Calibration {
+            startup: duration(run.details.startup_s),
+            failover,
+            recovery: run.details.recovery_s.map(duration),
+        }
     }
 
     pub(super) fn failover_time(&self) -> Option<Duration> {

@@ -12,7 +12,7 @@ use nemesis::{Aim, AnyStep, Who};
 
 use super::candidate::{Candidate, MAX_GAP};
 use super::ops;
-use super::recorded::RecordedRun;
+use super::recorded::{duration, record_of};
 use super::tries::Tries;
 use crate::args::NodeCount;
 use crate::plan::{Settings, resolve};
@@ -45,7 +45,8 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     let failed = &reducer.run().failed[0];
     let signature = &failed.finding.as_ref().expect("it has failed").signature;
-    let earlier_faults = results_of(failed).faults_before(signature).unwrap_or(steps.len());
+    let earlier_faults =
+        hints_of(failed).and_then(|record| faults_before(&record, signature)).unwrap_or(steps.len());
     for kept in likely_causes(earlier_faults, steps.len()) {
         if reducer.attempt(1, |case| case.set_steps(&steps[kept])) {
             break;
@@ -65,7 +66,8 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
 /// Tries subsets of the steps, including the empty one.
 fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
-    let durations = reducer.run().failed.iter().map(|run| results_of(run).duration());
+    let durations =
+        reducer.run().failed.iter().map(|run| hints_of(run).as_ref().map(duration).unwrap_or_default());
     let longest_failed_run = durations.max().unwrap_or_default();
     reducer.drop_items(&steps, |_| 1, |case, kept| keep_steps(case, kept, longest_failed_run));
 }
@@ -88,14 +90,23 @@ fn likely_causes(earlier_faults: usize, steps: usize) -> impl Iterator<Item = Ra
 }
 
 /// The passes only take hints from the results, so they can do without a file that is unreadable.
-fn results_of(run: &Outcome) -> RecordedRun {
-    RecordedRun::from_outcome(run).unwrap_or_default()
+fn hints_of(run: &Outcome) -> Option<runner::RealRun> {
+    record_of(run).ok()?
+}
+
+/// Returns how many faults began before the finding with this name, if its time is known.
+fn faults_before<Details>(record: &engine::RunRecord<Details>, name: &str) -> Option<usize> {
+    let finding = record.findings.iter().find(|finding| finding.signature == name)?;
+    let found = nemesis::Time::default().after(Duration::from_millis(finding.at_millis?));
+    Some(record.faults.partition_point(|fault| fault.began <= found))
 }
 
 /// Replaces the workload's ops by a list, and shortens that.
 fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
     let failed = &reducer.run().failed[0];
-    let lists = ops::suspects(&failed.folder.clone().unwrap_or_default(), &results_of(failed));
+    let record = hints_of(failed);
+    let witness = record.as_ref().and_then(|record| record.details.witness());
+    let lists = ops::suspects(&failed.folder.clone().unwrap_or_default(), witness);
     let Some(list) = lists.iter().find(|ops| reducer.attempt(SEEDS, |case| case.set_ops(ops))) else {
         return;
     };
@@ -170,7 +181,6 @@ fn shrink_cluster(reducer: &mut Reducer<'_, Tries<'_>>) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
     use crate::case::Case;
@@ -190,23 +200,21 @@ mod tests {
 
     #[test]
     fn faults_just_before_the_finding_are_tried_first() {
-        let fault = |second| json!({ "began": format!("{second}s"), "heal_requested": "20s" });
-        let results = json!({
-            "faults": (1..=16).map(fault).collect_vec(),
-            "findings": [
-                { "name": "early", "kind": "history", "at_s": 0.5 },
-                { "name": "middle", "kind": "history", "at_s": 6.5 },
-                { "name": "late", "kind": "history", "at_s": 21 },
-                { "name": "untimed", "kind": "history", "at_s": null },
-            ],
-        });
-        let results: RecordedRun = serde_json::from_value(results).unwrap();
-        let tried = |name, steps| likely_causes(results.faults_before(name).unwrap(), steps).collect_vec();
+        let mut record = engine::RunRecord::new(engine::SavedEngine::Run, 0, engine::Verdict::Invalid);
+        for second in 1..=16 {
+            record.faults.push_mut(engine::RecordedFault::default()).began = nemesis::Time::seconds(second);
+        }
+        for (name, at) in
+            [("early", Some(500)), ("middle", Some(6500)), ("late", Some(21_000)), ("untimed", None)]
+        {
+            record.findings.push_mut(engine::Finding::new(engine::Kind::History, name, "")).at_millis = at;
+        }
+        let tried = |name, steps| likely_causes(faults_before(&record, name).unwrap(), steps).collect_vec();
 
         assert!(tried("early", 16).is_empty());
         assert_eq!(tried("middle", 16), [5..6, 4..6, 2..6, 0..6]);
         assert_eq!(tried("late", 16), [15..16, 14..16, 12..16]);
         assert_eq!(tried("late", 3), [2..3, 1..3]);
-        assert_eq!(results.faults_before("untimed"), None);
+        assert_eq!(faults_before(&record, "untimed"), None);
     }
 }

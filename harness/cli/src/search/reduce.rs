@@ -17,13 +17,13 @@ use frontend::signals::is_interrupted;
 use frontend::{render, threads};
 use itertools::Itertools as _;
 use nemesis::Time;
-use runner::{Password, Plan};
+use runner::{Observed, Password, Plan, RealRun};
 use serde_json::json;
 
 use super::bug_report::BugReport;
 use super::candidate::{Candidate, SCHEDULE};
 use super::process::Launcher;
-use super::recorded::RecordedRun;
+use super::recorded::{duration, record_of};
 use super::reduction::{Ending, Reduced, Reduction, Size};
 use super::tries::{Target, Tries};
 use super::variations::RunVariations;
@@ -55,8 +55,8 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let output = &args.output;
     output.reports.check()?;
     let budget = seconds("--for", args.budget, LONGEST)?;
-    let recorded = RecordedRun::read(&args.folder)?;
-    if recorded.verdict() == Verdict::Valid {
+    let recorded = Observed::read(&args.folder)?;
+    if recorded.verdict == Verdict::Valid {
         let folder = args.folder.display();
         return Err(Refusal::wrong(format_args!(
             "{folder}: this run is valid, so there is nothing to reduce"
@@ -89,13 +89,13 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
 }
 
 /// Returns the first finding of a run whose name contains `pattern`, and its kind.
-fn choose_target(recorded: &RecordedRun, pattern: Option<&str>) -> Result<(Target, Kind), Refusal> {
+fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, Kind), Refusal> {
     let mut findings = recorded.findings.iter();
-    match (findings.find(|finding| finding.name.contains(pattern.unwrap_or_default())), pattern) {
-        (Some(finding), _) => Ok((Target::Signature(finding.name.clone()), finding.kind)),
-        (None, None) => Ok((Target::Verdict(recorded.verdict()), Kind::History)),
+    match (findings.find(|finding| finding.signature.contains(pattern.unwrap_or_default())), pattern) {
+        (Some(finding), _) => Ok((Target::Signature(finding.signature.clone()), finding.kind)),
+        (None, None) => Ok((Target::Verdict(recorded.verdict), Kind::History)),
         (None, Some(pattern)) => {
-            let names = recorded.findings.iter().map(|finding| format!("`{}`", finding.name)).join(", ");
+            let names = recorded.findings.iter().map(|finding| format!("`{}`", finding.signature)).join(", ");
             let names = if names.is_empty() { "none" } else { &names };
             Err(Refusal::wrong(format_args!(
                 "--finding {pattern}: no finding matches; this run lists {names}"
@@ -113,7 +113,7 @@ pub(super) fn reduce_run(
 ) -> Result<Reduction, Refusal> {
     let Original { mut case, folder: run, target } = original;
     case.generated.fail_on_crash = true;
-    let recorded = RecordedRun::read(run)?;
+    let recorded = Observed::read(run)?;
     let (candidate, plan, settings) = first_candidate(&case, run, &recorded)?;
     let mut reduction = Reduction {
         before: Size::new(&candidate, &plan, &recorded),
@@ -144,7 +144,9 @@ pub(super) fn reduce_run(
     };
 
     let reduced_run = outcome.folder.clone().unwrap_or_default();
-    let results = RecordedRun::read(&reduced_run).unwrap_or_default();
+    // A cluster that didn't start has left no record.
+    let results = record_of(&outcome)?
+        .unwrap_or_else(|| Observed::default().into_record(&settings.layout, outcome.seed, Verdict::Invalid));
     let mut case = candidate.to_case();
     case.checksum = (outcome.checksum != 0).then(|| format!("{:08x}", outcome.checksum));
     if case.checksum.is_some() {
@@ -214,11 +216,11 @@ fn find_smallest(
 }
 
 /// Returns the faults of a case, and its operations if they are few, in the order of time.
-fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Vec<String> {
+fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RealRun) -> Vec<String> {
     let ops = candidate.base.ops.as_deref().filter(|ops| ops.len() <= MAX_LISTED_OPS).unwrap_or_default();
     let decimals = if ops.is_empty() { 1 } else { 3 };
     // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say which.
-    let mut periods = run.fault_periods();
+    let mut periods = run.faults.iter().map(|fault| (fault.began, fault.heal_requested)).collect_vec();
     if periods.len() != candidate.steps.len() {
         periods.clear();
     }
@@ -256,7 +258,7 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
 fn first_candidate(
     case: &Case,
     run: &Path,
-    recorded: &RecordedRun,
+    recorded: &RealRun,
 ) -> Result<(Candidate, Plan, Settings), Refusal> {
     let (plan, settings) = resolve(case)?;
     let faults = settings.overrides.requested_faults(&plan);
@@ -274,7 +276,7 @@ fn first_candidate(
     };
 
     // A run that has waited for a failover has lasted longer than its time limit.
-    let lasted = recorded.duration();
+    let lasted = duration(recorded);
     let has_overtime = lasted > plan.time_limit + Duration::from_secs(1);
     let time_limit = if has_overtime { lasted } else { plan.time_limit };
 

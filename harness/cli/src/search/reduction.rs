@@ -6,12 +6,11 @@ use engine::{Example, Finding, Folder, Outcome, Verdict};
 use frontend::TerminalSummary;
 use frontend::flags::count;
 use frontend::recheck::FailureRate;
-use runner::Plan;
+use runner::{Plan, RealRun};
 use serde_json::{Value, json};
 
 use super::bug_report;
 use super::candidate::Candidate;
-use super::recorded::RecordedRun;
 use crate::fault_sentences::and_list;
 
 /// A run counts as shorter below this share of another's time, since two runs of one case differ a little.
@@ -61,12 +60,12 @@ pub(super) struct Size {
 }
 
 impl Size {
-    pub(super) fn new(candidate: &Candidate, plan: &Plan, run: &RecordedRun) -> Size {
+    pub(super) fn new(candidate: &Candidate, plan: &Plan, run: &RealRun) -> Size {
         let sampled = &candidate.base.generated;
         let has_latency = sampled.link_delay.is_some_and(|delay| delay > 0);
         Size {
             faults: candidate.steps.len() as u64,
-            seconds: run.figures.seconds,
+            seconds: run.details.figures.seconds,
             nodes: plan.nodes.into(),
             clients: plan.concurrency() as u64,
             ops: candidate.base.ops.as_ref().map(|ops| ops.len() as u64),

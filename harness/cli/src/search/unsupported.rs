@@ -12,7 +12,7 @@ use frontend::Board;
 
 use super::mix::Mix;
 use super::process::{Ended, Launcher};
-use super::recorded::RecordedRun;
+use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::case::Case;
 use crate::run::Job;
@@ -99,10 +99,21 @@ fn symptom(ended: &Ended) -> Option<String> {
             Some(failure.why.clone())
         }
         Ended::Outcome(outcome) if may_be_unsupported(outcome) => {
-            RecordedRun::from_outcome(outcome)?.figures.operation_that_always_fails()
+            operation_that_always_fails(&record_of(outcome).ok()??.details.figures)
         }
         _ => None,
     }
+}
+
+/// Describes a kind of operation that never succeeded, if there is one.
+fn operation_that_always_fails(figures: &runner::report::Figures) -> Option<String> {
+    /// An operation must have failed this often before we conclude that it always does.
+    const MIN_FAILURES: u64 = 5;
+
+    let (name, _) =
+        figures.by_f.iter().find(|(_, ops)| ops.ok == 0 && ops.fail + ops.info >= MIN_FAILURES)?;
+    let error = figures.reasons.first().map(|(error, _)| format!(" ({error:.200})")).unwrap_or_default();
+    Some(format!("no `{name}` succeeded{error}"))
 }
 
 /// A wrong result or a crash is a bug in any workload.

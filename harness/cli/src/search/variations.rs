@@ -18,7 +18,7 @@ use runner::Password;
 use super::admission::Admission;
 use super::passes::aimed_at_leader;
 use super::process::{Ended, Launcher};
-use super::recorded::RecordedRun;
+use super::recorded::record_of;
 use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
 use crate::case::{Case, run_command};
 use crate::plan::{Settings, resolve};
@@ -134,8 +134,8 @@ impl RunVariations {
 /// Counts a power failure as effective even if it has lost nothing, because that is what a fix looks like.
 fn count_power_failures(outcome: &mut Outcome) {
     let power = nemesis::Kind::Power.name();
-    let Some(results) = RecordedRun::from_outcome(outcome) else { return };
-    let has_lost_power = results.faults.iter().any(|fault| fault["fault"] == power);
+    let Ok(Some(results)) = record_of(outcome) else { return };
+    let has_lost_power = results.faults.iter().any(|fault| fault.kind == power);
     if !has_lost_power || outcome.coverage.effective(power) > 0 {
         return;
     }

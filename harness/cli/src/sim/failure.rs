@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use engine::{Example, Folder, FolderError, Synopsis, Verdict};
+use engine::{Example, Folder, FolderError, RunRecord, Synopsis};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::flags::{count, program, quote};
@@ -12,13 +12,13 @@ use frontend::signals::stop_on_signal;
 use nemesis::{Schedule, Step};
 use serde_json::{Value, json};
 use sim::{NotShrunk, RecordedRun, RunOptions, RunOutcome, RunResult, Shrunk};
-use suite::simulated::{faults_flag, only};
+use suite::simulated::faults_flag;
 
 use super::arguments::Arguments;
 use super::page::{Context, page};
 use super::synopsis::synopsis;
 use super::variations::save_finding;
-use super::{describe, series};
+use super::{describe, record, series};
 
 /// The reduced run in the directory of a failure, and the name that earlier releases gave it.
 pub(super) const REPLAY_FILE: &str = "replay.json";
@@ -34,12 +34,11 @@ pub(super) struct Failure {
     synopsis: Synopsis,
     reduction: Option<String>,
     steps: Vec<String>,
-    repeat: String,
-    /// Why the verdict is invalid, in one sentence.
-    pub(super) reason: String,
+    record: RunRecord,
     /// The text for `--verbose`.
     pub(super) details: String,
-    pub(super) object: Value,
+    /// The value of the released key `bad`.
+    object: Value,
 }
 
 /// Saves a failed run in a new directory in `out`, and reduces and describes the selected one of its failures.
@@ -81,7 +80,10 @@ pub(super) fn investigate(
         synopsis(shown, shrunk.as_ref().map(|shrunk| &shrunk.file.settings)).map_err(Refusal::broken)?;
     let steps =
         shrunk.as_ref().map(|shrunk| describe::steps(&shrunk.file, &shown.result)).unwrap_or_default();
-    let repeat = arguments.command_for(only(seed));
+    let mut record = record::of_failure(arguments, seed, result, selected);
+    record.reason = Some(reason.clone());
+    record.folder = Some(folder.path().to_owned());
+    let repeat = &record.commands.repeat;
     let replay = format!("{} sim --replay {}", program(), quoted_path(&folder, REPLAY_FILE));
     let context = Context {
         title: format!(
@@ -93,7 +95,7 @@ pub(super) fn investigate(
         reduction: reduction.as_deref(),
         steps: &steps,
         trace_file: if shrunk.is_some() { SMALL_TRACE_FILE } else { TRACE_FILE },
-        repeat: if shrunk.is_some() { &replay } else { &repeat },
+        repeat: if shrunk.is_some() { &replay } else { repeat },
     };
     folder.write(Folder::PAGE, page(shown, &context).map_err(Refusal::broken)?)?;
 
@@ -123,7 +125,7 @@ pub(super) fn investigate(
         "repeat": repeat,
         "shrunk": shrunk.as_ref().map(|shrunk| object_of(shrunk, &folder, &replay)),
     });
-    Ok(Failure { folder, shrunk, synopsis, reduction, steps, repeat, reason, details, object })
+    Ok(Failure { folder, shrunk, synopsis, reduction, steps, record, details, object })
 }
 
 /// Reduces the run of a seed, and saves the result.
@@ -209,7 +211,7 @@ impl Failure {
         example.folder = Some(self.folder.path().to_owned());
         example.synopsis = Some(self.synopsis.clone());
         example.reduction.clone_from(&self.reduction);
-        example.repeat.clone_from(&self.repeat);
+        example.repeat.clone_from(&self.record.commands.repeat);
         if let Some(shrunk) = &self.shrunk {
             example.sentence = shrunk.recorded.result.outcome.to_string();
             example.ops = shrunk.ops as u64;
@@ -222,17 +224,15 @@ impl Failure {
 
     /// Saves results that describe only this failure.
     pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), Refusal> {
-        self.save(&json!({
-            "workload": arguments.plan.workload(),
-            "bad": self.object,
-            "reason": self.reason,
-            "verdict": Verdict::Invalid,
-        }))
+        self.save(&mut json!({ "workload": arguments.plan.workload(), "verdict": self.record.verdict }))
     }
 
-    /// Saves the results of the whole sweep in the folder of the failure.
-    pub(super) fn save(&self, results: &Value) -> Result<(), Refusal> {
-        Ok(self.folder.write_json(Folder::RESULTS, results)?)
+    /// Adds this failure to the summary of its sweep, and saves that in the failure's directory.
+    pub(super) fn save(&self, summary: &mut Value) -> Result<(), Refusal> {
+        summary["bad"] = self.object.clone();
+        summary["reason"] = json!(self.record.reason);
+        self.record.add_to_summary(summary);
+        Ok(self.folder.save_summary(summary)?)
     }
 }
 

@@ -41,7 +41,7 @@ fn with_hint(mut finding: Finding, hint: &str) -> Finding {
     finding
 }
 
-fn convert(failure: &Failure, result: &RunResult) -> Finding {
+pub(super) fn convert(failure: &Failure, result: &RunResult) -> Finding {
     let kind = match &failure.outcome {
         _ if failure.is_panic() => Kind::Crash,
         RunOutcome::Broken(Breach::RefusedToStart { .. }) => Kind::Restart,
@@ -54,6 +54,7 @@ fn convert(failure: &Failure, result: &RunResult) -> Finding {
     // A run ends as soon as it notices a failure.
     finding.at_millis = Some(result.lasted.saturating_sub(result.began) / NANOS_PER_MILLI);
     finding.faults = result.faults.iter().map(|applied| applied.fault.to_string()).unique().collect();
+    finding.fault_ids = (0..result.faults.len()).collect();
     let nodes: Vec<String> = match &failure.outcome {
         RunOutcome::Invalid(witness) => {
             finding.ops = witness.ops.iter().map(|op| op.invoked).collect();

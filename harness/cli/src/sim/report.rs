@@ -138,7 +138,6 @@ impl<'a> Report<'a> {
     /// The report as JSON. Keys of earlier releases stay, beside those with plain names.
     pub(super) fn object(&self) -> Value {
         let Report { arguments, swept, took, .. } = self;
-        let plan = arguments.plan.base();
         let table = &swept.table;
         let faults = table.faults.iter().map(|(kind, (runs, injected, effective))| {
             json!({
@@ -157,16 +156,7 @@ impl<'a> Report<'a> {
         let no_verdicts = swept.no_verdicts.iter();
         let no_verdicts = no_verdicts
             .map(|NoVerdict { why, runs, seeds }| json!({ "why": why, "runs": runs, "lives": runs, "seeds": seeds }));
-        json!({
-            "system": plan.system(),
-            "workload": arguments.plan.workload(),
-            "nemesis": arguments.kinds.to_string(),
-            "schedule": arguments.schedule,
-            "nodes": plan.nodes,
-            "concurrency": plan.concurrency,
-            "rate": plan.rate,
-            "time_limit": plan.time_limit.as_secs_f64(),
-            "bugs": plan.bug_names(),
+        let mut object = json!({
             "seeds": [arguments.seeds.start, arguments.seeds.end],
             "runs": table.runs,
             "lives": table.runs,
@@ -188,6 +178,10 @@ impl<'a> Report<'a> {
             "doubts": self.unknown_reasons,
             "stopped": swept.stopped,
             "digest": format!("{:016x}", swept.digest),
-        })
+        });
+        for (key, value) in super::record::case(arguments).as_object().into_iter().flatten() {
+            object[key] = value.clone();
+        }
+        object
     }
 }

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use engine::{Coverage, Folder, Kind, Outcome, Synopsis, Verdict};
+use engine::{Folder, Kind, Outcome, RunRecord, SavedEngine, Synopsis, Verdict};
 use frontend::exit::Refusal;
 use frontend::render::without_controls;
 use serde::Serialize;
@@ -21,7 +21,6 @@ use self::failure::{Failure, MissingSync};
 use self::fix::Fix;
 use self::trace::Row;
 use crate::args::Settings;
-use crate::case::CrashCase;
 use crate::check::Checker;
 use crate::commands::cannot;
 use crate::explore::{Example, Explored};
@@ -65,11 +64,11 @@ pub(crate) struct Finding {
     pub(crate) remedy: Remedy,
 }
 
+/// The record of a run, and the details that only this engine has.
 #[derive(Serialize)]
 pub(crate) struct Report {
-    pub(crate) verdict: Verdict,
-    pub(crate) reason: Option<String>,
-    seed: u64,
+    #[serde(skip)]
+    pub(crate) record: RunRecord,
     program: String,
     crash_model: &'static str,
     sector: u64,
@@ -83,10 +82,8 @@ pub(crate) struct Report {
     /// The syncs to add for all failures together.
     missing_syncs: Vec<MissingSync>,
     pub(crate) notes: Vec<Note>,
-    coverage: Coverage,
+    #[serde(skip)]
     folder: PathBuf,
-    commands: Commands,
-    case: CrashCase,
     #[serde(skip)]
     synopsis: Synopsis,
     #[serde(skip)]
@@ -111,11 +108,6 @@ struct States {
     is_sample: bool,
 }
 
-#[derive(Serialize)]
-struct Commands {
-    repeat: String,
-}
-
 impl Report {
     pub(crate) fn new(
         settings: &Settings,
@@ -130,10 +122,28 @@ impl Report {
             conclude(recorded, findings, &failures, &states, checker);
         let syncs = findings.combined.iter().flat_map(|combined| &combined.syncs);
         let steps = &recorded.recording.steps;
+
+        let mut record = RunRecord::new(SavedEngine::Crash, settings.seed, verdict);
+        let problem = match verdict {
+            Verdict::Invalid => Some((Kind::Invariant, SIGNATURE)),
+            // A check that hangs or is flaky may hide a failure.
+            Verdict::Unknown if states.failed > 0 => Some((Kind::Undecided, "the check did not decide")),
+            Verdict::Unknown => Some((Kind::Inconclusive, "the run proves too little")),
+            Verdict::Valid => None,
+        };
+        if let Some((kind, signature)) = problem {
+            let mut finding = engine::Finding::new(kind, signature, reason.as_deref().unwrap_or_default());
+            finding.synopsis = Some(synopsis.clone());
+            record.add_finding(finding);
+        }
+        record.reason = reason;
+        // JSON can't hold a path that isn't UTF-8. `recheck` then uses the saved command.
+        record.case = serde_json::to_value(settings.saved_case()).unwrap_or_default();
+        record.coverage = coverage(settings, &findings.explored);
+        record.folder = Some(folder.to_owned());
+        record.commands.repeat = settings.repeat();
         Report {
-            verdict,
-            reason,
-            seed: settings.seed,
+            record,
             program: settings.program_line(),
             crash_model: settings.rules.names.name(),
             sector: settings.rules.sector.bytes(),
@@ -145,10 +155,7 @@ impl Report {
             failures,
             missing_syncs: syncs.map(MissingSync::new).collect(),
             notes: notes(recorded, findings, checker),
-            coverage: coverage(settings, &findings.explored),
             folder: folder.to_owned(),
-            commands: Commands { repeat: settings.repeat() },
-            case: settings.saved_case(),
             synopsis,
             fix: findings.combined.as_ref().map(Fix::new),
             work: findings.work.clone(),
@@ -159,25 +166,11 @@ impl Report {
 
     /// Returns the result in the terms of a recheck.
     pub(crate) fn outcome(&self) -> Outcome {
-        let reason = self.reason.clone().unwrap_or_default();
-        let finding = match self.verdict {
-            Verdict::Invalid => {
-                let mut finding = engine::Finding::new(Kind::Invariant, SIGNATURE, reason);
-                finding.synopsis = Some(self.synopsis.clone());
-                Some(finding)
-            }
-            // A check that hangs or is flaky may hide a failure.
-            Verdict::Unknown if self.states.failed > 0 => {
-                Some(engine::Finding::new(Kind::Undecided, "", reason))
-            }
-            Verdict::Unknown => Some(engine::Finding::new(Kind::Inconclusive, "", reason)),
-            Verdict::Valid => {
-                self.shortfall.as_ref().map(|why| engine::Finding::new(Kind::Inconclusive, "", why))
-            }
-        };
+        let shortfall = self.shortfall.as_ref().map(|why| engine::Finding::new(Kind::Inconclusive, "", why));
+        let finding = self.record.problems().next().cloned().or(shortfall);
         let mut outcome = Outcome::default();
         outcome.set_findings(finding);
-        outcome.repeat.clone_from(&self.commands.repeat);
+        outcome.repeat.clone_from(&self.record.commands.repeat);
         outcome.folder = Some(self.folder.clone());
         outcome
     }
@@ -186,8 +179,9 @@ impl Report {
         &self.folder
     }
 
-    pub(crate) fn page_path(&self) -> PathBuf {
-        self.folder.join(Folder::PAGE)
+    /// Returns the record with this engine's details, as it is saved and printed.
+    pub(crate) fn full_record(&self) -> RunRecord<&Report> {
+        self.record.clone().with_details(self)
     }
 
     /// Writes the files of the run, and the state of each failure as it was before the check.
@@ -220,7 +214,7 @@ impl Report {
         for (name, content) in files {
             folder.write(name, content)?;
         }
-        Ok(folder.write_json(Folder::RESULTS, self)?)
+        Ok(self.full_record().save(folder)?)
     }
 
     /// Returns the failures without their duplicates, the confirmed ones first.

@@ -32,7 +32,7 @@ impl Report {
 
         for (place, failure) in self.distinct_failures().into_iter().enumerate() {
             // The headline and the sentence have introduced the first failure of an invalid run.
-            if place > 0 || self.verdict != Verdict::Invalid {
+            if place > 0 || self.record.verdict != Verdict::Invalid {
                 let _ = writeln!(out, "<h2>Failure {}: {}</h2>", failure.number, escaped(&failure.title));
                 let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&failure.explanation));
             }
@@ -40,8 +40,8 @@ impl Report {
         }
 
         out.push_str(&self.figures());
-        if self.verdict != Verdict::Invalid {
-            out.push_str(&coverage_card(&self.coverage));
+        if self.record.verdict != Verdict::Invalid {
+            out.push_str(&coverage_card(&self.record.coverage));
         }
         out.push_str("<section class=\"remarks\">\n");
         for note in &self.notes {
@@ -56,12 +56,12 @@ impl Report {
             out,
             "<h2>Commands</h2>\n<dl class=\"commands\"><dt>Repeat the run</dt><dd><code>{}</code></dd></dl>\n\
              <p class=\"foot\"><a href=\"ops.txt\">ops.txt</a> lists all operations.</p>",
-            escape(&self.commands.repeat)
+            escape(&self.record.commands.repeat)
         );
 
         let title = format!("Power failures: {}", shortened(&self.program));
         let headline = capitalized(&shortened(&self.synopsis.headline));
-        frame(&title, self.verdict, &headline, include_str!("page.css"), &out)
+        frame(&title, self.record.verdict, &headline, include_str!("page.css"), &out)
     }
 
     /// Returns the list of fsyncs to add, and the advice for the failures that no fsync prevents.
@@ -126,7 +126,7 @@ impl Report {
 
     /// Returns the numbers that describe the whole run.
     fn figures(&self) -> String {
-        let (mood, failed) = match (self.verdict, self.states.failed) {
+        let (mood, failed) = match (self.record.verdict, self.states.failed) {
             (Verdict::Valid, _) => ("good", "None".to_owned()),
             (_, 0) => ("", "None".to_owned()),
             (Verdict::Invalid, failed) => ("bad", failed.to_string()),

@@ -20,24 +20,24 @@ const MAX_VERBOSE_ROWS: usize = 20;
 
 impl Report {
     pub(crate) fn summary(&self) -> TerminalSummary {
-        let mut summary = TerminalSummary::new(self.verdict);
-        summary.section(self.verdict, &self.synopsis.headline);
+        let mut summary = TerminalSummary::new(self.record.verdict);
+        summary.section(self.record.verdict, &self.synopsis.headline);
         if !self.synopsis.sentences.is_empty() {
             summary.sentence(self.synopsis.sentences.join(" "));
         }
         if let Some(hint) = &self.synopsis.hint {
             summary.field("hint", hint);
         }
-        if self.verdict == Verdict::Invalid {
+        if self.record.verdict == Verdict::Invalid {
             self.add_failures(&mut summary);
         } else {
             for note in &self.notes {
                 summary.field(note.label, &note.text);
             }
-            summary.coverage(&self.coverage);
+            summary.coverage(&self.record.coverage);
         }
         summary.file_of_run("report", &self.folder, Folder::PAGE);
-        summary.command("repeat", &self.commands.repeat);
+        summary.command("repeat", &self.record.commands.repeat);
         summary
     }
 
@@ -65,7 +65,7 @@ impl Report {
     pub(crate) fn details(&self) -> String {
         let mut out = Lines::default();
         out.add(format_args!("program: {}", self.program));
-        out.add(format_args!("seed: {}", self.seed));
+        out.add(format_args!("seed: {}", self.record.seed));
         out.add(format_args!("crash model: {}, with {}-byte sectors", self.crash_model, self.sector));
         let operations = count(self.ops, "file operation");
         let syncs = count(self.syncs, "sync");
@@ -75,7 +75,7 @@ impl Report {
             self.add_details(&mut out, failure);
         }
         // The summary of any other verdict has the notes.
-        if self.verdict == Verdict::Invalid {
+        if self.record.verdict == Verdict::Invalid {
             self.notes.iter().for_each(|note| out.add(note));
         }
         out.to_string()

@@ -19,7 +19,7 @@ const STYLE: &str = "
 .runs li { display: grid; grid-template-columns: 8em 1fr auto; gap: 2px 16px; padding: 10px 0; align-items: baseline; }
 .runs li + li { border-top: 1px solid color-mix(in srgb, currentColor 15%, transparent); }
 .runs .badge { justify-self: start; font-size: 11px; }
-.runs .interrupted, .runs .running { background: #6b7280; color: #fff; }
+.runs .damaged, .runs .interrupted, .runs .running { background: #6b7280; color: #fff; }
 .runs .name, .runs .summary { overflow-wrap: anywhere; min-width: 0; }
 .runs .summary { grid-column: 2 / -1; }
 .runs .facts { margin: 0; white-space: nowrap; font-size: 13px; }
@@ -61,7 +61,7 @@ fn headline(runs: &[PastRun]) -> String {
         return "There are no runs yet".to_owned();
     }
     let counts = runs.iter().map(PastRun::status).counts();
-    let statuses = ["invalid", "unknown", "interrupted", "running", "valid"].into_iter();
+    let statuses = ["invalid", "unknown", "damaged", "interrupted", "running", "valid"].into_iter();
     let counts = statuses.filter_map(|status| Some(format!("{} {status}", counts.get(status)?))).join(", ");
     format!("{}: {counts}", count(runs.len() as u64, "run"))
 }

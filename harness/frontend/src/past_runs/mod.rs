@@ -7,7 +7,6 @@
 mod activity;
 mod index;
 mod ownership;
-mod results;
 
 use std::fs;
 use std::io;
@@ -15,12 +14,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use engine::{Folder, Verdict, stamp};
+use engine::{Folder, RecordError, RunRecord, SavedEngine, Verdict, stamp};
+use itertools::Itertools as _;
 
 use self::activity::Activity;
 pub use self::index::index;
 pub use self::ownership::Protection;
-use self::results::Results;
 
 /// The length of a time in a directory's name, such as `20261122T235803`.
 const STAMP_LENGTH: usize = 15;
@@ -67,6 +66,8 @@ pub struct PastRun {
     pub verdict: Option<Verdict>,
     /// True if a process is still writing to the directory.
     pub is_running: bool,
+    /// True if the run has results that can't be read. The summary says why.
+    pub is_damaged: bool,
     /// The findings, or the reason for the verdict. It can contain any text from the system under test.
     pub summary: String,
     /// The HTML report, relative to the output directory.
@@ -76,11 +77,12 @@ pub struct PastRun {
 }
 
 impl PastRun {
-    /// The verdict, or `running` or `interrupted`.
+    /// The verdict, or `running`, `damaged` or `interrupted`.
     pub fn status(&self) -> &'static str {
         match self.verdict {
             _ if self.is_running => "running",
             Some(verdict) => verdict.word(),
+            None if self.is_damaged => "damaged",
             None => "interrupted",
         }
     }
@@ -147,34 +149,49 @@ pub fn format_size(bytes: u64) -> String {
 /// Returns `None` if the directory belongs to someone else.
 fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Option<PastRun> {
     let time = time_in_name(directory);
-    let results = Results::read(&results_directory(directory).join(Folder::RESULTS));
+    let record = RunRecord::read(&results_directory(directory));
+    let has_results = !matches!(record, Err(RecordError::Missing(_) | RecordError::Foreign(_)));
     let has_run_file = RUN_FILES.iter().any(|name| directory.join(name).is_file());
     // A run that was killed during its startup has only the output of its nodes.
     let was_started = time.is_some() && (kind != RunKind::Run || directory.join("nodes").is_dir());
-    if results.is_none() && !has_run_file && !was_started && kind != RunKind::Part {
+    if !has_results && !has_run_file && !was_started && kind != RunKind::Part {
         return None;
     }
 
     let relative = |path: &Path| path.strip_prefix(out).unwrap_or(path).to_owned();
-    let has_result = results.as_ref().is_some_and(|results| results.verdict.is_some());
-    let is_running = activity::is_locked(directory) || (!has_result && activity.has_open_file_in(directory));
-    let results = results.unwrap_or_default();
+    let is_running =
+        activity::is_locked(directory) || (record.is_err() && activity.has_open_file_in(directory));
+    let (summary, is_damaged) = match &record {
+        Ok(record) => (summary_of(record), false),
+        Err(RecordError::Missing(_)) => (String::new(), false),
+        Err(RecordError::Unreadable(_, error)) => (format!("results.json: {error}"), true),
+        Err(_) => ("results.json has no verdict".to_owned(), true),
+    };
     Some(PastRun {
         name: relative(directory),
         kind,
         started: iso_time(&time.map_or_else(|| stamp(modified(directory)), str::to_owned)),
-        verdict: results.verdict,
+        verdict: record.ok().map(|record| record.verdict),
         is_running,
-        summary: results.summary,
+        is_damaged,
+        summary,
         report: report_of(directory).as_deref().map(relative),
         bytes: disk_usage(directory),
     })
 }
 
+/// Returns the names of a real run's findings. For other engines and earlier releases, the reason says more.
+fn summary_of(record: &RunRecord) -> String {
+    if record.findings.is_empty() || record.engine != Some(SavedEngine::Run) {
+        return record.reason.clone().unwrap_or_default();
+    }
+    record.findings.iter().map(|finding| &finding.signature).unique().join("; ")
+}
+
 /// A search of an earlier release has its results in a directory below `series`. Everything else has them at its top.
 fn results_directory(directory: &Path) -> PathBuf {
     let series = directory.join("series");
-    let has_series = !series.is_symlink() && !directory.join(Folder::RESULTS).exists();
+    let has_series = !series.is_symlink() && Folder::results_metadata(directory).is_none();
     let summaries = if has_series { subdirectories(&series).unwrap_or_default() } else { Vec::new() };
     summaries.into_iter().max().unwrap_or_else(|| directory.to_owned())
 }

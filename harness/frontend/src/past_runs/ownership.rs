@@ -90,13 +90,13 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
 /// The time at which a run or a bug report was completed, if this is the directory of one.
 fn end_of_run(directory: &Path) -> Option<Duration> {
     let last_file = if is_bug_report(file_name(directory)) {
-        SavedFinding::FILE
+        fs::symlink_metadata(directory.join(SavedFinding::FILE)).ok()
     } else if has_generated_name(directory) {
-        Folder::RESULTS
+        Folder::results_metadata(directory)
     } else {
         return None;
     };
-    fs::symlink_metadata(directory.join(last_file)).ok().as_ref().map(changed)
+    last_file.as_ref().map(changed)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+pub use engine::SavedEngine;
 use engine::{Coverage, Finding, Folder, Outcome, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -35,21 +36,6 @@ pub struct SavedFinding {
     /// Data that only its engine understands.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     setup: Value,
-}
-
-/// The engine of a [`SavedFinding`], named after its command.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum SavedEngine {
-    /// Real processes, in real or virtual time.
-    Run,
-    /// The simulator.
-    Sim,
-    /// Node programs.
-    Maelstrom,
-    /// Power failures of a single program.
-    Crash,
 }
 
 /// A command line of the user, whose paths may be relative.

@@ -123,7 +123,7 @@ impl Summary {
             let path = folder.file(Folder::PAGE);
             folder.write(Folder::PAGE, page(self, &path))?;
             self.name_file("page", &path);
-            folder.write_json(Folder::RESULTS, &self.object())
+            folder.save_summary(&self.object())
         });
         if let Err(error) = saved {
             Board::new().line(&format!("note: the HTML report of the series was not written: {error}"));

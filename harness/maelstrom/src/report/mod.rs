@@ -7,6 +7,7 @@
 
 mod edn;
 mod page;
+mod run_record;
 mod text;
 
 use std::collections::BTreeMap;
@@ -15,9 +16,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use checker::Witness;
-use engine::{Coverage, Folder, Synopsis};
+use engine::{Coverage, Folder, RunRecord, Synopsis};
 use frontend::exit::Refusal;
-use frontend::formats::TestCase;
 use history::{Plain, Writer};
 use maelstrom_core::{
     Counts, Ending, FaultKind, Finding, PlainHistory, Record, Results, Script, SetFigures, Traffic, Verdict,
@@ -25,7 +25,6 @@ use maelstrom_core::{
 use serde::Serialize;
 
 pub(crate) use self::text::{announcement, print};
-use crate::case::NodeCase;
 use crate::challenges::Grade;
 use crate::coverage::coverage;
 use crate::test::Test;
@@ -36,11 +35,11 @@ pub(crate) const NODE_FILES: &str = "node-files";
 /// The percentiles of the stable latencies that Maelstrom reports.
 const PERCENTILES: [usize; 5] = [0, 50, 95, 99, 100];
 
-/// The content of `results.json`, and of `--json`.
+/// The record of a run, and the details that only this engine has.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    pub(crate) verdict: engine::Verdict,
-    reason: Option<String>,
+    #[serde(skip)]
+    pub(crate) record: RunRecord,
     /// The name of the rule that was broken.
     rule: Option<&'static str>,
     /// The rule, followed by the cause of a crash.
@@ -55,9 +54,7 @@ pub(crate) struct Report {
     stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
-    pub(crate) coverage: Coverage,
 
-    seed: u64,
     /// The workload by Maelstrom's name, and by the one under which `harness check` reads its history.
     maelstrom_workload: String,
     workload: Option<&'static str>,
@@ -70,10 +67,8 @@ pub(crate) struct Report {
     /// How many values of a set the final read of some node lacks.
     #[serde(skip)]
     missing_values: usize,
-    faults: Vec<FaultText>,
+    #[serde(skip)]
     folder: PathBuf,
-    commands: Commands,
-    case: NodeCase,
     /// What the drop-in prints for scripts.
     #[serde(skip)]
     edn: Option<String>,
@@ -100,16 +95,6 @@ struct Messages {
     servers: Traffic,
     /// Those between servers.
     per_op: Option<f64>,
-}
-
-#[derive(Debug, Serialize)]
-struct FaultText {
-    text: String,
-}
-
-#[derive(Debug, Serialize)]
-struct Commands {
-    repeat: String,
 }
 
 /// Applies the targets of a challenge and the rules of a step to the verdict. Returns the figures for the targets.
@@ -172,7 +157,7 @@ pub(crate) fn conclude(
     folder
         .write(Folder::PAGE, page::page(test, record, history, &results, &report))
         .map_err(Refusal::broken)?;
-    folder.write_json(Folder::RESULTS, &report).map_err(Refusal::broken)?;
+    report.full_record().save(folder).map_err(Refusal::broken)?;
     report.edn = test.is_drop_in.then_some(edn);
     Ok(report)
 }
@@ -186,15 +171,11 @@ impl Report {
         targets: Vec<Grade>,
         coverage: Coverage,
     ) -> Report {
-        let Record { journal, script, .. } = record;
+        let journal = &record.journal;
         let finding = if let Verdict::Invalid(finding) = &results.verdict { Some(finding) } else { None };
         let stricter = results.stricter.iter().filter(|stricter| Some(*stricter) != finding);
         let other_findings = results.findings().skip(1).filter(|other| !results.stricter.contains(other));
         let latency = |percentile: usize| Some((percentile, results.set.as_ref()?.latency(percentile)?));
-        let faults = script.faults.iter().map(|planned| {
-            let (from, until) = (seconds(planned.from), seconds(planned.until));
-            FaultText { text: format!("{from:.1} s to {until:.1} s: {}", planned.fault) }
-        });
 
         let mut remarks = results.remarks.clone();
         remarks.extend(stall_note(results));
@@ -218,8 +199,7 @@ impl Report {
         }
 
         Report {
-            verdict: typed(&results.verdict),
-            reason: results.verdict.reason().map(str::to_owned),
+            record: run_record::new(test, folder, record, results, coverage),
             rule: finding.map(|finding| finding.rule),
             signature: finding.map(Finding::signature),
             other_findings: other_findings.map(BrokenRule::from).collect(),
@@ -229,8 +209,6 @@ impl Report {
             stricter: stricter.map(BrokenRule::from).collect(),
             remarks,
             targets,
-            coverage,
-            seed: test.settings.seed,
             maelstrom_workload: test.settings.workload.to_string(),
             workload: test.settings.workload.in_registry(),
             ops: results.ops,
@@ -243,20 +221,15 @@ impl Report {
             set: results.set.clone(),
             stable_latencies_ms: PERCENTILES.into_iter().filter_map(latency).collect(),
             missing_values,
-            faults: faults.collect(),
             folder: folder.path().to_owned(),
-            commands: Commands { repeat: test.repeat() },
-            case: test.saved_case(),
             edn: None,
             synopsis: finding.map(|finding| crate::finding::convert(finding, record).synopsis()),
         }
     }
 
-    pub(crate) fn case(&self) -> TestCase {
-        let reason = self.reason.as_deref().unwrap_or_default();
-        let mut case = TestCase::new(&format!("seed {}", self.seed), self.verdict, reason);
-        case.page = Some(self.folder.join(Folder::PAGE));
-        case
+    /// Returns the record with this engine's details, as it is saved and printed.
+    pub(crate) fn full_record(&self) -> RunRecord<&Report> {
+        self.record.clone().with_details(self)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use checker::draw::html::{self, Commands, Program, RunFault, RunSummary};
+use checker::draw::html::{self, Program, RunFault, RunSummary};
 use checker::{Assessment, Witness};
 use history::printable;
 use maelstrom_core::{Ending, Entry, PlainHistory, Record, Results};
@@ -31,7 +31,7 @@ pub(super) fn page(
         report.stricter.iter().map(|stricter| format!("by the stricter rules: {}", stricter.sentence)),
     );
     remarks.extend(report.remarks.iter().cloned());
-    remarks.extend(report.coverage.lines());
+    remarks.extend(report.record.coverage.lines());
     if let Some(first) = history.attempts.first() {
         remarks.push(format!(
             "times in this report count from the first operation; the progress lines and messages.jsonl count from the start \
@@ -40,19 +40,19 @@ pub(super) fn page(
         ));
     }
     let summary = RunSummary {
-        verdict: report.verdict.to_string(),
-        reason: report.reason.clone(),
+        verdict: report.record.verdict.to_string(),
+        reason: report.record.reason.clone(),
         program: Program { system: test.program.path.display().to_string(), ..Program::default() },
-        faults: report.faults.iter().map(|fault| RunFault { text: fault.text.clone() }).collect(),
+        faults: report.record.faults.iter().map(|fault| RunFault { text: fault.text.clone() }).collect(),
         remarks,
-        commands: Commands { repeat: report.commands.repeat.clone(), ..Commands::default() },
+        commands: report.record.commands.clone(),
         ..RunSummary::default()
     };
     let verdict = match report.witness.clone() {
         Some(witness) => checker::Verdict::Invalid { witness },
         None => checker::Verdict::Valid { linearization: None },
     };
-    let title = format!("{}, seed {}", report.maelstrom_workload, report.seed);
+    let title = format!("{}, seed {}", report.maelstrom_workload, report.record.seed);
     let mut assessment = Assessment::new(verdict, Vec::new());
     assessment.fates.clone_from(&results.fates);
     let shown =

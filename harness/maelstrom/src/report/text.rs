@@ -63,7 +63,7 @@ impl Report {
     /// Returns the summary of this run. `verdict` is the verdict of its series, and `reduction` says what was reduced.
     pub(crate) fn summary(&self, verdict: Verdict, reduction: Option<&str>) -> TerminalSummary {
         let mut out = TerminalSummary::new(verdict);
-        out.finding(self.verdict, &self.synopsis());
+        out.finding(self.record.verdict, &self.synopsis());
         if let Some(sentence) = reduction {
             out.sentence(sentence);
         }
@@ -77,22 +77,22 @@ impl Report {
         // Those who solve a challenge compare these figures.
         let is_shown = |name: &str| match name {
             "target" => true,
-            "messages" | "latency" => self.targets.is_empty() && self.verdict == Verdict::Valid,
+            "messages" | "latency" => self.targets.is_empty() && self.record.verdict == Verdict::Valid,
             _ => false,
         };
         for (name, text) in self.figures().into_iter().filter(|(name, _)| is_shown(name)) {
             out.field(name, text);
         }
-        if self.verdict == Verdict::Valid {
-            out.coverage(&self.coverage);
+        if self.record.verdict == Verdict::Valid {
+            out.coverage(&self.record.coverage);
         }
         self.remarks.iter().for_each(|remark| out.field("note", remark));
 
         out.file_of_run("report", &self.folder, Folder::PAGE);
-        if self.verdict != Verdict::Valid {
+        if self.record.verdict != Verdict::Valid {
             out.file_of_run("logs", &self.folder, "node-logs");
         }
-        out.command("repeat", &self.commands.repeat);
+        out.command("repeat", &self.record.commands.repeat);
         out
     }
 
@@ -100,7 +100,7 @@ impl Report {
         if let Some(synopsis) = &self.synopsis {
             return synopsis.clone();
         }
-        let Some(reason) = &self.reason else {
+        let Some(reason) = &self.record.reason else {
             let ops = counted(self.ops.count, "operation");
             let passed = if self.stricter.is_empty() {
                 format!("no violation in {ops}")
@@ -118,7 +118,7 @@ impl Report {
     pub(crate) fn details(&self) -> String {
         let mut lines = Lines::default();
         self.figures().into_iter().for_each(|(name, text)| lines.add(format_args!("{name:9} {text}")));
-        self.faults.iter().for_each(|fault| lines.add(format_args!("{:9} {}", "fault", fault.text)));
+        self.record.faults.iter().for_each(|fault| lines.add(format_args!("{:9} {}", "fault", fault.text)));
         if !self.node_output.is_empty() {
             lines.add("the end of the node's log:");
             self.node_output.iter().for_each(|line| lines.add(format_args!("  | {line}")));

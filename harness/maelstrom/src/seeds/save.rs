@@ -142,9 +142,9 @@ pub(super) fn save(
     run.results.remarks.extend(remarks);
     let report = report::conclude(&test, &folder, &planned, &run.record, run.results)?;
     if let Some(finding) = finding {
-        save_finding(&of_seed, &finding.signature(), &report.coverage, &folder, !trials.is_virtual)?;
+        save_finding(&of_seed, &finding.signature(), &report.record.coverage, &folder, !trials.is_virtual)?;
     }
-    let mut object = json!(report);
+    let mut object = json!(report.full_record());
     object["repetition"] = json!(trial.repetition);
     object["minimized"] = json!(reduced.as_ref().map(|reduced| CaseFile::of(&of_seed, &reduced.case)));
     Ok(Saved { folder: folder.path().to_owned(), report, object, reduced })

@@ -1,11 +1,11 @@
 //! Records which node leads, for the report of a run.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use itertools::Itertools as _;
 use nemesis::{NodeId, Time};
-use serde::Serialize;
-use serde::ser::SerializeStruct as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,22 +15,23 @@ use crate::cluster::probe::Leadership;
 const MOST: usize = 100_000;
 
 /// A change of leadership.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaderChange {
     /// When it was observed.
+    #[serde(rename = "seconds", serialize_with = "to_seconds", deserialize_with = "from_seconds")]
     pub at: Time,
     /// The new leader, which is another node than the previous one.
     pub leader: NodeId,
 }
 
-impl Serialize for LeaderChange {
-    /// `{"seconds": 2.5, "leader": "n2"}`
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("LeaderChange", 2)?;
-        fields.serialize_field("seconds", &self.at.since(Time::default()).as_secs_f64())?;
-        fields.serialize_field("leader", &self.leader.to_string())?;
-        fields.end()
-    }
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+fn to_seconds<S: Serializer>(time: &Time, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(time.since(Time::default()).as_secs_f64())
+}
+
+fn from_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
+    let since_start = Duration::try_from_secs_f64(f64::deserialize(deserializer)?);
+    Ok(Time::default().after(since_start.map_err(serde::de::Error::custom)?))
 }
 
 /// Which node led from which time on; none while no leader was known.

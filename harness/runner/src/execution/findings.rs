@@ -6,10 +6,19 @@ use std::path::PathBuf;
 use checker::{Verdict, Witness, WitnessOp};
 use itertools::Itertools as _;
 use nemesis::{Effect, Fault, Nodes, Time};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+/// The type of some released fields. The alias keeps serde from borrowing them from its input.
+type StaticStr = &'static str;
+
+/// Reads such a field, which leaks a few bytes per record.
+fn static_str<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<StaticStr, D::Error> {
+    Ok(String::deserialize(deserializer)?.leak())
+}
 
 /// The program under test.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Program {
     /// The name of the system on the command line.
     pub system: String,
@@ -30,7 +39,8 @@ impl fmt::Display for Program {
 
 /// Failures of nodes that no client saw as a wrong result. A `disagreement` makes the verdict `invalid`; the
 /// others make it `unknown` unless it is `invalid` anyway.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Failings {
     /// Nodes that ended by themselves, with the last line of their output.
     pub ended: Vec<String>,
@@ -42,15 +52,16 @@ pub struct Failings {
 }
 
 /// The verdict of one checker.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Check {
     /// The model that the history was checked against.
-    pub name: &'static str,
+    #[serde(deserialize_with = "static_str")]
+    pub name: StaticStr,
     /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
     /// What else it has found.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
 
@@ -60,7 +71,7 @@ impl Check {
 }
 
 /// What a client sent for an op, such as SQL statements.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sent {
     /// The op: its process, and its lines in the history.
     pub op: String,
@@ -78,12 +89,14 @@ impl Sent {
 }
 
 /// A kind of fault that was requested, and that the verdict says nothing about.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Untested {
     /// The kind of fault.
-    pub fault: &'static str,
+    #[serde(deserialize_with = "static_str")]
+    pub fault: StaticStr,
     /// Why it was not tested.
-    pub why: &'static str,
+    #[serde(deserialize_with = "static_str")]
+    pub why: StaticStr,
 }
 
 impl Untested {
@@ -110,7 +123,7 @@ impl fmt::Display for Untested {
 }
 
 /// A fault that was injected and healed.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FaultReport {
     /// The fault, with the names of the nodes or links.
     #[serde(flatten)]
@@ -154,7 +167,7 @@ impl fmt::Display for FaultReport {
 }
 
 /// A fault of the system file that was injected and healed. The fields mean the same as in a [`FaultReport`].
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OwnFaultReport {
     /// Its name.
@@ -190,7 +203,7 @@ fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, bec
 
 /// Whether a fault took effect, as earlier releases wrote it.
 #[doc(hidden)]
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Standing {
     pub bit: bool,
     pub because: String,

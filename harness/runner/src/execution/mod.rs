@@ -25,7 +25,7 @@ pub mod progress;
 mod read_round;
 pub mod recorder;
 mod resources;
-mod run_record;
+mod run_info;
 mod schedule;
 mod script;
 mod stalled_election;

@@ -77,7 +77,8 @@ impl Player {
 
         let begun = self.cluster.begin_own_fault(name, &nodes);
         begun.map_err(|source| Error::Fault { fault: fault.to_string(), source })?;
-        self.recorder.nemesis(name, line_value(&nodes, Some("`begin` succeeded")))?;
+        let confirmed = self.recorder.nemesis(name, line_value(&nodes, Some("`begin` succeeded")))?;
+        played.confirmed.insert((began, fault.to_string()), confirmed);
         self.report(&self.describe_own(fault));
         Ok(())
     }

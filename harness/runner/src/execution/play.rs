@@ -4,6 +4,7 @@
 //! Faults take effect through calls that block (until a process has ended, until a node answers), so the
 //! nemesis has a thread of its own. It returns the cluster when it is done.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -94,6 +95,8 @@ pub struct Played {
     active: Vec<ActiveFault>,
     /// Each network fault that had an effect, with the nodes whose traffic it affected.
     pub(super) disturbed: Vec<(Kind, Nodes)>,
+    /// The time at which each injection was complete, by the fault's start time and description.
+    pub(crate) confirmed: BTreeMap<(Time, String), Time>,
     /// Active faults whose heal must wait for the end of all others.
     postponed: Vec<AnyFault>,
     /// Why the system may lose data and still keeps its promises, and from which line on.
@@ -382,6 +385,7 @@ impl Player {
         let evidence = fault.inject(&mut self.cluster).map_err(|source| failed(&fault, name, source))?;
         self.recorder.injects(false);
         let confirmed = self.recorder.nemesis(name, line_value(&fault, Some(&evidence)))?;
+        played.confirmed.insert((began, fault.to_string()), confirmed);
         let at_effect = match fault {
             // The shutdown is part of a restart, and a slow one takes all of its time.
             Fault::Restart { .. } => at_request,

@@ -17,7 +17,7 @@ use history::{
     Answered, Asked, Key, Kind, Line, NemesisOp, Observation, Outcome, Pairing, Plain, Process, Writer,
 };
 use nemesis::{NodeId, Nodes, Time};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use workload::store::InvalidResponse;
 
@@ -30,7 +30,7 @@ use crate::execution::violations::Violations;
 use crate::settings::secrets::Secrets;
 
 /// Numbers of ops by outcome.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Counts {
     /// Ops that happened.
     pub ok: u64,

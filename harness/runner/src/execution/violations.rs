@@ -4,7 +4,7 @@ use engine::{Finding, Kind};
 use history::{Key, Process};
 use itertools::Itertools as _;
 use nemesis::NodeId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use workload::store::InvalidResponse;
 
 use super::recorder::PlainLine;
@@ -17,7 +17,7 @@ const SIGNATURE_WORDS: usize = 12;
 /// A response with data that is no value of the workload, which a correct system cannot return whatever else
 /// the history contains. Checkers never see it, because the workload's types cannot express it; the history has
 /// an `info` in its place.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
     /// The violation in one sentence.
     pub sentence: String,

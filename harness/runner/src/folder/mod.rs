@@ -26,7 +26,7 @@ use std::time::SystemTime;
 
 pub use engine::stamp;
 use nemesis::NodeId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 pub(crate) use self::redaction::{create_private, redact_output};
 use crate::error::Error;
@@ -39,7 +39,7 @@ const ONE_SHOT: &str = "one-shot";
 pub(crate) const AFTER_POWER: &str = "after-power";
 
 /// Data of nodes that was kept after the run.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeptData {
     /// The folder with the folders of all nodes.
     pub path: PathBuf,

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use checker::draw::html::Commands;
 use checker::{Assessment, Leadership, Verdict, Writes};
-use engine::Verdict::Invalid;
+use engine::Verdict::{Invalid, Valid};
 use history::{History, Operation};
 use nemesis::{Fault, NodeId, Time};
+use serde_json::json;
 
+use crate::cluster::leaders::LeaderChange;
 use crate::error::Error;
 use crate::execution::final_check::Checked;
 use crate::execution::findings::Check;
@@ -14,21 +17,20 @@ use crate::execution::outcome::Outcome;
 use crate::execution::play::Played;
 use crate::folder::{Folder, KeptData};
 use crate::logs::Growth;
-use crate::report::commands::Commands;
 use crate::report::details::write_logs;
 use crate::report::judgment::{Facts, Judgment};
-use crate::report::{Figures, Report, Results, html, note_on_service, suspects};
+use crate::report::{Figures, Observed, RealRun, faults, html, note_on_service, suspects};
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
-/// Makes the report, writes the results, and deletes data that is not needed. `commands` repeat the run.
+/// Writes the record and the HTML report, and deletes data that is not needed. `commands` repeat the run.
 pub(crate) fn conclude(
     outcome: Outcome,
     output: &[Growth],
     settings: &Settings,
     folder: &Folder,
     commands: Commands,
-) -> Result<Results, Error> {
+) -> Result<RealRun, Error> {
     let Outcome { recorder, mut ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
     let mut history = checked.history.untyped();
@@ -67,77 +69,71 @@ pub(crate) fn conclude(
     shown.names = settings.names();
 
     let played = ending.played;
-    let mut report = Report {
-        verdict: verdict.word(),
-        reason,
-        program: ending.program,
-        violations: recorder.violations(),
-        sent: ending.sent,
-        seed: plan.seed,
-        folder: folder.path().to_owned(),
-        failings: ending.failings,
-        untested,
-        notes: ending.notes,
-        leaders: ending.leaders,
-        commands,
-        ..Report::default()
-    };
     let mut coverage_notes = ending.coverage_notes;
-    coverage_notes.extend(note_on_leader(&report, layout, &played));
+    coverage_notes.extend(note_on_leader(&ending.leaders, layout, &played));
     // A finding, such as a crash or a stalled election, says more than this note.
     if findings.is_empty() {
         coverage_notes.extend(played.elections.unfinished.clone());
     }
     coverage_notes.extend(ending.shortage);
-    let durability_note = note_on_durability(layout, &played);
+    coverage_notes.extend(note_on_service(&ending.nodes_without_service));
+    coverage_notes.extend(note_on_durability(layout, &played));
 
-    // Explain a run that is not valid.
-    if !report.is_valid() {
-        report.notes.extend(ending.explanations);
+    let mut notes = ending.notes;
+    if verdict != Valid {
+        notes.extend(ending.explanations);
     }
-    report.notes.extend(ending.upgrades);
-    report.notes.extend(unused_doubts);
+    notes.extend([ending.upgrades, unused_doubts, coverage_notes.clone()].concat());
 
-    // Add the figures and the faults.
-    report.data = keep_data(folder, plan.keep.keeps(report.is_valid()), !findings.is_empty())?;
-    report.figures = Figures::new(tally, report.leaders.len() as u64, ending.lasted);
-    report.figures.check_seconds = checked.took.as_secs_f64();
-    report.skipped = played.skipped_lines();
-    report.skipped.extend(played.missed_moments);
-    report.faults = played.faults;
-
-    // Write the HTML report and the results.
-    let writes = count_writes(&checked, &history, verdict == Invalid);
-    let mut results = Results {
-        own_faults: played.own.reports,
-        left: ending.left,
-        coverage: ending.coverage,
-        diagnosis,
-        leadership,
-        doubts,
+    let figures = Figures::new(tally, ending.leaders.len() as u64, ending.lasted);
+    let observed = Observed {
+        writes: count_writes(&checked, &history, verdict == Invalid),
+        checks: checked.checks,
+        violations: recorder.violations(),
+        invariants: checked.invariants,
+        sent: ending.sent,
+        failings: ending.failings,
         logs,
-        checker_gave_up,
+        checker_gave_up: Some(checker_gave_up),
         outage: ending.outage,
-        nodes_without_service: ending.nodes_without_service,
         harness_failure: ending.harness_failure,
-        startup: ending.startup,
-        recovery: ending.recovery,
+        diagnosis: json!(diagnosis),
+        skipped: [played.skipped_lines(), played.missed_moments.clone()].concat(),
+        untested,
+        notes,
+        coverage_notes,
+        nodes_without_service: ending.nodes_without_service,
+        figures: Figures { check_seconds: checked.took.as_secs_f64(), ..figures },
+        startup_s: ending.startup.as_secs_f64(),
+        recovery_s: ending.recovery.map(|time| time.as_secs_f64()),
+        leadership,
+        leaders: ending.leaders,
+        program: ending.program,
+        data: keep_data(folder, plan.keep.keeps(verdict == Valid), !findings.is_empty())?,
+        left: ending.left,
         has_hit_leader: played.failovers.first_hit.is_some(),
-        ..Results::new(report, layout, writes, checked.invariants)
+        full_diagnosis: diagnosis,
+        ..Observed::default()
     };
-    results.report.checks = checked.checks;
+    let mut record = observed.into_record(layout, plan.seed, verdict);
+    record.reason = reason;
     for (finding, check) in findings {
-        results.checks_of_findings.extend(check.map(|check| (finding.signature.clone(), check)));
-        results.findings.push(finding);
+        record.details.checks_of_findings.extend(check.map(|check| (finding.signature.clone(), check)));
+        record.findings.push(finding);
     }
-    let note = note_on_service(&results.nodes_without_service);
-    coverage_notes.extend(note.into_iter().chain(durability_note));
-    results.report.notes.extend(coverage_notes.iter().cloned());
-    results.coverage_notes = coverage_notes;
-    keep_certificates(folder, &mut results.report.checks, checked.totals.is_none())?;
-    html::write(&results, &history, &shown, settings, folder)?;
-    folder.write_json("results.json", &results)?;
-    Ok(results)
+    record.doubts = doubts;
+    // A caller of the library may have passed no case, or one that isn't JSON.
+    record.case = settings.overrides.case_file.as_deref().unwrap_or_default().parse().unwrap_or_default();
+    record.faults = faults::recorded(&played).into_iter().map(|(_, fault)| fault).collect();
+    record.coverage = ending.coverage;
+    record.folder = Some(folder.path().to_owned());
+    record.commands = commands;
+
+    // The record comes last, because it marks the run as finished.
+    keep_certificates(folder, &mut record.details.checks, checked.totals.is_none())?;
+    html::write(&record, &history, &shown, settings, folder)?;
+    record.save(&engine::Folder::open(folder.path())?)?;
+    Ok(record)
 }
 
 /// Returns the assessment that the HTML report draws: the first one with a contradiction, if there is one.
@@ -181,7 +177,7 @@ fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Optio
 }
 
 /// Says so if faults at the leader have not tested a failover.
-fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<String> {
+fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) -> Option<String> {
     let fault = played.failovers.first_hit.as_ref()?;
     if layout.roles.default_role().nodes().len() == 1 {
         return None;
@@ -196,7 +192,7 @@ fn note_on_leader(report: &Report, layout: &Layout, played: &Played) -> Option<S
              says how to find it"
         ));
     }
-    let is_untested = report.leaders.is_empty() && played.failovers.missing.is_empty();
+    let is_untested = leaders.is_empty() && played.failovers.missing.is_empty();
     is_untested.then(|| {
         format!(
             "not tested: a failover, since no other node took over during `{fault}`; --failover-timeout waits for one"

@@ -7,7 +7,6 @@ use checker::draw::html::RunDetails;
 use checker::{Diagnosis, Leadership};
 use engine::Coverage;
 use history::{History, NemesisOp};
-use itertools::Itertools as _;
 use nemesis::{NodeId, Time};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -60,15 +59,14 @@ pub(super) fn write_logs<Op, Ret>(
 }
 
 fn marks_of_faults(played: &Played) -> Vec<Mark> {
-    let built_in = played.faults.iter().map(|one| (one.fault.to_string(), one.began, one.heal_requested));
-    let own = played.own.reports.iter();
-    let own = own
-        .map(|one| (format!("{} {}", one.fault, one.nodes.iter().join(" ")), one.began, one.heal_requested));
     let mark = |time: Time, text| Mark { seconds: seconds(time.0), node: None, text };
-    let both = |(fault, began, healed)| {
-        [mark(began, format!("fault: {fault}")), mark(healed, format!("heal: {fault}"))]
-    };
-    built_in.chain(own).flat_map(both).collect()
+    let marks = super::faults::recorded(played).into_iter().flat_map(|(description, fault)| {
+        [
+            mark(fault.began, format!("fault: {description}")),
+            mark(fault.heal_requested, format!("heal: {description}")),
+        ]
+    });
+    marks.collect()
 }
 
 fn mark_of_repair(Repair { at, node, exit }: &Repair, zero: Instant) -> Mark {

@@ -40,17 +40,13 @@ impl Timeline<'_> {
 
     /// Sets the time and the faults of a finding, which scripts read.
     fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
-        let Played { faults, own, .. } = self.played;
-        let built_in =
-            faults.iter().map(|fault| (fault.began, fault.heal_effective, fault.fault.to_string()));
-        let own = own.reports.iter().map(|fault| {
-            (fault.began, fault.heal_effective, format!("{} {}", fault.fault, fault.nodes.iter().join(" ")))
-        });
         let period = Time::default().after(from)..=Time::default().after(to);
-        let active = built_in
-            .chain(own)
-            .filter(|(began, healed, _)| began <= period.end() && healed >= period.start());
-        finding.faults = active.sorted().map(|(.., name)| name).tail(MAX_FAULTS).collect();
+        let faults = super::faults::recorded(self.played).into_iter().enumerate();
+        let active = faults.filter(|(_, (_, fault))| {
+            fault.began <= *period.end() && fault.heal_effective >= *period.start()
+        });
+        (finding.fault_ids, finding.faults) =
+            active.map(|(id, (description, _))| (id, description)).tail(MAX_FAULTS).unzip();
         finding.at_millis = u64::try_from(to.as_millis()).ok();
     }
 

@@ -4,92 +4,41 @@ pub(crate) mod commands;
 mod conclude;
 mod damage;
 mod details;
+mod faults;
 pub mod figures;
 mod findings;
 mod html;
 mod invariants;
 mod judgment;
-mod results;
+mod record;
 mod startup;
 mod suspects;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 pub(crate) use self::conclude::conclude;
 pub use self::details::page_details;
-pub use self::html::html_of_stored_run;
 pub(crate) use self::html::write_for_startup_crash;
-pub use self::results::{Results, note_on_service};
-use crate::cluster::leaders::LeaderChange;
+pub use self::html::{html_of_stored_run, html_summary};
+pub use self::record::{Observed, RealRun, VirtualTime, note_on_service};
 pub use crate::execution::findings::{
     Check, Failings, FaultReport, OwnFaultReport, Program, Sent, Standing, Untested,
 };
-use crate::execution::recorder::{Counts, Tally, Violation};
+use crate::execution::recorder::{Counts, Tally};
 pub use crate::execution::{latency, progress};
 pub use crate::folder::{self, KeptData};
 #[doc(hidden)]
 pub use crate::released::again;
-use crate::report::commands::Commands;
-
-/// The result of a run.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Report {
-    /// `valid`, `invalid` or `unknown`: all checks together, and whether the run can prove anything.
-    pub verdict: &'static str,
-    /// Why the verdict is not `valid`, in a sentence.
-    pub reason: Option<String>,
-    /// The program under test.
-    pub program: Program,
-    /// The verdict of each checker.
-    pub checks: Vec<Check>,
-    /// Responses with data that no client wrote; one is enough for `invalid`.
-    pub violations: Vec<Violation>,
-    /// What clients sent for the ops that contradict each other, if the ops do not say it.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub sent: Vec<Sent>,
-    /// The seed, which fixes ops and faults.
-    pub seed: u64,
-    /// The run's folder.
-    pub folder: PathBuf,
-    /// Failures of nodes that no client saw as a wrong result.
-    pub failings: Failings,
-    /// All faults that were injected and healed, and whether they had an effect.
-    #[serde(serialize_with = "with_texts")]
-    pub faults: Vec<FaultReport>,
-    /// All faults that could not be injected, each with the reason.
-    pub skipped: Vec<String>,
-    /// The kinds of fault that were requested and never had an effect.
-    pub untested: Vec<Untested>,
-    /// Other facts for the user, which no checker considers.
-    pub notes: Vec<String>,
-    /// Figures.
-    pub figures: Figures,
-    /// All changes of leadership.
-    pub leaders: Vec<LeaderChange>,
-    /// The data of the nodes, if it was kept.
-    pub data: Option<KeptData>,
-    /// The commands to check and repeat the run.
-    pub commands: Commands,
-}
-
-/// Each fault with a `text` for people.
-fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S::Ok, S::Error> {
-    #[derive(Serialize)]
-    struct WithText<'a> {
-        #[serde(flatten)]
-        fault: &'a FaultReport,
-        text: String,
-    }
-    serializer.collect_seq(faults.iter().map(|fault| WithText { fault, text: fault.to_string() }))
-}
+#[doc(hidden)]
+pub use crate::released::results::{Report, Results};
 
 /// Figures of a run. They do not influence the verdict.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Figures {
     /// The outcomes of all ops.
     pub ops: Counts,
@@ -132,26 +81,5 @@ impl Figures {
             check_seconds: 0.0,
             by_f: tally.by_f,
         }
-    }
-}
-
-impl Report {
-    /// The verdict as a type.
-    pub fn typed_verdict(&self) -> engine::Verdict {
-        engine::Verdict::of_word(self.verdict)
-    }
-
-    /// The exit code: 0 valid, 1 invalid, 2 unknown.
-    pub fn exit_code(&self) -> u8 {
-        match self.typed_verdict() {
-            engine::Verdict::Valid => 0,
-            engine::Verdict::Invalid => 1,
-            engine::Verdict::Unknown => 2,
-        }
-    }
-
-    /// Whether the verdict is `valid`.
-    pub fn is_valid(&self) -> bool {
-        self.typed_verdict() == engine::Verdict::Valid
     }
 }

@@ -9,7 +9,7 @@ use checker::Names;
 use connection::Remote;
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nix::sys::signal::Signal;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use system_file::{OutputPatterns, Timeouts};
 use workload::application::Ops;
 
@@ -17,7 +17,7 @@ use crate::containers::Deployment;
 use crate::settings::secrets::Secrets;
 
 /// How a run knows which node leads.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "source", content = "node", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum LeaderSource {

@@ -19,13 +19,12 @@ use engine::{Finding, Folder};
 use frontend::exit::Refusal;
 use frontend::recheck::SavedFinding;
 use runner::system::FROM_ENVIRONMENT;
-use runner::{Password, Plan};
+use runner::{Password, Plan, RealRun};
 
 use self::files::SystemFiles;
 use self::redactions::Redactions;
 use self::secrets::Secrets;
 use super::candidate::SCHEDULE;
-use super::recorded::RecordedRun;
 use crate::case::report::{ReportFiles, portable};
 use crate::case::{Case, variable_for};
 use crate::plan::Settings;
@@ -46,9 +45,9 @@ pub(super) struct BugReport<'a> {
     pub(super) steps: &'a [String],
     pub(super) finding: &'a Finding,
     pub(super) saved: &'a SavedFinding,
-    /// The directory of that run, and its `results.json`.
+    /// The directory of that run, and its record.
     pub(super) run: &'a Path,
-    pub(super) results: &'a RecordedRun,
+    pub(super) results: &'a RealRun,
 }
 
 impl BugReport<'_> {

@@ -145,14 +145,15 @@ impl Readme<'_> {
     /// The name and the version of the program under test, such as `valkey-server 9.1.0`.
     fn program(&self, started: &Started) -> String {
         let BugReport { plan, results, .. } = self.report;
-        let system = results.program.system.as_deref().unwrap_or(&plan.system);
+        let program = &results.details.program;
+        let system = if program.system.is_empty() { &plan.system } else { &program.system };
         // A system without a `name` is named after its directory. The file name is more informative.
         let stem =
             self.files.system.file_stem().and_then(|stem| stem.to_str()).filter(|stem| *stem != "system");
         let is_named =
             self.files.root.join(&self.files.system).parent().is_none_or(|home| !home.ends_with(system));
         let system = if is_named { system } else { stem.unwrap_or(system) };
-        let Some(version) = &results.program.version else { return system.to_owned() };
+        let Some(version) = &program.version else { return system.to_owned() };
         let binary = started.binary.as_ref().and_then(|binary| binary.path.file_name()?.to_str());
         let is_interpreter = |name: &str| {
             INTERPRETERS
@@ -220,7 +221,10 @@ impl Readme<'_> {
     fn failure_time(&self) -> f64 {
         let BugReport { finding, results, .. } = self.report;
         let noticed = finding.at_millis.map(|millis| std::time::Duration::from_millis(millis).as_secs_f64());
-        noticed.unwrap_or_else(|| results.failure_time())
+        // Only the main anomaly of a history has a time. Without any, use the last heal.
+        let main = results.findings.iter().find_map(|finding| finding.at_millis);
+        let main = main.map(|millis| std::time::Duration::from_millis(millis).as_secs_f64());
+        noticed.or(main).unwrap_or(results.details.figures.seconds)
     }
 
     fn add_requests(&self, out: &mut Markdown<'_>) {
@@ -258,7 +262,8 @@ impl Readme<'_> {
     fn add_configuration(&self, out: &mut Markdown<'_>, started: &Started) {
         let BugReport { plan, settings, run, results, .. } = self.report;
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        let unknown = if results.program.version.is_none() { " (it doesn't report its version)" } else { "" };
+        let unknown =
+            if results.details.program.version.is_none() { " (it doesn't report its version)" } else { "" };
         let versions = [
             format!("{}{unknown}", self.program(started)),
             format!("harness {}, Linux {}", env!("CARGO_PKG_VERSION"), kernel.trim()),

@@ -3,37 +3,19 @@
 //! Each directory in `tests/recorded-runs` has the `results.json` of a real run, without the keys that a recheck
 //! doesn't need. The README there says how the runs were made.
 
-use std::fs;
 use std::path::PathBuf;
 
 use frontend::recheck::{SavedEngine, SavedFinding};
-use serde::Deserialize;
 
 use super::*;
 
-#[derive(Deserialize)]
-struct Results {
-    findings: Vec<Entry>,
-    doubts: Vec<Entry>,
-    coverage: engine::Coverage,
-}
-
-#[derive(Deserialize)]
-struct Entry {
-    kind: Kind,
-    name: String,
-    sentence: String,
-}
-
 fn recorded(name: &str) -> Outcome {
     let directory = PathBuf::from_iter([env!("CARGO_MANIFEST_DIR"), "tests/recorded-runs", name]);
-    let results: Results =
-        serde_json::from_slice(&fs::read(directory.join("results.json")).unwrap()).unwrap();
-    let entries = results.findings.into_iter().chain(results.doubts);
+    let record = engine::RunRecord::read(&directory).unwrap();
 
     let mut outcome = Outcome::default();
-    outcome.set_findings(entries.map(|entry| Finding::new(entry.kind, entry.name, entry.sentence)));
-    outcome.coverage = results.coverage;
+    outcome.set_findings(record.findings.into_iter().chain(record.doubts));
+    outcome.coverage = record.coverage;
     outcome.folder = Some(directory);
     outcome
 }

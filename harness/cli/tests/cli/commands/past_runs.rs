@@ -23,7 +23,8 @@ impl Project {
     fn new() -> Project {
         let project = Project(TempDir::new().unwrap());
         project.add_run(VALID, Some(json!({ "verdict": "valid" })));
-        let findings = json!([{ "name": "lost write <script>\u{1b}[2J" }]);
+        let findings =
+            json!([{ "name": "lost write <script>\u{1b}[2J", "kind": "history", "sentence": "why" }]);
         project
             .add_run(INVALID, Some(json!({ "verdict": "invalid", "reason": "why", "findings": findings })));
         project.add_run(INTERRUPTED, None);
@@ -90,6 +91,26 @@ impl Project {
             .iter()
             .map(|run| run["name"].as_str().unwrap().to_owned())
             .collect()
+    }
+}
+
+#[test]
+fn damaged_run_is_marked_but_only_stops_commands_that_need_it() {
+    let project = Project::new();
+    project.write(&format!("{INVALID}/results.json"), r#"{"verdict": "valid", "findings": 3}"#);
+    let output = |arguments: &[&str]| {
+        let output = project.command(arguments).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+
+    for command in ["runs", "clean"] {
+        let (code, text) = output(&[command]);
+        let is_marked = text.lines().any(|line| line.contains(INVALID) && line.contains("damaged"));
+        assert!(code == 0 && is_marked && text.contains(VALID), "{command}: {text}");
+    }
+    for command in ["show", "check", "reduce", "recheck"] {
+        let (code, text) = output(&[command, project.path(INVALID).to_str().unwrap()]);
+        assert!(code == 254 && text.contains("results can't be read"), "{command}: {text}");
     }
 }
 

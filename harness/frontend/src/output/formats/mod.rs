@@ -58,6 +58,13 @@ pub struct TestCase {
 }
 
 impl TestCase {
+    /// Creates the test case of a run, named after its seed.
+    pub fn from_record<Details>(record: &engine::RunRecord<Details>, took: Duration) -> TestCase {
+        let name = format!("seed {}", record.seed);
+        let reason = record.reason.as_deref().unwrap_or_default();
+        TestCase { took, page: record.report(), ..TestCase::new(&name, record.verdict, reason) }
+    }
+
     /// Creates a test case with a duration of zero and no HTML report.
     pub fn new(name: &str, verdict: Verdict, reason: &str) -> TestCase {
         TestCase {

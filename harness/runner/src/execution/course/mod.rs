@@ -63,7 +63,7 @@ use crate::execution::play::{Played, Player, Recovery};
 use crate::execution::progress::{Live, Phase, Progress};
 use crate::execution::recorder::Recorder;
 use crate::execution::resources::shortage;
-use crate::execution::run_record::{RunRecord, fingerprint, resolved, table};
+use crate::execution::run_info::{RunInfo, fingerprint, resolved, table};
 use crate::execution::schedule::nemesis_of;
 use crate::execution::stalled_election::{ElectionWatch, election_timeout};
 use crate::folder::Folder;
@@ -122,7 +122,7 @@ impl Run {
     /// All steps, up to the check of the history. After an error, the caller must finish the cleanup.
     pub(crate) async fn carry_out(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
-        let mut record = RunRecord::default();
+        let mut record = RunInfo::default();
         record.write(&self.settings, &self.folder)?;
 
         // Start the nodes, and create what clients need.
@@ -180,7 +180,7 @@ impl Run {
     }
 
     /// The steps between the start of the nodes and the first op. After an error, the nodes are stopped.
-    async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunRecord) -> Result<(), Error> {
+    async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunInfo) -> Result<(), Error> {
         let layout = &self.settings.layout;
         let invariants = std::mem::take(&mut cluster.invariants);
         self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
@@ -218,7 +218,7 @@ impl Run {
     }
 
     /// Finds out which version runs, and whether the leader is clear.
-    async fn identify(&mut self, cluster: &Cluster, record: &mut RunRecord) {
+    async fn identify(&mut self, cluster: &Cluster, record: &mut RunInfo) {
         let statuses = cluster.probes().statuses().await;
         record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
         let of_protocol =
@@ -271,7 +271,7 @@ impl Run {
         cluster: Cluster,
         ops: &mut dyn Ops,
         recorder: &Arc<Recorder>,
-        record: &mut RunRecord,
+        record: &mut RunInfo,
     ) -> Result<(), Error> {
         // Identify the program under test. Reading it may take long, so that happens beside the run.
         let program = cluster.tested_launch().map(|launch| self.system.program(launch));

@@ -19,6 +19,7 @@ use crate::execution::invariants::{FinalState, QueryRecord};
 use crate::execution::outcome::Ending;
 use crate::execution::recorder::{Counts, Recorder, Tally};
 use crate::logs::Follower;
+use crate::released::results::Results;
 use crate::report::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
@@ -92,7 +93,15 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     layout.can_check_durability = can_check_durability;
     layout.output_patterns.extend(patterns.map(|patterns| (NodeId(1), parse_patterns(patterns))));
     let settings = Settings::new(plan, overrides, layout);
-    conclude(Outcome { recorder, ending, checked }, &output, &settings, &folder, Commands::default()).unwrap()
+    let outcome = Outcome { recorder, ending, checked };
+    let record = conclude(outcome, &output, &settings, &folder, Commands::default()).unwrap();
+
+    // Whatever the scenario, the stored record and the released type say the same as the record.
+    assert_eq!(json!(Observed::read(folder.path()).unwrap()), json!(record));
+    let results = Results::new(record.clone());
+    assert_eq!(json!(results)["faults"], json!(record.faults));
+    assert_eq!(results.report.faults.len() + results.own_faults.len(), record.faults.len());
+    results
 }
 
 fn parse_patterns(key: &str) -> OutputPatterns {

@@ -19,7 +19,7 @@ use crate::settings::secrets::for_each_text;
 
 /// What is known of the nodes so far.
 #[derive(Default)]
-pub(super) struct RunRecord {
+pub(super) struct RunInfo {
     /// The addresses and the command of each.
     pub(super) nodes: Value,
     /// The versions that they reported.
@@ -28,7 +28,7 @@ pub(super) struct RunRecord {
     pub(super) binary: Option<Value>,
 }
 
-impl RunRecord {
+impl RunInfo {
     /// Replaces the record.
     pub(super) fn write(&self, settings: &Settings, folder: &Folder) -> Result<(), Error> {
         let Settings { plan, workload, layout, .. } = settings;

@@ -1,0 +1,48 @@
+//! The record of a simulated run that has failed. The other runs of a sweep are only counted.
+
+use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
+use nemesis::AppliedFault;
+use serde_json::{Value, json};
+use sim::{Failure, RunResult};
+use suite::simulated::only;
+
+use super::arguments::Arguments;
+use super::{findings, series};
+
+/// Returns the record of a run, with the one failure that its directory is about.
+pub(super) fn of_failure(
+    arguments: &Arguments,
+    seed: u64,
+    result: &RunResult,
+    failure: &Failure,
+) -> RunRecord {
+    let base = arguments.plan.base();
+    let mut record = RunRecord::new(SavedEngine::Sim, seed, Verdict::Invalid);
+    record.case = case(arguments);
+    record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(base.nodes));
+    for AppliedFault { at, until, fault } in &result.faults {
+        let recorded =
+            RecordedFault::new(fault.kind().name(), *at, *until, format!("{at} to {until}: {fault}"));
+        record.faults.push_mut(recorded).targets = Targets::from(fault);
+    }
+    record.add_finding(findings::convert(failure, result));
+    record.coverage = series::coverage(base.simulated(), base.nodes, result);
+    record.commands.repeat = arguments.command_for(only(seed));
+    record
+}
+
+/// Returns the settings that all runs of a sweep share.
+pub(super) fn case(arguments: &Arguments) -> Value {
+    let plan = arguments.plan.base();
+    json!({
+        "system": plan.system(),
+        "workload": arguments.plan.workload(),
+        "nemesis": arguments.kinds.to_string(),
+        "schedule": arguments.schedule,
+        "nodes": plan.nodes,
+        "concurrency": plan.concurrency,
+        "rate": plan.rate,
+        "time_limit": plan.time_limit.as_secs_f64(),
+        "bugs": plan.bug_names(),
+    })
+}

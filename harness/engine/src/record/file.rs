@@ -1,0 +1,105 @@
+//! Reads and writes the results file of a run directory. No other module opens that file.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize as _, Serialize};
+use serde_json::{Value, json};
+
+use super::{FORMAT, RunRecord, released};
+use crate::{Folder, FolderError, Verdict};
+
+/// The key under which the summary of a sweep holds the record of its failed run.
+const NESTED_RECORD: &str = "record";
+
+/// The reason why a directory has no readable record. Each variant has the path of the results file.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecordError {
+    /// The run hasn't finished, or this is not a run directory.
+    #[error("{0}: there is no such file; `harness runs` lists the runs and shows which were interrupted")]
+    Missing(PathBuf),
+    /// Another program wrote a file with the same name.
+    #[error("{0}: has no verdict, so it was not written by `harness run`")]
+    Foreign(PathBuf),
+    /// The file is damaged or inaccessible, or comes from a newer release.
+    #[error("{0}: the results can't be read: {1}")]
+    Unreadable(PathBuf, io::Error),
+}
+
+impl RunRecord {
+    /// Reads the record of any engine and release. The directory may have been moved since the run.
+    pub fn read(directory: &Path) -> Result<RunRecord, RecordError> {
+        let path = directory.join(Folder::RESULTS);
+        let object = match read_json(&path) {
+            Ok(object) => object,
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                return Err(RecordError::Missing(path));
+            }
+            Err(error) => return Err(RecordError::Unreadable(path, error)),
+        };
+        if Verdict::deserialize(&object["verdict"]).is_err() {
+            return Err(RecordError::Foreign(path));
+        }
+        let record = parse(object).map_err(|error| RecordError::Unreadable(path, error))?;
+        Ok(RunRecord { folder: Some(directory.to_owned()), ..record })
+    }
+
+    /// Parses the details of a record that was [read](RunRecord::read).
+    pub fn parse_details<Details: DeserializeOwned>(&self) -> Result<Details, RecordError> {
+        Details::deserialize(&self.details).map_err(|error| {
+            let directory = self.folder.clone().unwrap_or_default();
+            RecordError::Unreadable(directory.join(Folder::RESULTS), error.into())
+        })
+    }
+}
+
+impl<Details: Serialize> RunRecord<Details> {
+    /// Writes the record into a run directory, atomically.
+    pub fn save(&self, folder: &Folder) -> Result<(), FolderError> {
+        folder.write_json(Folder::RESULTS, self)
+    }
+
+    /// Adds the record to the summary of the sweep that made the run. It is nested, because the summary's
+    /// released keys include `nodes`, `faults` and `doubts` with other meanings.
+    pub fn add_to_summary(&self, summary: &mut Value) {
+        summary[NESTED_RECORD] = json!(self);
+    }
+}
+
+impl Folder {
+    /// The name of the file with the verdict.
+    pub const RESULTS: &str = "results.json";
+
+    /// Writes the results of a command that made many runs, such as a series or a recheck.
+    pub fn save_summary(&self, summary: &Value) -> Result<(), FolderError> {
+        self.write_json(Folder::RESULTS, summary)
+    }
+
+    /// Returns the metadata of the results in a directory. They exist once its run has finished.
+    pub fn results_metadata(directory: &Path) -> Option<fs::Metadata> {
+        fs::symlink_metadata(directory.join(Folder::RESULTS)).ok()
+    }
+}
+
+fn read_json(path: &Path) -> io::Result<Value> {
+    // Reading a FIFO would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("this is not a regular file"));
+    }
+    Ok(serde_json::from_str(&history::read_text(path)?)?)
+}
+
+fn parse(mut object: Value) -> io::Result<RunRecord> {
+    if let Some(Value::Object(nested)) = object.get_mut(NESTED_RECORD).map(Value::take) {
+        for (key, value) in nested {
+            object[key] = value;
+        }
+    }
+    match object["format"].as_u64() {
+        None => Ok(released::convert(object)?),
+        Some(..=FORMAT) => Ok(RunRecord::deserialize(object)?),
+        Some(format) => Err(io::Error::other(format!("format {format} needs a newer release"))),
+    }
+}

@@ -1,0 +1,167 @@
+//! The record of a run: one value that says what was tested and what was found.
+//!
+//! Every engine returns a [`RunRecord`], and everything that reports on a run reads it: the terminal, the
+//! HTML report, JUnit, `runs`, `search`, `reduce` and `recheck`. The fields that only one engine has are in
+//! `details`, whose type that engine defines.
+//!
+//! The serialized record is also the output of `--json`, so its keys can't be renamed or removed. `file`
+//! stores records, and `released` converts the files of earlier releases.
+
+mod fault;
+mod file;
+mod findings;
+mod released;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use checker::draw::html::Commands;
+use nemesis::NodeId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+pub use self::fault::{RecordedFault, Targets};
+pub use self::file::RecordError;
+use crate::{Coverage, Finding, Folder, Verdict};
+
+/// The version of the record's format. Release 0.1.5 and earlier wrote none.
+const FORMAT: u64 = 1;
+
+/// The result of one run. By default, the engine's `details` are kept as unparsed JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RunRecord<Details = Map<String, Value>> {
+    /// The verdict of all checks together.
+    pub verdict: Verdict,
+    /// The reason why the run is not valid.
+    pub reason: Option<String>,
+    /// The bugs, most serious first. A crash is listed even if it leaves the verdict *unknown*.
+    #[serde(with = "findings")]
+    pub findings: Vec<Finding>,
+    /// The other reasons why the run can't be *valid*.
+    #[serde(with = "findings")]
+    pub doubts: Vec<Finding>,
+    format: u64,
+    /// The engine that made the run. `None` if a directory holds only the summary of many runs.
+    pub engine: Option<SavedEngine>,
+    /// The seed that determined the operations and faults.
+    pub seed: u64,
+    /// The engine's case without its secrets, or null if the run didn't record one.
+    pub case: Value,
+    /// The nodes under test.
+    pub nodes: Vec<RecordedNode>,
+    /// The faults, in the order of injection. A fault's ID is its index in this list.
+    pub faults: Vec<RecordedFault>,
+    /// The faults and situations that the run exercised.
+    pub coverage: Coverage,
+    /// The run directory, unless the run ended before it had one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<PathBuf>,
+    /// The commands that repeat the run.
+    pub commands: Commands,
+    /// The results that only this engine has.
+    #[serde(flatten)]
+    pub details: Details,
+}
+
+/// The engine that made a run or a finding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SavedEngine {
+    /// Real processes, in real or virtual time.
+    Run,
+    /// The simulator.
+    Sim,
+    /// Node programs.
+    Maelstrom,
+    /// Power failures of a single program.
+    Crash,
+}
+
+/// A node of a run. Its name can change when a role gains a node, but its role and index don't.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RecordedNode {
+    /// The ID by which this run's history, faults and findings refer to the node.
+    pub name: NodeId,
+    /// The name of the node's role.
+    pub role: String,
+    /// The node's position in its role, starting at 1.
+    pub index: usize,
+}
+
+impl RunRecord {
+    /// The name of the only role in a cluster of equal nodes.
+    pub const DEFAULT_ROLE: &str = "node";
+
+    /// Creates a record that has no nodes, faults or findings yet.
+    pub fn new(engine: SavedEngine, seed: u64, verdict: Verdict) -> RunRecord {
+        RunRecord {
+            verdict,
+            reason: None,
+            findings: Vec::new(),
+            doubts: Vec::new(),
+            format: FORMAT,
+            engine: Some(engine),
+            seed,
+            case: Value::Null,
+            nodes: Vec::new(),
+            faults: Vec::new(),
+            coverage: Coverage::default(),
+            folder: None,
+            commands: Commands::default(),
+            details: Map::new(),
+        }
+    }
+}
+
+impl<Details> RunRecord<Details> {
+    /// Replaces the engine's details.
+    pub fn with_details<New>(self, details: New) -> RunRecord<New> {
+        RunRecord {
+            verdict: self.verdict,
+            reason: self.reason,
+            findings: self.findings,
+            doubts: self.doubts,
+            format: self.format,
+            engine: self.engine,
+            seed: self.seed,
+            case: self.case,
+            nodes: self.nodes,
+            faults: self.faults,
+            coverage: self.coverage,
+            folder: self.folder,
+            commands: self.commands,
+            details,
+        }
+    }
+
+    /// Adds all nodes of a role.
+    pub fn add_role(&mut self, role: &str, nodes: impl IntoIterator<Item = NodeId>) {
+        for (index, name) in (1..).zip(nodes) {
+            self.nodes.push(RecordedNode { name, role: role.to_owned(), index });
+        }
+    }
+
+    /// Adds a bug to the findings, or anything else to the doubts.
+    pub fn add_finding(&mut self, finding: Finding) {
+        match finding.verdict() {
+            Verdict::Invalid => self.findings.push(finding),
+            _ => self.doubts.push(finding),
+        }
+    }
+
+    /// Returns the findings and doubts that explain the verdict. Doubts don't weaken a violation, so an
+    /// invalid run has only findings here.
+    pub fn problems(&self) -> impl Iterator<Item = &Finding> {
+        let doubts = if self.verdict == Verdict::Invalid { &[][..] } else { &self.doubts };
+        self.findings.iter().chain(doubts)
+    }
+
+    /// Returns the path of the HTML report, if the run has one.
+    pub fn report(&self) -> Option<PathBuf> {
+        let path = self.folder.as_ref()?.join(Folder::PAGE);
+        path.is_file().then_some(path)
+    }
+}

@@ -1,0 +1,81 @@
+//! Converts results that have no `format` into a record: the runs of release 0.1.5 and earlier, and the
+//! summaries of series.
+//!
+//! Each release added keys, so a missing key gets its default. A key of the wrong type is still an error.
+
+use std::collections::BTreeMap;
+
+use itertools::Itertools as _;
+use nemesis::Nodes;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::{RecordedFault, RunRecord, SavedEngine, Targets};
+use crate::Verdict;
+
+/// Converts a JSON object that has a verdict.
+pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
+    let engine = engine_of(&object);
+    object["engine"] = json!(engine);
+    if engine.is_none() {
+        object["reason"] = json!(describe_series(&object));
+    }
+    // In the summary of many runs, these keys hold statistics and sentences.
+    if matches!(engine, None | Some(SavedEngine::Sim)) {
+        for key in ["nodes", "faults", "doubts"] {
+            object[key] = json!([]);
+        }
+    }
+
+    add_missing_keys(&mut object, json!(RunRecord::new(SavedEngine::Run, 0, Verdict::Unknown)));
+    for fault in object["faults"].as_array_mut().into_iter().flatten() {
+        add_missing_keys(fault, json!({ "took_effect": fault["bite"]["bit"] }));
+        add_missing_keys(fault, json!(RecordedFault::default()));
+    }
+    let roles = Option::<BTreeMap<String, Nodes>>::deserialize(&object["roles"])?;
+    let mut record: RunRecord = RunRecord::deserialize(object)?;
+
+    // Derive what these releases recorded in another form.
+    for (role, nodes) in roles.into_iter().flatten().sorted_by(|one, other| one.1.cmp(&other.1)) {
+        record.add_role(&role, nodes);
+    }
+    for fault in &mut record.faults {
+        fault.effective = fault.began;
+        if let Some(built_in) = fault.built_in() {
+            fault.targets = Targets::from(&built_in);
+        } else if let Some(nodes) = fault.details.get("nodes") {
+            fault.targets.nodes = Nodes::deserialize(nodes)?;
+        }
+    }
+    Ok(record)
+}
+
+/// Recognizes the engine by a key that only it writes. A series has no engine.
+fn engine_of(object: &Value) -> Option<SavedEngine> {
+    let markers = [
+        ("search", None),
+        ("bad", Some(SavedEngine::Sim)),
+        ("maelstrom_workload", Some(SavedEngine::Maelstrom)),
+        ("crash_model", Some(SavedEngine::Crash)),
+    ];
+    let marker = markers.into_iter().find(|(key, _)| object.get(key).is_some());
+    marker.map_or(Some(SavedEngine::Run), |(_, engine)| engine)
+}
+
+fn add_missing_keys(object: &mut Value, defaults: Value) {
+    if let (Value::Object(object), Value::Object(defaults)) = (object, defaults) {
+        for (key, default) in defaults {
+            object.entry(key).or_insert(default);
+        }
+    }
+}
+
+/// Returns a line such as `9 runs: history: stale read`.
+fn describe_series(series: &Value) -> String {
+    let runs = crate::words::count(series["runs"].as_u64().unwrap_or_default(), "run");
+    let problems = match series["failures"].as_object() {
+        Some(failures) if !failures.is_empty() => failures.keys().sorted().join("; "),
+        _ => series["doubts"].as_array().into_iter().flatten().filter_map(Value::as_str).join("; "),
+    };
+    if problems.is_empty() { runs } else { format!("{runs}: {problems}") }
+}

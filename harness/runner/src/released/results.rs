@@ -1,0 +1,278 @@
+//! The result types that the record of a run has replaced, and the functions that return them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use checker::{Diagnosis, Leadership, Writes};
+use engine::{Coverage, Finding, RecordedFault};
+use futures_util::future::BoxFuture;
+use nemesis::Nodes;
+use serde::de::DeserializeOwned;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+use workload::application;
+
+use crate::cluster::leaders::LeaderChange;
+use crate::error::Error;
+use crate::execute::execute;
+use crate::execution::findings::{Check, Failings, FaultReport, OwnFaultReport, Program, Sent, Untested};
+use crate::execution::progress::Progress;
+use crate::execution::recorder::Violation;
+use crate::folder::KeptData;
+use crate::logs::LogReport;
+use crate::report::commands::Commands;
+use crate::report::{Figures, RealRun};
+use crate::settings::layout::LeaderSource;
+use crate::settings::overrides::Overrides;
+use crate::settings::plan::Plan;
+
+/// Calls [`execute`] without overrides, and returns the main results.
+pub fn run(
+    plan: Plan,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> BoxFuture<'static, Result<Report, Error>> {
+    let run = run_with(plan, Overrides::default(), progress, cancel);
+    Box::pin(async { Ok(run.await?.report) })
+}
+
+/// Calls [`execute`], and converts its record.
+pub fn run_with(
+    plan: Plan,
+    overrides: Overrides,
+    progress: Arc<dyn Progress>,
+    cancel: CancellationToken,
+) -> BoxFuture<'static, Result<Results, Error>> {
+    let run = execute(plan, overrides, progress, cancel);
+    Box::pin(async { run.await.map(Results::new) })
+}
+
+/// The result of a run.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Report {
+    /// `valid`, `invalid` or `unknown`: all checks together, and whether the run can prove anything.
+    pub verdict: &'static str,
+    /// Why the verdict is not `valid`, in a sentence.
+    pub reason: Option<String>,
+    /// The program under test.
+    pub program: Program,
+    /// The verdict of each checker.
+    pub checks: Vec<Check>,
+    /// Responses with data that no client wrote; one is enough for `invalid`.
+    pub violations: Vec<Violation>,
+    /// What clients sent for the ops that contradict each other, if the ops do not say it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sent: Vec<Sent>,
+    /// The seed, which fixes ops and faults.
+    pub seed: u64,
+    /// The run's folder.
+    pub folder: PathBuf,
+    /// Failures of nodes that no client saw as a wrong result.
+    pub failings: Failings,
+    /// All faults that were injected and healed, and whether they had an effect.
+    #[serde(serialize_with = "with_texts")]
+    pub faults: Vec<FaultReport>,
+    /// All faults that could not be injected, each with the reason.
+    pub skipped: Vec<String>,
+    /// The kinds of fault that were requested and never had an effect.
+    pub untested: Vec<Untested>,
+    /// Other facts for the user, which no checker considers.
+    pub notes: Vec<String>,
+    /// Figures.
+    pub figures: Figures,
+    /// All changes of leadership.
+    pub leaders: Vec<LeaderChange>,
+    /// The data of the nodes, if it was kept.
+    pub data: Option<KeptData>,
+    /// The commands to check and repeat the run.
+    pub commands: Commands,
+}
+
+/// Each fault with a `text` for people.
+fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct WithText<'a> {
+        #[serde(flatten)]
+        fault: &'a FaultReport,
+        text: String,
+    }
+    serializer.collect_seq(faults.iter().map(|fault| WithText { fault, text: fault.to_string() }))
+}
+
+impl Report {
+    /// The verdict as a type.
+    pub fn typed_verdict(&self) -> engine::Verdict {
+        engine::Verdict::of_word(self.verdict)
+    }
+
+    /// The exit code: 0 valid, 1 invalid, 2 unknown.
+    pub fn exit_code(&self) -> u8 {
+        match self.typed_verdict() {
+            engine::Verdict::Valid => 0,
+            engine::Verdict::Invalid => 1,
+            engine::Verdict::Unknown => 2,
+        }
+    }
+
+    /// Whether the verdict is `valid`.
+    pub fn is_valid(&self) -> bool {
+        self.typed_verdict() == engine::Verdict::Valid
+    }
+}
+
+/// All results of a run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Results {
+    /// The verdict, its evidence, and figures.
+    pub report: Report,
+    /// How the run knew which node leads.
+    pub leader: LeaderSource,
+    /// The nodes of each role.
+    pub roles: BTreeMap<String, Nodes>,
+    /// The longest time without a successful write, and how many acknowledged writes were lost.
+    pub writes: Writes,
+    /// The result of each invariant of the system file.
+    pub invariants: Vec<application::Finding>,
+    /// The faults of the system file that were injected and healed. In JSON, they are among the `faults`.
+    pub own_faults: Vec<OwnFaultReport>,
+    /// What the run could not heal or remove, with the command that tries again.
+    pub left: Option<String>,
+    /// What the run has tried, and what it has not.
+    pub coverage: Coverage,
+    /// For a contradiction in the history: the name of the anomaly, the leader and the faults.
+    pub diagnosis: Option<Diagnosis>,
+    /// Which node was seen to lead from which time on.
+    pub leadership: Leadership,
+    /// The lines of the nodes that are findings or worth a note.
+    pub logs: LogReport,
+    /// Whether the verdict is unknown only because a checker ran out of time or memory.
+    pub checker_gave_up: bool,
+    /// What the system no longer served at the end of the run, in a sentence.
+    pub outage: Option<String>,
+    /// The nodes at which several reads or ops were tried and none succeeded. The verdict says nothing about their data.
+    pub nodes_without_service: Nodes,
+    /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
+    pub harness_failure: Option<String>,
+    /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that doesn't
+    /// recover are listed even if they leave the verdict *unknown*.
+    pub findings: Vec<Finding>,
+    /// The other reasons why the run can't be *valid*.
+    pub doubts: Vec<Finding>,
+    /// The notes of the report that say what the run has not tested.
+    pub coverage_notes: Vec<String>,
+    /// True if a fault stopped or isolated the leader. This is not part of the JSON.
+    pub has_hit_leader: bool,
+    record: RealRun,
+}
+
+impl Results {
+    pub(crate) fn new(record: RealRun) -> Results {
+        let RealRun {
+            verdict,
+            reason,
+            findings,
+            doubts,
+            seed,
+            faults,
+            coverage,
+            folder,
+            commands,
+            details,
+            ..
+        } = record.clone();
+        // A custom fault can have the name of a built-in one, but never has this key.
+        let (built_in, custom): (Vec<_>, Vec<_>) =
+            faults.into_iter().partition(|fault| fault.details.contains_key("bite"));
+        let report = Report {
+            verdict: verdict.word(),
+            reason,
+            seed,
+            folder: folder.unwrap_or_default(),
+            faults: convert(&built_in),
+            commands: Commands {
+                check: commands.check,
+                same_faults: commands.same_faults,
+                repeat: commands.repeat,
+            },
+            program: details.program,
+            checks: details.checks,
+            violations: details.violations,
+            sent: details.sent,
+            failings: details.failings,
+            skipped: details.skipped,
+            untested: details.untested,
+            notes: details.notes,
+            figures: details.figures,
+            leaders: details.leaders,
+            data: details.data,
+        };
+        Results {
+            report,
+            coverage,
+            findings,
+            doubts,
+            own_faults: convert(&custom),
+            leader: details.leader.unwrap_or(LeaderSource::Observed),
+            diagnosis: details.full_diagnosis,
+            writes: details.writes,
+            invariants: details.invariants,
+            left: details.left,
+            leadership: details.leadership,
+            logs: details.logs,
+            checker_gave_up: details.checker_gave_up == Some(true),
+            outage: details.outage,
+            nodes_without_service: details.nodes_without_service,
+            harness_failure: details.harness_failure,
+            coverage_notes: details.coverage_notes,
+            roles: details.roles,
+            has_hit_leader: details.has_hit_leader,
+            record,
+        }
+    }
+
+    /// Returns the check whose witness shows this finding, if there is one.
+    pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
+        self.record.details.check_of(finding)
+    }
+
+    /// Returns a line for each built-in or custom fault, in the order of injection.
+    pub fn fault_lines(&self) -> Vec<String> {
+        self.record.faults.iter().map(|fault| fault.text.clone()).collect()
+    }
+}
+
+fn convert<T: DeserializeOwned>(faults: &[RecordedFault]) -> Vec<T> {
+    serde_json::from_value(json!(faults)).expect("a recorded fault has all keys of its report")
+}
+
+impl Serialize for Results {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // The caller may have changed the public fields, so they replace the record's values.
+        let mut record = self.record.clone();
+        record.findings.clone_from(&self.findings);
+        record.doubts.clone_from(&self.doubts);
+        let mut all = json!(record);
+        let report = serde_json::to_value(&self.report).map_err(serde::ser::Error::custom)?;
+        for (key, value) in report.as_object().into_iter().flatten().filter(|(key, _)| *key != "faults") {
+            all[key] = value.clone();
+        }
+        all["writes"] = json!(self.writes);
+        all["invariants"] = json!(self.invariants);
+        all["left"] = json!(self.left);
+        all["leadership"] = json!(self.leadership);
+        all["logs"] = json!(self.logs);
+        all["checker_gave_up"] = json!(self.checker_gave_up);
+        all["outage"] = json!(self.outage);
+        all["nodes_without_service"] = json!(self.nodes_without_service);
+        all["harness_failure"] = json!(self.harness_failure);
+        all["coverage_notes"] = json!(self.coverage_notes);
+        all["roles"] = json!(self.roles);
+        all["coverage"] = json!(self.coverage);
+        all["leader"] = json!(self.leader);
+        all["diagnosis"] = json!(self.diagnosis);
+        all.serialize(serializer)
+    }
+}

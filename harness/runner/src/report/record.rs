@@ -1,0 +1,138 @@
+//! The part of a run's record that only real processes have. To report something new, add a field here.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use checker::{Diagnosis, Leadership, Writes};
+use engine::{Finding, RecordError, RunRecord, SavedEngine, Verdict};
+use itertools::Itertools as _;
+use nemesis::Nodes;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use workload::application;
+
+use super::{Check, Failings, Figures, KeptData, Program, Sent, Untested};
+use crate::cluster::leaders::LeaderChange;
+use crate::execution::recorder::Violation;
+use crate::logs::LogReport;
+use crate::settings::layout::{Layout, LeaderSource};
+
+/// The record of a run of real processes.
+pub type RealRun = RunRecord<Observed>;
+
+/// The observations of a run of real processes. A field that an earlier release didn't write is empty.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[expect(missing_docs, reason = "`docs/testing/results.md` describes each field, under the same name")]
+pub struct Observed {
+    // The evidence for the verdict.
+    pub checks: Vec<Check>,
+    pub violations: Vec<Violation>,
+    pub invariants: Vec<application::Finding>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sent: Vec<Sent>,
+    pub failings: Failings,
+    pub logs: LogReport,
+    pub checker_gave_up: Option<bool>,
+    pub outage: Option<String>,
+    pub harness_failure: Option<String>,
+    /// The keys of `full_diagnosis` that scripts read. They aren't enough to restore it.
+    pub(super) diagnosis: Value,
+
+    // The extent of the test.
+    pub skipped: Vec<String>,
+    pub untested: Vec<Untested>,
+    pub notes: Vec<String>,
+    pub coverage_notes: Vec<String>,
+    pub nodes_without_service: Nodes,
+    pub figures: Figures,
+    pub writes: Writes,
+    pub startup_s: f64,
+    pub recovery_s: Option<f64>,
+    pub leadership: Leadership,
+    pub leaders: Vec<LeaderChange>,
+    pub leader: Option<LeaderSource>,
+
+    // The system, and what remains of the run.
+    pub program: Program,
+    pub(crate) roles: BTreeMap<String, Nodes>,
+    pub data: Option<KeptData>,
+    pub left: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub virtual_time: Option<VirtualTime>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recheck: Option<String>,
+
+    /// True if a fault stopped or isolated the leader. Only the process that made the run knows this.
+    #[serde(skip)]
+    pub has_hit_leader: bool,
+    #[serde(skip)]
+    pub(crate) full_diagnosis: Option<Diagnosis>,
+    /// The index of the check whose witness shows a finding, by the finding's signature.
+    #[serde(skip)]
+    pub(super) checks_of_findings: BTreeMap<String, usize>,
+}
+
+/// The checksum of a run in virtual time, and its comparison with other runs of the same case.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "`docs/testing/results.md` describes each field, under the same name")]
+pub struct VirtualTime {
+    pub checksum: String,
+    pub repeated: Option<bool>,
+    pub difference: Option<String>,
+    pub replay: String,
+    pub notes: Vec<String>,
+    pub is_recorded_run: Option<bool>,
+}
+
+impl Observed {
+    /// Returns the record of a run with these observations and the nodes of `layout`.
+    pub fn into_record(self, layout: &Layout, seed: u64, verdict: Verdict) -> RealRun {
+        let mut record = RunRecord::new(SavedEngine::Run, seed, verdict).with_details(self);
+        record.details.leader = Some(layout.leader);
+        for role in layout.roles.as_slice() {
+            record.add_role(role.name(), role.nodes().iter().copied());
+            record.details.roles.insert(role.name().to_owned(), role.nodes().clone());
+        }
+        record
+    }
+
+    /// Reads the record in a run directory. A run of another engine has no observations.
+    pub fn read(directory: &Path) -> Result<RealRun, RecordError> {
+        let record = RunRecord::read(directory)?;
+        let is_real = record.engine == Some(SavedEngine::Run);
+        let observed = if is_real { record.parse_details()? } else { Observed::default() };
+        Ok(record.with_details(observed))
+    }
+
+    /// Returns the check whose witness shows this finding. Only the process that made the run knows it.
+    pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
+        self.checks.get(*self.checks_of_findings.get(&finding.signature)?)
+    }
+
+    /// Returns the first contradiction in the history, if there is one.
+    pub fn witness(&self) -> Option<&checker::Witness> {
+        self.checks.iter().find_map(|check| match &check.verdict {
+            checker::Verdict::Invalid { witness } => Some(&**witness),
+            _ => None,
+        })
+    }
+}
+
+impl VirtualTime {
+    /// Describes the result of the second run, if there was one.
+    pub fn repetition(&self) -> Option<String> {
+        match &self.difference {
+            Some(difference) => Some(format!("a second run was different: {difference}")),
+            None => self.repeated.map(|_| "a second run repeated it exactly".to_owned()),
+        }
+    }
+}
+
+/// Names the nodes at which no request succeeded, if there are any.
+pub fn note_on_service(nodes: &Nodes) -> Option<String> {
+    let nodes = nodes.iter().join(" and ");
+    (!nodes.is_empty()).then(|| format!("not tested: the data of {nodes}, where no read succeeded"))
+}
