@@ -515,7 +515,7 @@ mod tests {
         let kill = json!({ "nodes": ["n3"] });
         let mut lines = Vec::new();
         for (f, value) in layout {
-            lines.push(Line::Nemesis(writer.nemesis(0, f, value.clone(), None).unwrap()));
+            lines.push(Line::Nemesis(writer.nemesis(0, *f, value.clone(), None).unwrap()));
         }
         let (writing, reading) = (Process(0), Process(1));
         let (n1, n2) = ("n1".parse().ok(), "n2".parse().ok());
