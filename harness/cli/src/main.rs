@@ -19,11 +19,13 @@ mod check;
 mod command_line;
 #[cfg(feature = "full")]
 mod completions;
+mod conditions;
 mod convert;
 mod fault_sentences;
 mod heal;
 mod init;
 mod list;
+mod long_faults;
 #[cfg(feature = "full")]
 mod model;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

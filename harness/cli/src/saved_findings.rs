@@ -9,6 +9,9 @@ use engine::{Coverage, Folder, RunRecord, Verdict};
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
+use runner::Observed;
+
+use crate::conditions;
 
 /// How many levels of directories may group findings. It also ends a loop of links.
 const MAX_DEPTH: usize = 4;
@@ -132,7 +135,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         return Ok(Some(with_any_threads(unnamed(SavedEngine::Run))));
     }
 
-    let RunRecord { verdict, findings, coverage, engine, .. } = RunRecord::read(directory)?;
+    let RunRecord { verdict, findings, engine, .. } = RunRecord::read(directory)?;
     if verdict != Verdict::Invalid && findings.is_empty() {
         return Ok(None);
     }
@@ -143,7 +146,7 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         ));
     }
     let name = findings.first().map_or("", |finding| &finding.signature);
-    Ok(Some(with_any_threads(SavedFinding::new(SavedEngine::Run, name, &coverage))))
+    Ok(Some(with_any_threads(conditions::finding_of(name, &Observed::read(directory)?))))
 }
 
 /// Real runs mostly wait, so they aren't limited to one for each core.

@@ -35,6 +35,9 @@ impl Fact {
     pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
     /// A node ran another program after its restart.
     pub const UPGRADE: Fact = fact("upgrade", "upgrade", "upgrades");
+    /// A node synced its faulty disk between its startup and its first power failure, so it keeps data there.
+    pub const SYNC_BEFORE_POWER_FAILURE: Fact =
+        fact("sync_before_power_failure", "sync before a power failure", "syncs before a power failure");
     /// A consumer received a message that had been delivered before.
     pub const REDELIVERY: Fact = fact("redelivery", "redelivery", "redeliveries");
     /// An invariant of the user was evaluated.
@@ -171,6 +174,12 @@ impl Coverage {
     /// How often the fact was observed. None if it was not possible.
     pub fn count(&self, fact: Fact) -> Option<u64> {
         self.facts.get(fact.name).copied()
+    }
+
+    /// True if the leader was replaced, in a real or a simulated cluster.
+    pub fn has_failover(&self) -> bool {
+        let simulated = self.situations.get(LEADER_CHANGE.name).copied();
+        self.count(Fact::FAILOVER).or(simulated).is_some_and(|times| times > 0)
     }
 
     /// Each kind of fault, with the number that took effect.

@@ -160,10 +160,23 @@ impl Roles {
         name == Roles::ALL || self.get(name).is_some()
     }
 
+    /// Looks up a name such as `db.2`, the second node of `db`. Returns `None` if the name has another form.
+    pub(crate) fn indexed_node(&self, name: &str) -> Option<Result<NodeId, BadTarget>> {
+        let (role, index) = name.split_once('.')?;
+        let index: usize = index.parse().ok()?;
+        let Some(Role { nodes, .. }) = self.get(role) else { return Some(Err(self.unknown(role))) };
+        let node = index.checked_sub(1).and_then(|index| nodes.iter().nth(index));
+        let missing = || BadTarget(format!("there is no {name}; the last node is {role}.{}", nodes.len()));
+        Some(node.copied().ok_or_else(missing))
+    }
+
     /// The nodes that a name stands for: those of a role, one node, or the clients.
     pub(crate) fn nodes_named(&self, name: &str) -> Result<Nodes, BadTarget> {
         if let Some(role) = self.get(name) {
             return Ok(role.nodes.clone());
+        }
+        if let Some(node) = self.indexed_node(name) {
+            return Ok([node?].into());
         }
         match name.parse::<NodeId>() {
             Ok(node) if node == NodeId::CLIENTS || self.nodes().contains(&node) => Ok([node].into()),

@@ -48,7 +48,7 @@
 //! With `when = "serving"` and `heal-when = "failover"`, it [follows the system](crate::StartCue) instead of the clock.
 //!
 //! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`, `"etcd.halves"`,
-//! `["app->db"]`. In lists, a role stands for all of its nodes.
+//! `["app->db"]`. In lists, a role stands for all of its nodes, and `"db.2"` for its second node.
 //!
 //! Random faults, in alternating calm and fault phases:
 //!
@@ -71,6 +71,7 @@
 //! that are certain to overlap on one node or link. Where that is not certain, the later fault waits, or is
 //! skipped with a message.
 
+mod by_role;
 mod cue;
 mod harm;
 mod moment;

@@ -76,9 +76,9 @@ impl Moment {
     }
 
     /// The value of the field `on` in a schedule.
-    pub(crate) fn to_toml(&self) -> String {
+    pub(crate) fn to_toml(&self, name_of: impl Fn(NodeId) -> String) -> String {
         let pattern = toml::Value::String(self.pattern.clone());
-        let node = self.node.map(|node| format!(", node = \"{node}\"")).unwrap_or_default();
+        let node = self.node.map(name_of).map(|node| format!(", node = \"{node}\"")).unwrap_or_default();
         format!("{{ {} = {pattern}, nth = {}{node} }}", self.activity, self.nth)
     }
 }

@@ -392,7 +392,7 @@ impl Nemesis {
             steps.push(AnyStep { moment, hits_previous, ..step });
             comments.push(keeps_aim.then(|| done.fault.to_string()));
         }
-        AnySchedule::from(steps).into_toml(begins, &comments)
+        AnySchedule::from(steps).into_toml(begins, &comments, None)
     }
 
     /// Gives a time to each start and each heal whose cue has come.

@@ -1,7 +1,7 @@
 //! Reads and writes `case.json`.
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use engine::Folder;
 use frontend::exit::Refusal;
@@ -9,7 +9,8 @@ use runner::ScriptedOp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Case, Environment, released};
+use super::identity::{SNAPSHOT, declared_name};
+use super::{Case, Environment, released, report};
 use crate::args::RunFlags;
 
 /// The name of the file in a run directory.
@@ -137,7 +138,8 @@ fn is_permutation(one: &[String], other: &[String]) -> bool {
     itertools::sorted(one).eq(itertools::sorted(other))
 }
 
-/// The reader of an earlier release's bug report has the system file next to the case, not where the case says.
+/// A run or a bug report of an earlier release has the absolute path of its system file. If that path is gone, this
+/// looks for the file in the current checkout of the project, and then next to the case.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
     if !runner::system::is_file(flags.common.system()) || system.exists() {
@@ -145,7 +147,18 @@ fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     }
     let Some(name) = system.file_name() else { return };
     let adjacent = case_file.with_file_name(name);
-    if adjacent.is_file() {
-        flags.common.system = Some(adjacent.to_string_lossy().into_owned());
+    let copy = if adjacent.is_file() { adjacent.clone() } else { case_file.with_file_name(SNAPSHOT) };
+    let found = find_in_project(system, &copy).unwrap_or(adjacent);
+    if found.is_file() {
+        flags.common.system = Some(found.to_string_lossy().into_owned());
     }
+}
+
+/// Finds `/old/checkout/db/system.toml` as `db/system.toml`, for example. It must have the same name as the `copy`.
+fn find_in_project(system: &Path, copy: &Path) -> Option<PathBuf> {
+    let copy = copy.canonicalize().ok()?;
+    let parts: Vec<_> = system.strip_prefix("/").ok()?.iter().collect();
+    let suffixes = (0..parts.len()).map(|start| parts[start..].iter().collect::<PathBuf>());
+    let mut files = suffixes.filter_map(|suffix| report::find(suffix.to_str()?, copy.parent()?));
+    files.find(|file| declared_name(file) == declared_name(&copy))
 }

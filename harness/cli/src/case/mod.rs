@@ -9,8 +9,10 @@
 
 mod environment;
 mod file;
+mod identity;
 mod released;
 pub(crate) mod report;
+mod roles;
 mod secrets;
 
 use std::path::{Path, PathBuf};
@@ -23,7 +25,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::environment::{Environment, Variables, variables_for_run};
 pub(crate) use self::file::FILE;
+pub(crate) use self::identity::Identity;
 use self::report::Unpacked;
+pub(crate) use self::roles::schedule_of_run;
 pub(crate) use self::secrets::{PASSWORD_VARIABLE, resolved_value, variable_for};
 use crate::args::{RunArgs, RunFlags};
 
@@ -48,8 +52,6 @@ pub(crate) struct Case {
     pub(crate) file: Option<PathBuf>,
     /// Says which system file the case of a bug report has chosen.
     pub(crate) note_on_system: Option<String>,
-    /// True if that file is an edited copy, although the project has the original.
-    pub(crate) hides_project: bool,
     /// The files to use in place of the system file, if that is in a bug report and has placeholders.
     pub(crate) unpacked: Option<Unpacked>,
 }
@@ -58,11 +60,19 @@ impl Case {
     /// Returns the case of a command line, with `--replay` and `--schedule` read.
     pub(crate) fn from_args(args: &RunArgs) -> Result<Case, Refusal> {
         args.flags.check_limits()?;
-        let mut case = match &args.replay {
+        let saved = match &args.replay {
             Some(path) => Case::read(path)?,
             None => Case::default(),
         };
+        let mut case = saved.clone();
         case.apply(&args.flags)?;
+        if args.flags.common.schedule.is_none() {
+            let retargeted = case.retarget(&saved);
+            // A replay on an unrelated system keeps the node numbers.
+            if args.flags.common.system.is_none() {
+                retargeted?;
+            }
+        }
         Ok(case)
     }
 
@@ -81,7 +91,6 @@ impl Case {
         self.chosen = flags.over(&self.chosen);
         if flags.common.system.is_some() {
             self.note_on_system = None;
-            self.hides_project = false;
         }
         if flags.common.nemesis.is_some() {
             self.schedule = None;

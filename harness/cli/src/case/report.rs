@@ -1,7 +1,7 @@
 //! The case in a bug report, whose paths are relative and whose directory has a copy of the system's files.
 //!
 //! A replay tests the files that the user is working on. That is the project's system file if it can be found, so that a
-//! committed finding tests today's code. It is the copy if someone has edited that, or if the project isn't there.
+//! committed finding tests today's code. It is the copy only if the project isn't there.
 //!
 //! The copies have placeholders instead of secrets. Before a run, they are [unpacked](Unpacked) into a temporary directory.
 
@@ -64,7 +64,7 @@ pub(crate) fn portable(file: &Path, report: &Path) -> Option<String> {
 }
 
 /// Finds the file that a [portable] path names, starting next to the `report`.
-fn find(portable: &str, report: &Path) -> Option<PathBuf> {
+pub(super) fn find(portable: &str, report: &Path) -> Option<PathBuf> {
     if let Some(rest) = portable.strip_prefix("~/") {
         return Some(env::home_dir()?.join(rest)).filter(|file| file.exists());
     }
@@ -78,7 +78,7 @@ fn find(portable: &str, report: &Path) -> Option<PathBuf> {
 
 impl ReportFiles {
     /// Returns None unless the directory is a bug report.
-    fn read(directory: &Path) -> Result<Option<ReportFiles>, Refusal> {
+    pub(super) fn read(directory: &Path) -> Result<Option<ReportFiles>, Refusal> {
         match SavedFinding::read(directory)? {
             Some(saved) if saved.engine == SavedEngine::Run => saved.setup(),
             _ => Ok(None),
@@ -105,12 +105,13 @@ impl Case {
 
         let Some(copy) = files.system.as_ref().map(|name| report.join(name)) else { return Ok(()) };
         let origin = files.origin.as_ref().and_then(|origin| find(origin, &report));
-        let edited = files.edited_copy(&report);
-        self.hides_project = edited.is_some() && origin.is_some();
-        let (system, why) = match (edited, origin) {
-            (Some(name), _) => (copy, format!("the copy in the report, because its {name} was edited")),
-            (None, Some(origin)) => (origin, "not the copy in the report".to_owned()),
-            (None, None) => (copy, "the copy in the report; --system selects another file".to_owned()),
+        let (system, why) = match (origin, files.edited_copy(&report)) {
+            (Some(origin), Some(name)) => (
+                origin,
+                format!("not the copy in the report, whose {name} was edited; --system selects the copy"),
+            ),
+            (Some(origin), None) => (origin, "not the copy in the report".to_owned()),
+            (None, _) => (copy, "the copy in the report; --system selects another file".to_owned()),
         };
         let shown = system.strip_prefix(env::current_dir().unwrap_or_default()).unwrap_or(&system);
         self.note_on_system = Some(format!("testing {}, {why}", shown.display()));

@@ -159,3 +159,38 @@ fn wrong_files_are_rejected_with_a_reason() {
         assert!(error.why().contains(reason), "{text}: {}", error.why());
     }
 }
+
+/// Replays a saved kill of n2, which was `db`, in a project that now has these roles.
+fn replay_with_roles(metadata: (&str, &str), roles: [(&str, u16); 2]) -> Result<Case, Refusal> {
+    let system = |roles: [(&str, u16); 2]| {
+        let roles =
+            roles.map(|(name, nodes)| format!("role.{name} = {{ nodes = {nodes}, start = ['true'] }}\n"));
+        format!("protocol = 'redis'\nconnect-to = 'api'\n{}", roles.concat())
+    };
+    let project = tempfile::tempdir().unwrap();
+    let saved = project.path().join("saved");
+    let case = serde_json::json!({
+        "format": 2,
+        "chosen": { "system": "/gone/checkout/system.toml" },
+        "schedule": "step = [{ at = '1s', until = '2s', fault = 'kill', nodes = ['n2'] }]",
+    });
+    fs::create_dir(&saved).unwrap();
+    fs::write(saved.join(FILE), case.to_string()).unwrap();
+    fs::write(saved.join(metadata.0), metadata.1).unwrap();
+    fs::write(saved.join("system.toml"), system([("api", 1), ("db", 1)])).unwrap();
+    fs::write(project.path().join("system.toml"), system(roles)).unwrap();
+    Case::from_args(&RunArgs::parse(&[format!("--replay={}", saved.display())]).unwrap())
+}
+
+#[test]
+fn node_numbers_of_an_earlier_release_get_their_roles() {
+    let run = r#"{"verdict": "invalid", "roles": {"api": ["n1"], "db": ["n2"]}}"#;
+    let report = r#"{"format": 1, "engine": "run", "name": "", "faults": [], "threads": 1,
+        "setup": {"system": "system.toml", "origin": "./system.toml"}}"#;
+    for metadata in [("results.json", run), ("finding.json", report)] {
+        let schedule = replay_with_roles(metadata, [("api", 2), ("db", 1)]).unwrap().schedule.unwrap();
+        assert!(schedule.contains(r#"nodes = ["db"]"#), "{schedule}");
+        let error = replay_with_roles(metadata, [("api", 1), ("cache", 1)]).unwrap_err();
+        assert!(error.why().contains("no longer exists (unknown role `db`"), "{}", error.why());
+    }
+}

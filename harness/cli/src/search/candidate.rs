@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{AnySchedule, AnyStep, End, Start, Time, Trigger};
+use nemesis::{AnySchedule, AnyStep, End, Roles, Start, Time, Trigger};
 use runner::ScriptedOp;
 
 use crate::case::Case;
@@ -17,6 +17,8 @@ pub(super) struct Candidate {
     /// Everything but the faults and the time limit. The reducer changes only its generated flags and its operations.
     pub(super) base: Case,
     pub(super) steps: Vec<AnyStep>,
+    /// The roles that give the node numbers in `steps` their meaning, even after the cluster was made smaller.
+    pub(super) roles: Roles,
     pub(super) time_limit: Duration,
 }
 
@@ -26,7 +28,7 @@ impl Candidate {
         let mut case = self.base.clone();
         case.generated.common.time_limit = Some(self.time_limit.as_secs_f64());
         if !self.steps.is_empty() {
-            case.schedule = Some(AnySchedule::from(self.steps.clone()).to_toml());
+            case.schedule = Some(AnySchedule::from(self.steps.clone()).to_toml_by_role(&self.roles));
         }
         case
     }
@@ -41,8 +43,8 @@ impl Candidate {
         self.time_limit = op_times.chain(fault_ends).max().unwrap_or_default() + MAX_GAP;
     }
 
-    /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
-    pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
+    /// Keeps these steps, with their times.
+    pub(super) fn replace_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
         // The first step has no previous one to refer to.
         if let Some(first) = self.steps.first_mut() {
@@ -53,6 +55,11 @@ impl Candidate {
                 cue.trigger = Trigger::Serving;
             }
         }
+    }
+
+    /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
+    pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
+        self.replace_steps(steps);
         let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };
         if steps.iter().any(|step| time_of(step).is_none()) {
             return;
@@ -88,7 +95,12 @@ mod tests {
                 Aim::telling(Kind::Kill),
             )
         };
-        let mut case = Candidate { base: Case::default(), steps: Vec::new(), time_limit: Duration::ZERO };
+        let mut case = Candidate {
+            base: Case::default(),
+            steps: Vec::new(),
+            roles: Roles::single(nemesis::cluster(3)),
+            time_limit: Duration::ZERO,
+        };
         case.set_steps(&[step(12, 13), step(10, 15), step(30, 32)]);
         assert_eq!(case.steps, [step(1, 6), step(3, 4), step(7, 9)]);
         assert_eq!(case.time_limit, Duration::from_secs(10));

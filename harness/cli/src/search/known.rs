@@ -1,15 +1,42 @@
 //! `search --known`: separates the findings that a team has already saved from new ones.
+//!
+//! A finding *matches* a saved one if it has the same name, [system, settings](Identity) and [conditions]. If its run
+//! had [further faults](super::further_faults), it is known only if those faults alone don't cause it too.
 
 use std::path::PathBuf;
 
-use engine::{Finding, Kind, Known, Outcome, Verdict};
+use engine::{Finding, Kind, Outcome, RunRecord, Verdict};
 use frontend::exit::Refusal;
-use frontend::recheck::SavedEngine;
+use frontend::recheck::{SavedEngine, SavedFinding};
+use itertools::Itertools as _;
 
+use super::further_faults::without_known_faults;
+use super::process::Ended;
+use super::recorded::record_of;
+use crate::case::{self, Case, Identity};
+use crate::conditions;
 use crate::saved_findings::{self, Located};
 
+/// How often a run is repeated without the known faults. In real time, a second bug may not appear in every run.
+const REPEATS: usize = 2;
+
 /// The saved findings that a search compares its runs with.
-pub(super) struct KnownFindings(Vec<Located>);
+pub(super) struct KnownFindings(Vec<KnownFinding>);
+
+struct KnownFinding {
+    /// The path under which the search reports it.
+    path: String,
+    saved: SavedFinding,
+    identity: Identity,
+}
+
+/// The result of repeating a run without the known faults.
+enum Repetition {
+    Passed,
+    Failed(Box<(Case, Outcome)>),
+    Undecided,
+    Interrupted,
+}
 
 impl KnownFindings {
     /// Reads the directories of `--known`. The findings of other engines can't occur in a search, and are left out.
@@ -26,7 +53,20 @@ impl KnownFindings {
                 directory.display()
             )));
         }
-        Ok(KnownFindings(findings))
+        let mut known = Vec::new();
+        for Located { directory, saved } in findings {
+            // A bug report has one finding, but a run can have several.
+            let others = RunRecord::read(&directory).into_iter().flat_map(|run| run.findings);
+            for name in
+                [saved.name.clone()].into_iter().chain(others.map(|finding| finding.signature)).unique()
+            {
+                let mut saved = saved.clone();
+                saved.name = name;
+                let path = directory.to_string_lossy().into_owned();
+                known.push(KnownFinding { path, saved, identity: Identity::read(&directory)? });
+            }
+        }
+        Ok(KnownFindings(known))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -35,24 +75,109 @@ impl KnownFindings {
 
     /// Describes what the parts of a search must agree on.
     pub(super) fn fingerprint(&self) -> String {
-        let flag = |Located { saved, .. }: &Located| {
+        let flag = |KnownFinding { saved, .. }: &KnownFinding| {
             format!(" --known '{} [{}]'", saved.name, saved.faults.join(","))
         };
         self.0.iter().map(flag).collect()
     }
 
-    /// Moves the known findings of the run with this seed out of its findings.
-    pub(super) fn separate(&self, seed: u64, outcome: &mut Outcome) {
-        let mut new: Vec<Finding> = outcome.findings().cloned().collect();
-        for Located { directory, saved } in &self.0 {
-            let mut known = Known::default();
-            known.name.clone_from(&saved.name);
-            if outcome.findings().any(|finding| saved.explains(finding, outcome)) {
-                known.seeds.insert(seed);
+    /// Returns the saved findings that match a finding of this run.
+    fn matches(&self, case: &Case, outcome: &Outcome) -> Result<Vec<&KnownFinding>, Refusal> {
+        let is_explained =
+            |saved: &SavedFinding| outcome.findings().any(|finding| saved.explains(finding, outcome));
+        let mut matches = self.0.iter().filter(|known| is_explained(&known.saved)).collect_vec();
+        if !matches.is_empty() {
+            let identity = Identity::from_case(case);
+            matches.retain(|known| known.identity.matches(&identity));
+            match record_of(outcome)? {
+                Some(run) => matches.retain(|known| conditions::missing_fault(&known.saved, &run).is_none()),
+                None => matches.retain(|known| known.saved.targets.is_empty()),
             }
-            new.retain(|finding| !saved.explains(finding, outcome));
-            outcome.known.insert(directory.to_string_lossy().into_owned(), known);
         }
+        Ok(matches)
+    }
+
+    /// Moves the known findings of the run with this seed out of its findings. `run` executes a case.
+    ///
+    /// If the run also fails without the known faults, that repetition replaces the case and the outcome, so that
+    /// the reducer doesn't end up with the known bug.
+    pub(super) fn separate(
+        &self,
+        seed: u64,
+        case: &mut Case,
+        outcome: &mut Outcome,
+        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
+    ) -> Result<(), Refusal> {
+        let mut matches = self.matches(case, outcome)?;
+        for name in matches.iter().map(|known| known.saved.name.clone()).unique().collect_vec() {
+            let saved =
+                matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
+            let Some(record) = record_of(outcome)? else { break };
+            let Some(rest) = without_known_faults(case, &record, &saved)? else { continue };
+            match self.repeat(rest, run)? {
+                Repetition::Passed => {}
+                Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
+                    (*case, *outcome) = *failed;
+                    matches = self.matches(case, outcome)?;
+                    break;
+                }
+                Repetition::Interrupted if !has_new_bug(outcome, &matches) => {
+                    outcome.set_findings([Finding::new(
+                        Kind::Inconclusive,
+                        "interrupted",
+                        "the run was interrupted",
+                    )]);
+                    matches.clear();
+                    break;
+                }
+                Repetition::Failed(failed)
+                    if failed.1.findings().all(|finding| finding.signature != name) => {}
+                _ => matches.retain(|known| known.saved.name != name),
+            }
+        }
+        self.move_out(&matches, seed, outcome);
+        Ok(())
+    }
+
+    fn repeat(
+        &self,
+        mut case: Case,
+        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
+    ) -> Result<Repetition, Refusal> {
+        let mut result = Repetition::Undecided;
+        let repeats = if case.flags().virtual_time { 1 } else { REPEATS };
+        for _ in 0..repeats {
+            let mut outcome = match run(&case)? {
+                Ended::Outcome(outcome) => *outcome,
+                Ended::Failure(_) => continue,
+                Ended::Interrupted | Ended::NotStarted => return Ok(Repetition::Interrupted),
+            };
+            let matches = self.matches(&case, &outcome)?;
+            if has_new_bug(&outcome, &matches) {
+                case.file = outcome.folder.as_ref().map(|folder| folder.join(case::FILE));
+                return Ok(Repetition::Failed(Box::new((case, outcome))));
+            }
+            self.move_out(&matches, 0, &mut outcome);
+            // Further faults that have no effect leave the run inconclusive, and can't have caused the finding.
+            if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
+                result = Repetition::Passed;
+            }
+        }
+        Ok(result)
+    }
+
+    /// Records the matches as known, and removes their findings from the outcome.
+    fn move_out(&self, matches: &[&KnownFinding], seed: u64, outcome: &mut Outcome) {
+        // A saved run is listed under the name of its first finding.
+        for KnownFinding { path, saved, .. } in self.0.iter().rev() {
+            outcome.known.entry(path.clone()).or_default().name.clone_from(&saved.name);
+        }
+        for known in matches {
+            outcome.known.entry(known.path.clone()).or_default().seeds.insert(seed);
+        }
+        let mut new =
+            outcome.findings().filter(|finding| !is_matched(finding, matches)).cloned().collect_vec();
+
         // A known bug is no reason to call a run inconclusive. A known outage also explains its suspicions, such as final
         // reads that have failed.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
@@ -67,10 +192,17 @@ impl KnownFindings {
     }
 }
 
+fn is_matched(finding: &Finding, matches: &[&KnownFinding]) -> bool {
+    matches.iter().any(|known| known.saved.name == finding.signature)
+}
+
+fn has_new_bug(outcome: &Outcome, matches: &[&KnownFinding]) -> bool {
+    outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid && !is_matched(finding, matches))
+}
+
 #[cfg(test)]
 mod tests {
     use engine::{Coverage, Rule};
-    use frontend::recheck::SavedFinding;
 
     use super::*;
 
@@ -86,15 +218,18 @@ mod tests {
     /// under a partition are known.
     fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
         let known = [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(
-            |(name, faults)| Located {
-                directory: name.into(),
+            |(name, faults)| KnownFinding {
+                path: name.into(),
+                identity: Identity::from_case(&Case::default()),
                 saved: SavedFinding::new(SavedEngine::Run, name, &coverage(faults)),
             },
         );
         let mut outcome = Outcome::default();
         outcome.coverage = coverage(faults);
         outcome.set_findings(findings.iter().map(|(kind, name)| Finding::new(*kind, *name, "")));
-        KnownFindings(known.into()).separate(1, &mut outcome);
+        KnownFindings(known.into())
+            .separate(1, &mut Case::default(), &mut outcome, &|_| unreachable!())
+            .unwrap();
 
         let mut rule = Rule::default();
         rule.min_valid_runs = 5;
@@ -110,6 +245,41 @@ mod tests {
         assert_eq!(new_findings(&["kill"], &[stale, lost]), new_loss);
         assert_eq!(new_findings(&["kill"], &[lost]), new_loss);
         assert_eq!(new_findings(&["kill", "partition"], &[stale, lost]), (Vec::new(), Verdict::Valid));
+    }
+
+    #[test]
+    fn finding_is_known_only_if_the_further_faults_pass_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let folder = engine::Folder::open(directory.path()).unwrap();
+        let record = conditions::tests::run(&["node"; 3], &[("kill", 1), ("pause", 2)]);
+        record.save(&folder).unwrap();
+        let steps = "step = [{ at = '1s', until = '2s', fault = 'kill', nodes = ['n1'] },
+                             { at = '3s', until = '4s', fault = 'pause', nodes = ['n2'] }]";
+        folder.write("schedule.toml", steps).unwrap();
+        let known = KnownFindings(vec![KnownFinding {
+            path: "known".to_owned(),
+            saved: SavedFinding::new(SavedEngine::Run, "lost write", &coverage(&["kill"])),
+            identity: Identity::from_case(&Case::default()),
+        }]);
+
+        // Returns whether the finding is known, and whether the reducer would start with the kill.
+        let separate = |without_kill: Option<Kind>| {
+            let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
+            let mut outcome = Outcome::default();
+            outcome.coverage = record.coverage.clone();
+            outcome.folder = Some(directory.path().to_owned());
+            outcome.set_findings([Finding::new(Kind::History, "lost write", "")]);
+            let repeat = |_: &Case| {
+                let mut outcome = Outcome::default();
+                outcome.set_findings(without_kill.map(|kind| Finding::new(kind, "lost write", "")));
+                Ok(Ended::Outcome(Box::new(outcome)))
+            };
+            known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
+            (outcome.has_only_known_findings(), case.schedule.unwrap().contains("kill"))
+        };
+        assert_eq!(separate(None), (true, true));
+        assert_eq!(separate(Some(Kind::History)), (false, false));
+        assert_eq!(separate(Some(Kind::Undecided)), (false, true));
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod bug_report;
 mod calibration;
 mod candidate;
 mod cpu;
+mod further_faults;
 mod known;
 mod mix;
 mod novelty;
@@ -79,12 +80,13 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let reduce_for = seconds("--reduce-for", args.reduce_for, LONGEST)?;
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
-    let known = KnownFindings::read(&args.known)?;
     let mut mix = Mix::new(case.clone())?;
+    // Reading a failed run starts the thread pool, so its size must be set first.
+    use_threads(args.threads, mix.settings())?;
+    let known = KnownFindings::read(&args.known)?;
     // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that the user
     // has listed, and stopping the run there would hide new violations.
     mix.stops_at_violation = known.is_empty() && args.ignore.is_empty();
-    use_threads(args.threads, mix.settings())?;
 
     // All parts of a split search must use the same seed range. Other searches start at a random seed by default, so
     // that each one tries new cases.

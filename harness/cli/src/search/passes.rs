@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::{Outcome, Reducer};
 use itertools::Itertools as _;
 use nemesis::{Aim, AnyStep, Who};
+use runner::system::Layout;
 
 use super::candidate::{Candidate, MAX_GAP};
 use super::ops;
@@ -30,7 +31,7 @@ pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings)
     if !settings.layout.has_running_nodes() {
         // If a run repeats exactly, the same node leads again.
         if !repeats_exactly {
-            aim_at_leader(reducer);
+            aim_at_leader(reducer, &settings.layout);
         }
         drop_sampled_flags(reducer);
         shrink_cluster(reducer);
@@ -118,11 +119,10 @@ fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
 }
 
 /// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims there.
-fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>) {
-    let Ok((plan, _)) = resolve(&reducer.case().to_case()) else { return };
+fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
-        let Some(general) = aimed_at_leader(&reducer.case().steps[index], plan.nodes) else { continue };
+        let Some(general) = aimed_at_leader(&reducer.case().steps[index], layout) else { continue };
         has_new_aims |= reducer.attempt(1, |case| case.steps[index].aim = general.into());
     }
     if has_new_aims && reducer.case().steps.len() > 1 {
@@ -130,11 +130,17 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>) {
     }
 }
 
-/// Returns the aim of a step by role instead of by name, if it names nodes of a cluster of this size.
-pub(super) fn aimed_at_leader(step: &AnyStep, cluster_size: u16) -> Option<Aim> {
+/// Returns an aim that follows the leader, if a step names nodes of the role that has the leader.
+pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
     let Aim::Exactly(fault) = step.aim.built_in()? else { return None };
+    let candidates = layout.roles().default_role().nodes();
+    // A fault on another role may violate the same invariant through a different bug.
+    let is_application = layout.roles().as_slice().len() > 1 && !layout.can_show_failover();
+    if is_application || fault.nodes().is_disjoint(candidates) {
+        return None;
+    }
     Some(match fault.harm() {
-        Some((harm, nodes)) if nodes.len() == usize::from(cluster_size) => Aim::Harm { who: Who::All, harm },
+        Some((harm, nodes)) if nodes.is_superset(candidates) => Aim::Harm { who: Who::All, harm },
         Some((harm, _)) => Aim::Harm { who: Who::Leader, harm },
         None => Aim::telling(fault.kind()),
     })
@@ -189,7 +195,12 @@ mod tests {
     fn try_without_faults_takes_about_twice_as_long_as_the_failure() {
         let seconds = |time_limit, failed_after| {
             let time_limit = Duration::from_secs(time_limit);
-            let mut case = Candidate { base: Case::default(), steps: Vec::new(), time_limit };
+            let mut case = Candidate {
+                base: Case::default(),
+                steps: Vec::new(),
+                roles: nemesis::Roles::single(nemesis::cluster(3)),
+                time_limit,
+            };
             keep_steps(&mut case, &[], Duration::from_secs(failed_after));
             case.time_limit.as_secs()
         };

@@ -16,7 +16,7 @@ use frontend::recheck::{SavedEngine, SavedFinding};
 use frontend::signals::is_interrupted;
 use frontend::{render, threads};
 use itertools::Itertools as _;
-use nemesis::Time;
+use nemesis::{AnySchedule, Time};
 use runner::{Observed, Password, Plan, RealRun};
 use serde_json::json;
 
@@ -28,8 +28,9 @@ use super::reduction::{Ending, Reduced, Reduction, Size};
 use super::tries::{Target, Tries};
 use super::variations::RunVariations;
 use super::{ops, passes, progress, use_threads};
-use crate::args::{ReduceArgs, RunFlags, parse_schedule};
-use crate::case::{Case, run_command};
+use crate::args::{ReduceArgs, RunFlags};
+use crate::case::{Case, run_command, schedule_of_run};
+use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
 
@@ -62,8 +63,10 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
             "{folder}: this run is valid, so there is nothing to reduce"
         )));
     }
-    let mut case = Case::read(&args.folder)?;
+    let saved = Case::read(&args.folder)?;
+    let mut case = saved.clone();
     case.apply(&RunFlags { virtual_time: case.flags().virtual_time, ..RunFlags::default() })?;
+    case.retarget(&saved)?;
     let launcher = Launcher::new(case.take_password(password));
     let (target, kind) = choose_target(&recorded, args.finding.as_deref())?;
     // Stopping at the first contradiction saves time, but would keep any later finding from showing.
@@ -114,7 +117,7 @@ pub(super) fn reduce_run(
     let Original { mut case, folder: run, target } = original;
     case.generated.fail_on_crash = true;
     let recorded = Observed::read(run)?;
-    let (candidate, plan, settings) = first_candidate(&case, run, &recorded)?;
+    let (candidate, plan, settings) = first_candidate(&case, &recorded)?;
     let mut reduction = Reduction {
         before: Size::new(&candidate, &plan, &recorded),
         after: None,
@@ -130,14 +133,19 @@ pub(super) fn reduce_run(
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target);
     let faults_left = AtomicUsize::new(candidate.steps.len());
     let smallest = progress::while_reducing(&faults_left, || {
-        let smallest = find_smallest(&tries, candidate, &settings, budget, &faults_left, &mut reduction)?;
+        let mut smallest =
+            find_smallest(&tries, candidate.clone(), &settings, budget, &faults_left, &mut reduction)?;
+        // Ctrl-C must not lose the finding, so report the original run if there is no other yet.
+        if smallest.is_none() && is_interrupted() {
+            smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
+        }
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
             let saved = measure(&candidate, &outcome, launcher, &scratch, budget)?;
             Ok::<_, Refusal>((candidate, outcome, saved))
         };
         smallest.map(measure).transpose()
     })?;
-    let Some((candidate, outcome, saved)) = smallest else {
+    let Some((mut candidate, outcome, saved)) = smallest else {
         drop(fs::remove_dir_all(folder.path()));
         drop(fs::remove_dir_all(&scratch));
         return Ok(reduction);
@@ -153,6 +161,11 @@ pub(super) fn reduce_run(
         case.environment = Case::read(&reduced_run)?.environment;
     }
     let (plan, settings) = resolve(&case)?;
+    // A smaller cluster has different node numbers.
+    let schedule = AnySchedule::from(candidate.steps.clone());
+    if let Ok(schedule) = schedule.retargeted(&candidate.roles, settings.layout.roles()) {
+        candidate.steps = schedule.steps;
+    }
     let steps = steps_in_words(&candidate, &plan, &results);
     let report = BugReport {
         case: &case,
@@ -175,6 +188,13 @@ pub(super) fn reduce_run(
     Ok(reduction)
 }
 
+fn outcome_of(run: &RealRun) -> Outcome {
+    let mut outcome = Outcome::default();
+    outcome.set_findings(run.findings.clone());
+    outcome.folder.clone_from(&run.folder);
+    outcome
+}
+
 /// Returns the finding of a reduced case, with its failure rate. `run` is a failed run of the case.
 fn measure(
     case: &Candidate,
@@ -184,8 +204,11 @@ fn measure(
     budget: Duration,
 ) -> Result<SavedFinding, Refusal> {
     let signature = &run.finding.as_ref().expect("it has failed").signature;
-    let mut saved = SavedFinding::new(SavedEngine::Run, signature, &run.coverage);
-    let variations = RunVariations::new(case.to_case(), launcher.clone(), threads::count(), 1)?;
+    let mut saved = match record_of(run)? {
+        Some(record) => conditions::finding_of(signature, &record),
+        None => SavedFinding::new(SavedEngine::Run, signature, &run.coverage),
+    };
+    let variations = RunVariations::new(case.to_case(), saved.clone(), launcher.clone(), 1)?;
     saved.measure(&variations, &scratch.join("tries"), MAX_MEASURED_RUNS, budget.max(MIN_MEASURING_TIME))?;
     Ok(saved)
 }
@@ -254,15 +277,16 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
     }
 }
 
-/// Returns a case with the faults as they happened in the directory `run`, instead of those that it requests.
-fn first_candidate(
+/// Returns a case with the faults as they happened in a run, instead of those that it requests.
+pub(super) fn first_candidate(
     case: &Case,
-    run: &Path,
     recorded: &RealRun,
 ) -> Result<(Candidate, Plan, Settings), Refusal> {
     let (plan, settings) = resolve(case)?;
+    let run = recorded.folder.clone().unwrap_or_default();
+    let roles = settings.layout.roles().clone();
     let faults = settings.overrides.requested_faults(&plan);
-    let steps = if !run.join("history.jsonl").exists() {
+    let steps = if recorded.faults.is_empty() && !run.join("history.jsonl").exists() {
         // The cluster failed during its first startup.
         Vec::new()
     } else if faults.is_empty() || case.ops.is_some() {
@@ -272,7 +296,7 @@ fn first_candidate(
         let path = run.join(SCHEDULE);
         let text = history::read_text(&path);
         let text = text.map_err(|error| Refusal::wrong(format_args!("{}: {error}", path.display())))?;
-        parse_schedule(&text, Some(&path), settings.layout.roles())?.steps
+        schedule_of_run(&text, recorded, &roles)?.steps
     };
 
     // A run that has waited for a failover has lasted longer than its time limit.
@@ -284,5 +308,5 @@ fn first_candidate(
     base.clear_faults();
     // A smaller case may well have a fault without an effect.
     base.chosen.common.strict = false;
-    Ok((Candidate { base, steps, time_limit }, plan, settings))
+    Ok((Candidate { base, steps, roles, time_limit }, plan, settings))
 }

@@ -122,7 +122,12 @@ impl<'a> Search<'a> {
 
     /// Runs the case for a seed. Retries if the system doesn't support the workload, or if the run timed out while
     /// the machine was overloaded.
-    fn run_case(&self, seed: u64, folder: &Path, ticket: Ticket<'_>) -> Result<(Case, Ended), Refusal> {
+    fn run_case(
+        &self,
+        seed: u64,
+        folder: &Path,
+        ticket: &mut Option<Ticket<'_>>,
+    ) -> Result<(Case, Ended), Refusal> {
         let must_stop = || self.must_stop();
         let run = |case: &Case| {
             self.launcher.run_unfiltered(Job::new(case.clone(), folder.to_owned(), self.keep), &must_stop)
@@ -150,11 +155,25 @@ impl<'a> Search<'a> {
         board.line(&format!(
             "note: seed {seed} timed out while the machine was overloaded; repeating it alone"
         ));
-        let rerun = match ticket.make_exclusive(&must_stop) {
-            Some(_ticket) => run(&case)?,
+        *ticket = ticket.take().and_then(|ticket| ticket.make_exclusive(&must_stop));
+        let rerun = match ticket {
+            Some(_) => run(&case)?,
             None => Ended::Interrupted.into(),
         };
         Ok((case, overload::settle(response.ended, rerun)))
+    }
+
+    /// Runs a case from which the faults of known findings were removed.
+    fn repeat(&self, case: &Case, out: &Path) -> Result<Ended, Refusal> {
+        let mut ended =
+            self.launcher.run(Job::new(case.clone(), out.to_owned(), self.keep), &|| self.must_stop())?;
+        match &mut ended {
+            // One of its faults may still be active.
+            Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(failure)),
+            Ended::Outcome(outcome) => discount(outcome, "ignored", |finding| self.is_ignored(finding)),
+            _ => {}
+        }
+        Ok(ended)
     }
 
     /// Returns the case that was run for a seed. The case is regenerated from the seed if it is no longer in memory,
@@ -202,10 +221,12 @@ impl<'a> Search<'a> {
         // while a consistency violation may be a documented weakness.
         let is_violation = |kind| matches!(kind, Some(Kind::History | Kind::Invariant));
         let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| is_violation(group.smallest.kind));
+        // If the user interrupts the reducer, each remaining finding still gets the bug report of its original run.
+        let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
             let Example { seed, folder, minimized, .. } = group.smallest;
             let Some(folder) = folder else { continue };
-            if minimized || is_interrupted() {
+            if minimized || (skips_after_interrupt && is_interrupted()) {
                 continue;
             }
 
@@ -256,12 +277,23 @@ impl Engine for Search<'_> {
             return Ok((Ended::NotStarted, BTreeSet::new()));
         };
         let folder = run_directory(out, seed);
-        let (case, mut ended) = self.run_case(seed, &folder, ticket)?;
+        let mut ticket = Some(ticket);
+        let (mut case, mut ended) = self.run_case(seed, &folder, &mut ticket)?;
+        let mut shown = folder.join(Folder::LATEST);
+        if let Ended::Outcome(outcome) = &mut ended {
+            let original = outcome.folder.clone();
+            let out = folder.join("without-known-faults");
+            self.known.separate(seed, &mut case, outcome, &|case| self.repeat(case, &out))?;
+            if outcome.folder != original {
+                shown = out.join(Folder::LATEST);
+            }
+        }
+        drop(ticket);
         if !matches!(&ended, Ended::Outcome(outcome) if outcome.finding.is_none()) {
             self.cases.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, case);
         }
 
-        // Filter out the findings that match `--known` or `--ignore`, and then decide whether the run's files are
+        // Filter out the findings that match `--ignore`, and then decide whether the run's files are
         // worth keeping.
         let mut is_kept = self.keep == KeepArg::Always;
         let mut kinds = BTreeSet::new();
@@ -273,13 +305,12 @@ impl Engine for Search<'_> {
                         .notes
                         .insert(workload.clone(), format!("skipped the workload {workload}: {reason}"));
                 }
-                self.known.separate(seed, outcome);
                 discount(outcome, "ignored", |finding| self.is_ignored(finding));
                 is_kept = self.is_worth_keeping(outcome);
                 if !is_kept {
                     outcome.folder = None;
                 }
-                self.announcer.announce(seed, outcome, &folder.join(Folder::LATEST));
+                self.announcer.announce(seed, outcome, &shown);
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }

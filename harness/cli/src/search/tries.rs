@@ -145,7 +145,7 @@ impl<'a> Tries<'a> {
     }
 
     /// Returns the outcome with only the target among its findings, or None if it doesn't have that finding.
-    fn with_target(&self, mut outcome: Outcome) -> Option<Outcome> {
+    pub(super) fn with_target(&self, mut outcome: Outcome) -> Option<Outcome> {
         let finding = outcome.findings().find(|finding| self.is_target(finding))?.clone();
         outcome.set_findings([finding]);
         Some(outcome)

@@ -4,23 +4,28 @@
 //! because such a list fails only as long as the system's timing stays the same.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{Finding, Kind, Outcome};
 use frontend::Board;
 use frontend::exit::Refusal;
-use frontend::recheck::Variations;
+use frontend::recheck::{SavedFinding, Variations};
 use nemesis::{AnySchedule, End, Start};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
-use runner::Password;
+use runner::{Observed, Password, RealRun};
 
 use super::admission::Admission;
+use super::candidate::SCHEDULE;
 use super::passes::aimed_at_leader;
 use super::process::{Ended, Launcher};
 use super::recorded::record_of;
+use super::reduce::first_candidate;
 use crate::args::{KeepArg, RecheckArgs, RunFlags, parse_schedule};
 use crate::case::{Case, run_command};
+use crate::conditions;
+use crate::long_faults::LongFaults;
 use crate::plan::{Settings, resolve};
 use crate::run::Job;
 use crate::saved_findings::Located;
@@ -31,13 +36,18 @@ const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
+    /// Variation 0.
+    saved_case: Case,
+    /// The case that the other variations are derived from.
     case: Case,
+    finding: SavedFinding,
     schedule: Option<AnySchedule>,
-    nodes: u16,
     time_limit: Duration,
     settings: Settings,
     launcher: Launcher,
-    admission: Admission,
+    admission: Arc<Admission>,
+    /// The variations with long faults, and the length of the longest fault.
+    long: Option<(Box<RunVariations>, Duration)>,
     threads: usize,
 }
 
@@ -45,8 +55,8 @@ impl RunVariations {
     /// `first` is the number of the first run that will be made.
     pub(super) fn new(
         mut case: Case,
+        finding: SavedFinding,
         launcher: Launcher,
-        threads: usize,
         first: u64,
     ) -> Result<Self, Refusal> {
         case.generated.fail_on_crash = true;
@@ -55,12 +65,14 @@ impl RunVariations {
             case.schedule.as_deref().map(|text| parse_schedule(text, None, settings.layout.roles()));
         Ok(RunVariations {
             schedule: schedule.transpose()?,
+            saved_case: case.clone(),
             case,
-            nodes: plan.nodes,
             time_limit: plan.time_limit,
             // Runs on an external cluster would disturb each other.
-            threads: if settings.layout.has_running_nodes() { 1 } else { threads },
-            admission: Admission::new(first, !settings.layout.has_containers()),
+            threads: if settings.layout.has_running_nodes() { 1 } else { finding.threads },
+            finding,
+            long: None,
+            admission: Admission::new(first, !settings.layout.has_containers()).into(),
             settings,
             launcher,
         })
@@ -73,7 +85,8 @@ impl RunVariations {
         password: Option<&Password>,
     ) -> Result<Self, Refusal> {
         let changes = &args.changes;
-        let mut case = Case::read(&located.directory)?;
+        let saved = Case::read(&located.directory)?;
+        let mut case = saved.clone();
         let mut flags = RunFlags {
             virtual_time: case.flags().virtual_time,
             settings: changes.settings.clone(),
@@ -85,25 +98,40 @@ impl RunVariations {
             case.chosen.common.bug = bugs;
         }
         case.apply(&flags)?;
-        // A fix that was tried in the copy must not stand in for the project in every later run of CI.
-        if case.hides_project && !args.findings.contains(&located.directory) {
-            return Err(Refusal::wrong(
-                "a copied file in this report was edited; undo that to test the project, or choose with --system",
-            ));
-        }
         case.note_on_system.iter().for_each(|note| Board::new().line(&format!("note: {note}")));
-
+        case.retarget(&saved)?;
+        case.generated.fail_on_crash = true;
         let launcher = Launcher::new(case.take_password(password.cloned()));
-        let mut variations = RunVariations::new(case, launcher, located.saved.threads, 0)?;
+
+        // With another seed, `--nemesis` would choose other targets. So vary the faults that a run really had.
+        let base = match Observed::read(&located.directory) {
+            Ok(run) if !run.faults.is_empty() && located.directory.join(SCHEDULE).exists() => {
+                first_candidate(&case, &run)?.0.to_case()
+            }
+            _ => case.clone(),
+        };
+        let mut variations = RunVariations::new(base, located.saved.clone(), launcher, 0)?;
+        variations.saved_case = case;
+        variations.long = variations.lengthened()?;
         if args.threads.is_none() {
             variations.threads = variations.threads.min(super::default_threads(&variations.settings));
         }
         Ok(variations)
     }
 
+    fn lengthened(&self) -> Result<Option<(Box<RunVariations>, Duration)>, Refusal> {
+        let Some(long) = self.schedule.clone().and_then(LongFaults::new) else { return Ok(None) };
+        let mut case = self.case.clone();
+        case.schedule = Some(long.schedule.to_toml_by_role(self.settings.layout.roles()));
+        case.chosen.common.time_limit = Some((self.time_limit + long.extra_time).as_secs_f64());
+        let mut variations = RunVariations::new(case, self.finding.clone(), self.launcher.clone(), 0)?;
+        variations.admission = Arc::clone(&self.admission);
+        Ok(Some((Box::new(variations), long.longest)))
+    }
+
     fn variation(&self, number: u64) -> Case {
         if number == 0 {
-            return self.case.clone();
+            return self.saved_case.clone();
         }
         let mut rng = ChaCha8Rng::seed_from_u64(self.case.flags().seed.unwrap_or_default());
         rng.set_stream(number);
@@ -117,12 +145,12 @@ impl RunVariations {
         let names_leader = self.settings.place.repeats_exactly() && self.settings.layout.can_show_failover();
         if names_leader && number % 2 == 1 {
             for step in &mut schedule.steps {
-                if let Some(aim) = aimed_at_leader(step, self.nodes) {
+                if let Some(aim) = aimed_at_leader(step, &self.settings.layout) {
                     step.aim = aim.into();
                 }
             }
         }
-        case.schedule = Some(schedule.to_toml());
+        case.schedule = Some(schedule.to_toml_by_role(self.settings.layout.roles()));
         case.chosen.common.schedule = None;
         if case.flags().common.is_limited() {
             case.chosen.common.time_limit = Some((self.time_limit + delay).as_secs_f64());
@@ -131,11 +159,29 @@ impl RunVariations {
     }
 }
 
+/// Makes a passing run inconclusive unless it had the [conditions] of the finding.
+fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), Refusal> {
+    let Some(run) = record_of(outcome)? else { return Ok(()) };
+    count_power_failures(outcome, &run);
+    if outcome.finding.is_some() {
+        return Ok(());
+    }
+    let why = if conditions::bypasses_faulty_disk(finding, &run) {
+        Some(
+            "nothing in {data} was synced before the power failure, which can't affect data elsewhere"
+                .to_owned(),
+        )
+    } else {
+        conditions::missing_fault(finding, &run)
+    };
+    outcome.set_findings(why.map(|why| Finding::new(Kind::Inconclusive, FAULT_NOT_TESTED, why)));
+    Ok(())
+}
+
 /// Counts a power failure as effective even if it has lost nothing, because that is what a fix looks like.
-fn count_power_failures(outcome: &mut Outcome) {
+fn count_power_failures(outcome: &mut Outcome, run: &RealRun) {
     let power = nemesis::Kind::Power.name();
-    let Ok(Some(results)) = record_of(outcome) else { return };
-    let has_lost_power = results.faults.iter().any(|fault| fault.kind == power);
+    let has_lost_power = run.faults.iter().any(|fault| fault.kind == power);
     if !has_lost_power || outcome.coverage.effective(power) > 0 {
         return;
     }
@@ -170,7 +216,7 @@ impl Variations for RunVariations {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
-                count_power_failures(&mut outcome);
+                check_conditions(&self.finding, &mut outcome)?;
                 // No flags can give the schedule of a variation.
                 if let Some(folder) = &outcome.folder {
                     outcome.repeat = run_command(&case.replay_words(folder));
@@ -194,6 +240,11 @@ impl Variations for RunVariations {
         }
     }
 
+    fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
+        let (variations, length) = self.long.as_ref()?;
+        Some((&**variations, *length))
+    }
+
     fn threads(&self) -> usize {
         self.threads
     }
@@ -215,7 +266,8 @@ mod tests {
             Case { schedule: Some(schedule), ops: Some(Vec::new()), ..Case::default() }.with_seed(7);
         case.generated.common.time_limit = Some(3.0);
         case.generated.virtual_time = true;
-        let variations = RunVariations::new(case, Launcher::new(None), 1, 0).unwrap();
+        let finding = conditions::finding_of("", &conditions::tests::run(&[], &[]));
+        let variations = RunVariations::new(case, finding, Launcher::new(None), 0).unwrap();
         assert!(variations.variation(0).ops.is_some());
 
         let cases = (1..6).map(|number| variations.variation(number)).collect_vec();

@@ -20,6 +20,7 @@ use suite::simulated::faults_flag;
 use super::arguments::{Arguments, RATE};
 use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
 use crate::args::Changes;
+use crate::long_faults::LongFaults;
 
 /// The limits of measuring a failure rate.
 const MAX_MEASURED_RUNS: u64 = 1000;
@@ -51,6 +52,8 @@ struct Simulations {
     focused: Option<Arguments>,
     /// The reduced run and its path, unless the system was changed by flags.
     replay: Option<(ReplayFile, PathBuf)>,
+    /// The variations with long faults, and the length of the longest fault.
+    long: Option<(Box<Simulations>, Duration)>,
     threads: usize,
 }
 
@@ -84,14 +87,17 @@ pub(crate) fn variations(
     let focused = replay
         .as_ref()
         .map(|file| sweep.focused_on(file).arguments(Some(directory.join(SMALL_SCHEDULE_FILE))));
+    let mut long = None;
+    if let Some((sweep, length)) = replay.as_ref().and_then(|file| sweep.focused_on(file).with_long_faults())
+    {
+        long = Some((Box::new(Simulations::new(&sweep, saved)?), length));
+    }
     let is_changed = changes.bugs().is_some() || !changes.settings.is_empty();
     Ok(Box::new(Simulations {
-        name: saved.name.clone(),
-        seed: sweep.seed,
-        original: sweep.arguments(None)?,
         focused: focused.transpose()?,
         replay: if is_changed { None } else { replay.map(|file| (file, path)) },
-        threads: saved.threads,
+        long,
+        ..Simulations::new(&sweep, saved)?
     }))
 }
 
@@ -161,6 +167,15 @@ impl Sweep {
         }
     }
 
+    /// Returns this sweep with long faults, and the length of the longest fault.
+    fn with_long_faults(mut self) -> Option<(Sweep, Duration)> {
+        let schedule = Schedule::parse(self.schedule.as_ref()?, &nemesis::cluster(self.nodes)).ok()?;
+        let long = LongFaults::new(schedule.into())?;
+        self.schedule = Some(long.schedule.to_toml());
+        self.time_limit += long.extra_time;
+        Some((self, long.longest))
+    }
+
     /// `schedule_file` is a file that has the schedule, for the command that repeats a run.
     fn arguments(&self, schedule_file: Option<PathBuf>) -> Result<Arguments, Refusal> {
         let wrong =
@@ -186,6 +201,19 @@ impl Sweep {
 }
 
 impl Simulations {
+    /// Returns variations that differ only in their seed.
+    fn new(sweep: &Sweep, saved: &SavedFinding) -> Result<Simulations, Refusal> {
+        Ok(Simulations {
+            name: saved.name.clone(),
+            seed: sweep.seed,
+            original: sweep.arguments(None)?,
+            focused: None,
+            replay: None,
+            long: None,
+            threads: saved.threads,
+        })
+    }
+
     /// Returns the plan and the seed of a variation.
     fn variation(&self, number: u64) -> (&Arguments, u64) {
         let seed = self.seed.wrapping_add(number);
@@ -241,6 +269,11 @@ impl Variations for Simulations {
         }
         outcome.folder = example.folder;
         Ok(())
+    }
+
+    fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
+        let (variations, length) = self.long.as_ref()?;
+        Some((&**variations, *length))
     }
 
     fn threads(&self) -> usize {

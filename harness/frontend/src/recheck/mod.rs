@@ -9,7 +9,10 @@
 //!    when so many have passed that the bug would almost certainly have shown up if it were still there.
 //!
 //! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict, and
-//! the faults that the bug needs must have taken effect.
+//! the faults and the failover that the bug needs must have happened.
+//!
+//! Raising a timeout hides a bug from a short fault without fixing it. A fix must therefore also pass one run with
+//! [much longer faults](Variations::with_long_faults).
 //!
 //! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be reported
 //! as a fix.
@@ -30,8 +33,8 @@ use std::time::{Duration, Instant};
 use engine::{Kind, Outcome, Verdict, run_seeds};
 
 pub use self::rate::FailureRate;
+use self::report::Ending;
 pub use self::report::Recheck;
-use self::report::{Ending, KeptRun};
 pub use self::saved::{SavedCommand, SavedEngine, SavedFinding};
 use crate::Board;
 use crate::exit::Refusal;
@@ -47,6 +50,10 @@ const MAX_UNCOUNTED_STREAK: u64 = 15;
 /// run, the bug can no longer be reported as fixed, but the recheck continues because a later run may still reproduce
 /// the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
+/// The first run that may have long faults. The runs before it usually show an unfixed bug much sooner.
+const FIRST_LONG_RUN: u64 = 2;
+/// A recheck gives up after this many runs with long faults that could not have exposed the bug.
+const MAX_UNCOUNTED_LONG_RUNS: u64 = 5;
 
 /// Runs a saved failing case, or any number of variations of that case.
 pub trait Variations: Sync {
@@ -64,11 +71,18 @@ pub trait Variations: Sync {
         Ok(())
     }
 
+    /// Returns the same variations with much longer faults, and the length of the longest fault. Each number is run
+    /// either here or there, but not in both.
+    fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
+        None
+    }
+
     /// The number of variations that may run concurrently.
     fn threads(&self) -> usize;
 }
 
 /// The evidence that one run gives for or against a fix.
+#[derive(Clone, Debug)]
 enum Evidence {
     /// The run reproduced the saved finding.
     SameBug,
@@ -81,6 +95,25 @@ enum Evidence {
     /// The run could neither confirm nor rule out a violation, for example because it timed out. The string
     /// explains why.
     Suspicious(String),
+}
+
+/// One run of a recheck.
+#[derive(Clone, Debug)]
+struct FinishedRun {
+    number: u64,
+    /// True if it had long faults.
+    is_long: bool,
+    evidence: Evidence,
+    outcome: Outcome,
+}
+
+impl FinishedRun {
+    fn why_uncounted(&self) -> Option<&str> {
+        match &self.evidence {
+            Evidence::Uncounted(why) | Evidence::Suspicious(why) => Some(why),
+            _ => None,
+        }
+    }
 }
 
 impl SavedFinding {
@@ -98,7 +131,7 @@ impl SavedFinding {
         let started = Instant::now();
         let threads = variations.threads();
         let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
-        let mut rate = FailureRate::default();
+        let mut outcomes = Vec::new();
 
         // Skip variation 0. The saved case was selected because it failed, so it would inflate the failure rate.
         let mut batch = 1..1 + MIN_MEASURED_RUNS;
@@ -108,11 +141,11 @@ impl SavedFinding {
                     Ok(Some(outcome)) => outcome,
                     stopped => return ControlFlow::Break(stopped.map(drop)),
                 };
-                match self.weigh(&outcome) {
-                    Evidence::SameBug => rate.add_run(true),
-                    Evidence::OtherBug | Evidence::Passed => rate.add_run(false),
-                    Evidence::Uncounted(_) | Evidence::Suspicious(_) => {}
+                // One failure without a failover proves that the bug doesn't need one.
+                if matches!(self.weigh(&outcome), Evidence::SameBug) {
+                    self.needs_failover &= outcome.coverage.has_failover();
                 }
+                outcomes.push(outcome);
                 ControlFlow::Continue(())
             });
             if let ControlFlow::Break(stopped) = flow {
@@ -120,14 +153,27 @@ impl SavedFinding {
             }
 
             // A rate that is based on only one or two failures is unreliable, so keep going while the limits allow.
+            let rate = self.failure_rate(&outcomes);
             let is_enough = rate.runs >= MIN_MEASURED_RUNS && rate.failed >= MIN_MEASURED_FAILURES;
             if is_enough || batch.end > max_runs || started.elapsed() >= budget {
                 break;
             }
             batch = batch.end..batch.end + threads as u64;
         }
-        self.rate = Some(rate);
+        self.rate = Some(self.failure_rate(&outcomes));
         Ok(())
+    }
+
+    fn failure_rate(&self, outcomes: &[Outcome]) -> FailureRate {
+        let mut rate = FailureRate::default();
+        for outcome in outcomes {
+            match self.weigh(outcome) {
+                Evidence::SameBug => rate.add_run(true),
+                Evidence::OtherBug | Evidence::Passed => rate.add_run(false),
+                Evidence::Uncounted(_) | Evidence::Suspicious(_) => {}
+            }
+        }
+        rate
     }
 
     /// Runs the case and its variations until the result is clear or `budget` runs out. At most one run is kept in
@@ -142,29 +188,39 @@ impl SavedFinding {
         let is_over = AtomicBool::new(false);
         let first_failure = OnceLock::new();
         let must_stop = || is_over.load(Ordering::Relaxed) || is_interrupted() || started.elapsed() >= budget;
-        let run = |number| -> Result<Option<Outcome>, Refusal> {
+        let (long, long_fault) = variations.with_long_faults().unzip();
+        let needs_long_run = AtomicBool::new(long.is_some());
+        let choose = |is_long| if is_long { long.unwrap_or(variations) } else { variations };
+        let run = |number| -> Result<Option<FinishedRun>, Refusal> {
             if must_stop() {
                 return Ok(None);
             }
-            let outcome = variations.run(number, &directory_of(directory, number), &must_stop)?;
-            let has_failed =
-                |outcome: &&Outcome| matches!(self.weigh(outcome), Evidence::SameBug | Evidence::OtherBug);
-            if let Some(outcome) = outcome.as_ref().filter(has_failed) {
+            let is_long = number >= FIRST_LONG_RUN && needs_long_run.swap(false, Ordering::Relaxed);
+            let outcome = choose(is_long).run(number, &directory_of(directory, number), &must_stop)?;
+            let Some(outcome) = outcome else { return Ok(None) };
+            let run = FinishedRun { number, is_long, evidence: self.weigh(&outcome), outcome };
+            match run.evidence {
                 // Only the first failure is needed, so ignore the error if one is already stored.
-                drop(first_failure.set((number, outcome.clone())));
+                Evidence::SameBug | Evidence::OtherBug => drop(first_failure.set(run.clone())),
+                Evidence::Uncounted(_) if is_long => needs_long_run.store(true, Ordering::Relaxed),
+                _ => {}
             }
-            Ok(outcome)
+            Ok(Some(run))
         };
 
         // Count results in variation order, not as they finish. If fast runs were counted first, their passes could end
         // the recheck while a slow run was about to fail.
         let board = Board::new();
-        let mut recheck = Recheck::new(self);
-        let mut streak = 0;
+        let mut recheck = Recheck::new(self, long_fault);
+        let mut last_reason = String::new();
         let flow = run_seeds(0..u64::MAX, variations.threads(), &run, &mut |number, result| {
             let ending = match result {
-                Ok(Some(outcome)) => {
-                    let ending = self.count(&mut recheck, number, outcome, &mut streak);
+                Ok(Some(run)) => {
+                    if let Some(why) = run.why_uncounted().filter(|why| *why != last_reason) {
+                        board.line(&format!("run {} didn't count: {why}", number + 1));
+                        why.clone_into(&mut last_reason);
+                    }
+                    let ending = recheck.count(run);
                     if recheck.kept.as_ref().is_none_or(|kept| kept.number != number) {
                         remove(&directory_of(directory, number));
                     }
@@ -183,11 +239,10 @@ impl SavedFinding {
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
         // Runs execute in parallel, so a run with a higher number may have failed before the loop above stopped.
         // The loop never saw that failure, so count it now.
-        if let Some((number, outcome)) =
-            first_failure.into_inner().filter(|_| recheck.verdict() != Verdict::Invalid)
+        if recheck.verdict() != Verdict::Invalid
+            && let Some(run) = first_failure.into_inner()
         {
-            recheck.ending =
-                self.count(&mut recheck, number, outcome, &mut 0).expect("a failure ends a recheck");
+            recheck.ending = recheck.count(run).expect("a failure ends a recheck");
         }
 
         // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is kept.
@@ -201,71 +256,18 @@ impl SavedFinding {
             .filter(|path| Some(path) != kept.as_ref())
             .for_each(|path| remove(&path));
         if recheck.verdict() == Verdict::Invalid
-            && let Some(KeptRun { number, outcome, .. }) = &mut recheck.kept
+            && let Some(FinishedRun { number, is_long, outcome, .. }) = &mut recheck.kept
         {
-            variations.save(*number, &directory_of(directory, *number), outcome)?;
+            choose(*is_long).save(*number, &directory_of(directory, *number), outcome)?;
         }
         recheck.took = started.elapsed();
         Ok(recheck)
     }
 
-    /// Adds a run's result to a recheck, and returns the reason to stop if there is one. `streak` is the number of
-    /// consecutive runs that could not have exposed the bug.
-    fn count(
-        &self,
-        recheck: &mut Recheck,
-        number: u64,
-        outcome: Outcome,
-        streak: &mut u64,
-    ) -> Option<Ending> {
-        recheck.runs += 1;
-        let evidence = self.weigh(&outcome);
-        let keep = |why: String| Some(KeptRun { number, outcome, why });
-        match evidence {
-            Evidence::SameBug | Evidence::OtherBug => {
-                recheck.kept = keep(String::new());
-                return Some(if matches!(evidence, Evidence::SameBug) {
-                    Ending::SameBug
-                } else {
-                    Ending::OtherBug
-                });
-            }
-            Evidence::Passed => {
-                *streak = 0;
-                // Variation 0 is the saved case itself. The failure rate was measured without it, so it doesn't
-                // count toward the required passes either.
-                recheck.passed += u64::from(number > 0);
-            }
-            Evidence::Uncounted(why) => {
-                *streak += 1;
-                recheck.uncounted += 1;
-                if recheck.kept.is_none() {
-                    recheck.kept = keep(why);
-                }
-            }
-            Evidence::Suspicious(why) => {
-                if recheck.suspicious == 0 {
-                    recheck.kept = keep(why);
-                }
-                recheck.suspicious += 1;
-            }
-        }
-
-        // Stop when enough runs have passed, or when more runs are unlikely to give a clear result.
-        if recheck.passed >= recheck.planned_passes() {
-            return Some(Ending::Completed);
-        }
-        (*streak >= MAX_UNCOUNTED_STREAK || recheck.suspicious >= MAX_SUSPICIOUS_RUNS)
-            .then_some(Ending::NothingTested)
-    }
-
     /// Classifies a run as evidence for or against a fix.
     fn weigh(&self, outcome: &Outcome) -> Evidence {
         let Some(first) = &outcome.finding else {
-            return match self.missing_fault(outcome) {
-                Some(kind) => Evidence::Uncounted(format!("the fault {kind} had no effect")),
-                None => Evidence::Passed,
-            };
+            return self.unmet_condition(outcome).map_or(Evidence::Passed, Evidence::Uncounted);
         };
         if outcome.findings().any(|finding| self.is_named_like(finding)) {
             Evidence::SameBug
@@ -278,6 +280,52 @@ impl SavedFinding {
         } else {
             Evidence::Suspicious(first.sentence.clone())
         }
+    }
+}
+
+impl Recheck {
+    /// Adds a run's result, and returns the reason to stop if there is one.
+    fn count(&mut self, run: FinishedRun) -> Option<Ending> {
+        self.runs += 1;
+        match run.evidence {
+            Evidence::SameBug => {
+                self.kept = Some(run);
+                return Some(Ending::SameBug);
+            }
+            Evidence::OtherBug => {
+                self.kept = Some(run);
+                return Some(Ending::OtherBug);
+            }
+            // The failure rate was measured without long faults and without variation 0, the saved case itself. So
+            // neither counts toward the required passes.
+            Evidence::Passed if run.is_long => self.awaits_long_run = false,
+            Evidence::Passed => {
+                self.uncounted_streak = 0;
+                self.passed += u64::from(run.number > 0);
+            }
+            Evidence::Uncounted(_) => {
+                self.uncounted += 1;
+                self.uncounted_streak += 1;
+                self.uncounted_long_runs += u64::from(run.is_long);
+                self.kept.get_or_insert(run);
+            }
+            Evidence::Suspicious(_) => {
+                self.awaits_long_run &= !run.is_long;
+                if self.suspicious == 0 {
+                    self.kept = Some(run);
+                }
+                self.suspicious += 1;
+            }
+        }
+
+        // Stop when enough runs have passed, or when more runs are unlikely to give a clear result.
+        if self.passed >= self.planned_passes() && !self.awaits_long_run {
+            return Some(Ending::Completed);
+        }
+        let is_hopeless = self.uncounted_streak >= MAX_UNCOUNTED_STREAK
+            || self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS
+            || self.suspicious >= MAX_SUSPICIOUS_RUNS;
+        is_hopeless.then_some(Ending::NothingTested)
     }
 }
 

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use engine::{Finding, Folder, Outcome, Synopsis, Verdict};
+use engine::{Finding, Folder, Synopsis, Verdict};
 use serde_json::{Value, json};
 
+use super::FinishedRun;
 use super::rate::{ASSUMED_RATE, FailureRate, required_passes};
 use super::saved::SavedFinding;
 use crate::TerminalSummary;
@@ -24,9 +25,16 @@ pub struct Recheck {
     /// The variations that have passed.
     pub(super) passed: u64,
     pub(super) uncounted: u64,
+    /// The number of uncounted runs since the last pass.
+    pub(super) uncounted_streak: u64,
+    pub(super) uncounted_long_runs: u64,
+    /// The length of the longest fault in a run with long faults, if the finding has such runs.
+    long_fault: Option<Duration>,
+    /// True until a run with long faults has counted.
+    pub(super) awaits_long_run: bool,
     pub(super) suspicious: u64,
     /// The failed run, or else the first suspicious run, or else the first run that didn't count.
-    pub(super) kept: Option<KeptRun>,
+    pub(super) kept: Option<FinishedRun>,
     pub(super) took: Duration,
 }
 
@@ -42,16 +50,8 @@ pub(super) enum Ending {
     Interrupted,
 }
 
-#[derive(Debug)]
-pub(super) struct KeptRun {
-    pub(super) number: u64,
-    pub(super) outcome: Outcome,
-    /// Why it doesn't count, unless it has failed.
-    pub(super) why: String,
-}
-
 impl Recheck {
-    pub(super) fn new(saved: &SavedFinding) -> Recheck {
+    pub(super) fn new(saved: &SavedFinding, long_fault: Option<Duration>) -> Recheck {
         Recheck {
             saved: saved.clone(),
             required: required_passes(saved.rate.map_or(ASSUMED_RATE, FailureRate::lower_bound)),
@@ -59,6 +59,10 @@ impl Recheck {
             runs: 0,
             passed: 0,
             uncounted: 0,
+            uncounted_streak: 0,
+            uncounted_long_runs: 0,
+            long_fault,
+            awaits_long_run: long_fault.is_some(),
             suspicious: 0,
             kept: None,
             took: Duration::ZERO,
@@ -108,6 +112,10 @@ impl Recheck {
             if self.ending == Ending::OtherBug {
                 synopsis.add_sentence(&format!("The saved finding is a different one: {}", self.saved.name));
             }
+            if let (Some(FinishedRun { is_long: true, .. }), Some(length)) = (&self.kept, self.long_fault) {
+                let seconds = length.as_secs_f64();
+                synopsis.add_sentence(&format!("This run had a longer fault, which lasted {seconds:.1} s."));
+            }
             return synopsis;
         }
         let mut synopsis =
@@ -125,6 +133,10 @@ impl Recheck {
         let before = self.saved.rate.map(|rate| format!("; {} of {} failed before", rate.failed, rate.runs));
         let mut synopsis =
             Synopsis::new(format!("0 of {} failed{}", count(self.passed, "run"), before.unwrap_or_default()));
+        if let Some(length) = self.long_fault {
+            let seconds = length.as_secs_f64();
+            synopsis.add_sentence(&format!("A run with a fault that lasted {seconds:.1} s passed too."));
+        }
         if self.uncounted > 0 {
             let runs = count(self.uncounted, "other run");
             synopsis
@@ -143,7 +155,7 @@ impl Recheck {
             ),
             Ending::NothingTested => (
                 "the runs could not have shown the bug".to_owned(),
-                "check that the changed system starts and serves requests",
+                "if your change rules this situation out on purpose, test it with a new search",
             ),
             Ending::Interrupted => (format!("interrupted after {passes}"), "let the recheck finish"),
             _ if self.required.is_none() => (
@@ -156,10 +168,12 @@ impl Recheck {
             _ => (format!("time ran out after {passes}"), "raise --for"),
         };
         let mut synopsis = Synopsis::new(headline);
-        if let Some(KeptRun { number, why, .. }) = &self.kept {
+        if let Some(run) = &self.kept
+            && let Some(why) = run.why_uncounted()
+        {
             let uncounted = self.uncounted + self.suspicious;
             synopsis.add_sentence(&format!("{uncounted} of {} didn't count.", count(self.runs, "run")));
-            synopsis.add_sentence(&format!("Run {}: {why}", number + 1));
+            synopsis.add_sentence(&format!("Run {}: {why}", run.number + 1));
         }
         synopsis.hint = Some(hint.to_owned());
         synopsis
@@ -196,7 +210,7 @@ impl Recheck {
 
     /// Returns the result as JSON.
     pub fn object(&self) -> Value {
-        json!({
+        let mut object = json!({
             "verdict": self.verdict(),
             "status": self.status(),
             "reason": self.reason(),
@@ -210,7 +224,11 @@ impl Recheck {
             "failure": self.finding().map(|found| json!({ "name": found.signature, "sentence": found.sentence })),
             "report": self.report().map(|report| report.to_string_lossy().into_owned()),
             "repeat": self.repeat(),
-        })
+        });
+        if let Some(length) = self.long_fault {
+            object["long_fault_s"] = length.as_secs_f64().into();
+        }
+        object
     }
 
     /// Returns the result as a test case with this name.

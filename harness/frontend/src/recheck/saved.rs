@@ -1,5 +1,6 @@
 //! `finding.json`: the file that identifies a finding in its directory, for `recheck` and `search --known`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +27,12 @@ pub struct SavedFinding {
     pub name: String,
     /// The kinds of fault that took effect in its failed run.
     pub faults: Vec<String>,
+    /// The roles that each kind of fault hit, such as `db` or the link `api->db`. Empty if they weren't recorded.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub targets: BTreeMap<String, BTreeSet<String>>,
+    /// True if every failed run had a failover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_failover: bool,
     /// How often its variations failed, if that was measured.
     pub rate: Option<FailureRate>,
     /// The number of threads of the command that saved it. With more, a server that has a fixed port would not start.
@@ -73,6 +80,8 @@ impl SavedFinding {
             engine,
             name: name.to_owned(),
             faults: effective.map(|(kind, _)| kind.to_owned()).collect(),
+            targets: BTreeMap::new(),
+            needs_failover: coverage.has_failover(),
             rate: None,
             threads: threads::count(),
             command: None,
@@ -123,17 +132,22 @@ impl SavedFinding {
             .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
     }
 
-    /// True if this saved finding explains a finding of a run: it has the same signature, and the run had all its faults.
+    /// True if a finding of a run has the same signature, and the run had the same kinds of fault and, if needed, a
+    /// failover. The engine compares the [targets](SavedFinding::targets).
     pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
-        !self.name.is_empty() && self.is_named_like(finding) && self.missing_fault(run).is_none()
+        !self.name.is_empty() && self.is_named_like(finding) && self.unmet_condition(run).is_none()
     }
 
     pub(super) fn is_named_like(&self, finding: &Finding) -> bool {
         finding.verdict() == Verdict::Invalid && (self.name.is_empty() || finding.signature == self.name)
     }
 
-    /// Returns a kind of fault that the case needs, and that had no effect in this run.
-    pub(super) fn missing_fault(&self, run: &Outcome) -> Option<&str> {
-        self.faults.iter().map(String::as_str).find(|kind| run.coverage.effective(kind) == 0)
+    /// Describes something that the bug needs, and that didn't happen in this run.
+    pub(super) fn unmet_condition(&self, run: &Outcome) -> Option<String> {
+        if let Some(kind) = self.faults.iter().find(|kind| run.coverage.effective(kind) == 0) {
+            return Some(format!("the fault {kind} had no effect"));
+        }
+        let lacks_failover = self.needs_failover && !run.coverage.has_failover();
+        lacks_failover.then(|| "the bug needs a failover, but none happened".to_owned())
     }
 }

@@ -1,12 +1,13 @@
 //! Rechecks and measurements of scripted runs.
 
-use engine::{Coverage, Finding, Folder};
+use engine::{Coverage, Fact, Finding, Folder};
 use serde_json::Value;
 
 use super::*;
 
 /// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with `n`o effect of
 /// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits until the next has started.
+/// A capital letter adds a failover.
 struct Scripted(&'static str);
 
 impl Variations for Scripted {
@@ -23,7 +24,8 @@ impl Variations for Scripted {
         }
         let mut outcome = Outcome::default();
         outcome.coverage.add_faults("kill", (letter != 'n').into());
-        outcome.set_findings(match letter {
+        outcome.coverage.add(Fact::FAILOVER, letter.is_uppercase().into());
+        outcome.set_findings(match letter.to_ascii_lowercase() {
             's' => Some(Finding::new(Kind::History, "lost write", "")),
             'o' => Some(Finding::new(Kind::Crash, "crash", "")),
             'i' => Some(Finding::new(Kind::Inconclusive, "nothing to check", "no write succeeded")),
@@ -79,6 +81,63 @@ fn fix_needs_enough_variations_that_could_have_failed() {
             "{runs}: {result}"
         );
         assert_eq!(directories, Vec::from_iter(kept), "{runs}");
+    }
+}
+
+/// Scripts for the runs with normal faults and with long faults.
+struct WithLongFaults(Scripted, Scripted);
+
+impl Variations for WithLongFaults {
+    fn run(
+        &self,
+        number: u64,
+        out: &Path,
+        stop: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<Outcome>, Refusal> {
+        self.0.run(number, out, stop)
+    }
+
+    fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
+        Some((&self.1, Duration::from_secs(20)))
+    }
+
+    fn threads(&self) -> usize {
+        1
+    }
+}
+
+#[test]
+fn fix_must_pass_a_run_with_long_faults() {
+    for (normal, long, status, reason) in [
+        (
+            "p",
+            "p",
+            "fixed",
+            "0 of 7 runs failed; 5 of 5 failed before. A run with a fault that lasted 20.0 s",
+        ),
+        ("p", "s", "still-fails", "a longer fault, which lasted 20.0 s"),
+        ("n", "s", "still-fails", "in run 3"),
+        ("p", "nnnns", "still-fails", "in run 5"),
+        ("p", "n", "unknown", "the fault kill had no effect"),
+        ("p", "u", "unknown", "the nodes never agreed"),
+    ] {
+        let scratch = tempfile::tempdir().unwrap();
+        let runs = WithLongFaults(Scripted(normal), Scripted(long));
+        let result = lost_write(Some((5, 5))).recheck(&runs, scratch.path(), Duration::MAX).unwrap().object();
+        assert_eq!(result["status"], status, "{result}");
+        assert!(result["reason"].as_str().unwrap().contains(reason), "{result}");
+    }
+}
+
+#[test]
+fn failover_is_required_only_if_every_failure_had_one() {
+    for (before, after, status) in [("S", "p", "unknown"), ("S", "P", "fixed"), ("SSsS", "p", "fixed")] {
+        let scratch = tempfile::tempdir().unwrap();
+        let failed = Scripted(before).run(0, scratch.path(), &|| false).unwrap().unwrap();
+        let mut saved = SavedFinding::new(SavedEngine::Run, "lost write", &failed.coverage);
+        saved.measure(&Scripted(before), scratch.path(), 10, Duration::MAX).unwrap();
+        let result = saved.recheck(&Scripted(after), scratch.path(), Duration::MAX).unwrap().object();
+        assert_eq!(result["status"], status, "{before} {after}: {result}");
     }
 }
 

@@ -45,6 +45,9 @@ impl Reader<'_> {
     }
 
     fn watched_node(&self, name: &Spanned<String>) -> Result<NodeId, BadSchedule> {
+        if let Some(node) = self.roles.indexed_node(name.get_ref()) {
+            return node.map_err(|error| self.error(&name.span(), error.to_string()));
+        }
         let node = self.read::<NodeId>(name)?;
         if self.nodes.contains(&node) {
             return Ok(node);

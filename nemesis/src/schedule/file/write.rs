@@ -4,8 +4,9 @@ use std::fmt::Write as _;
 
 use super::PREVIOUS;
 use crate::aim::{Aim, Who};
-use crate::fault::{Fault, Grudge, Harm, LinkConditions, Sever, Skew};
+use crate::fault::{Fault, Grudge, Harm, LinkConditions, Skew};
 use crate::ids::Time;
+use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::random::RandomFaults;
 use crate::schedule::turn::Aimed;
@@ -14,18 +15,24 @@ use crate::schedule::{End, Schedule, Start};
 impl Schedule {
     /// Writes the schedule as TOML, which [`Schedule::parse`] reads back unchanged.
     pub fn to_toml(&self) -> String {
-        AnySchedule::from(self.clone()).into_toml(Time::default(), &[])
+        AnySchedule::from(self.clone()).into_toml(Time::default(), &[], None)
     }
 }
 
 impl AnySchedule {
     /// Writes the schedule as TOML. Targets in other roles than the default one must be nodes or links.
     pub fn to_toml(&self) -> String {
-        self.clone().into_toml(Time::default(), &[])
+        self.clone().into_toml(Time::default(), &[], None)
     }
 
-    /// Writes the schedule, without roles, on a clock by which it `begins` at that time. Steps can have a comment.
-    pub(crate) fn into_toml(mut self, begins: Time, comments: &[Option<String>]) -> String {
+    /// Writes the schedule on a clock by which it `begins` at that time. Steps can have a comment. With `roles`,
+    /// targets are named by role instead of by node number.
+    pub(crate) fn into_toml(
+        mut self,
+        begins: Time,
+        comments: &[Option<String>],
+        roles: Option<&Roles>,
+    ) -> String {
         self.convert_times(|time| Time(time.0.saturating_add(begins.0)));
         let mut text = String::from("# The faults of a run. To repeat them: harness run --schedule FILE\n");
         let mut line = |line: String| text.write_str(&(line + "\n")).expect("writing to a string succeeds");
@@ -42,18 +49,17 @@ impl AnySchedule {
         }
         for (step, comment) in self.steps.iter().zip(comments.iter().chain(std::iter::repeat(&None))) {
             let comment = comment.as_ref().map_or_else(String::new, |comment| format!(" # {comment}"));
-            let on = step
-                .moment
-                .as_ref()
-                .map_or_else(String::new, |moment| format!("\non = {}", moment.to_toml()));
-            let fields = match &step.aim.0 {
-                Aimed::BuiltIn(Aim::Harm { harm, .. }) if step.hits_previous => {
-                    with_parameters(&format!("nodes = \"{PREVIOUS}\""), *harm)
+            let name_of = |node| roles.map_or_else(|| format!("{node}"), |roles| roles.identity(node));
+            let on = step.moment.as_ref().map(|moment| format!("\non = {}", moment.to_toml(name_of)));
+            let on = on.unwrap_or_default();
+            let target = match roles {
+                _ if step.hits_previous && matches!(step.aim.built_in(), Some(Aim::Harm { .. })) => {
+                    format!("nodes = \"{PREVIOUS}\"")
                 }
-                Aimed::BuiltIn(aim) => fields(aim),
-                Aimed::Named { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
-                Aimed::Named { who, .. } => format!("nodes = \"{who}\""),
+                Some(roles) => roles.target_field(step),
+                None => target_field(step),
             };
+            let fields = with_parameters(&target, step.aim.built_in());
             let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
             let (timing, name) = (timing(step), step.aim.name());
             line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{elect}"));
@@ -95,40 +101,44 @@ fn timing(step: &AnyStep) -> String {
     format!("{start}{every}\n{end}{}", heal.unwrap_or_default())
 }
 
-fn fields(aim: &Aim) -> String {
+/// Returns the field that says where a fault is injected, without naming any role.
+pub(super) fn target_field(step: &AnyStep) -> String {
+    match &step.aim.0 {
+        Aimed::Named { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),
+        Aimed::Named { who, .. } | Aimed::BuiltIn(Aim::Harm { who, .. } | Aim::Membership { who }) => {
+            format!("nodes = \"{who}\"")
+        }
+        Aimed::BuiltIn(Aim::Partition { shape, .. }) => format!("shape = \"{shape}\""),
+        Aimed::BuiltIn(Aim::Packets { route, .. }) => format!("links = \"{route}\""),
+        Aimed::BuiltIn(Aim::Exactly(fault)) => match fault {
+            Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => {
+                format!("blocks = [{}]", itertools::join(blocks.iter().map(quoted), ", "))
+            }
+            Fault::Partition { grudge: Grudge::Links(links), .. } | Fault::Packets { links, .. } => {
+                format!("links = {}", quoted(links))
+            }
+            _ => format!("nodes = {}", quoted(fault.nodes())),
+        },
+    }
+}
+
+fn with_parameters(target: &str, aim: Option<&Aim>) -> String {
     match aim {
-        Aim::Partition { shape, sever } => with_sever(&format!("shape = \"{shape}\""), *sever),
-        Aim::Packets { route, weather } => format!("links = \"{route}\"\n{}", conditions_of(weather)),
-        Aim::Membership { who } => format!("nodes = \"{who}\""),
-        Aim::Harm { who, harm } => with_parameters(&format!("nodes = \"{who}\""), *harm),
-        Aim::Exactly(fault) => exactly(fault),
+        Some(Aim::Partition { sever, .. } | Aim::Exactly(Fault::Partition { sever, .. })) => {
+            format!("{target}\nsever = \"{sever}\"")
+        }
+        Some(Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. })) => {
+            format!("{target}\n{}", conditions_of(weather))
+        }
+        Some(Aim::Harm { harm, .. }) => with_harm(target, *harm),
+        Some(Aim::Exactly(fault)) => {
+            fault.harm().map_or_else(|| target.to_owned(), |(harm, _)| with_harm(target, harm))
+        }
+        Some(Aim::Membership { .. }) | None => target.to_owned(),
     }
 }
 
-fn exactly(fault: &Fault) -> String {
-    match fault {
-        Fault::Partition { grudge: Grudge::Blocks(blocks), sever } => {
-            with_sever(&format!("blocks = [{}]", itertools::join(blocks.iter().map(quoted), ", ")), *sever)
-        }
-        Fault::Partition { grudge: Grudge::Links(links), sever } => {
-            with_sever(&format!("links = {}", quoted(links)), *sever)
-        }
-        Fault::Membership { node } => format!("nodes = {}", quoted([node])),
-        Fault::Packets { links, weather } => format!("links = {}\n{}", quoted(links), conditions_of(weather)),
-        _ => {
-            let harm = fault
-                .harm()
-                .map(|(harm, nodes)| with_parameters(&format!("nodes = {}", quoted(nodes)), harm));
-            harm.unwrap_or_default()
-        }
-    }
-}
-
-fn with_sever(cut: &str, sever: Sever) -> String {
-    format!("{cut}\nsever = \"{sever}\"")
-}
-
-fn with_parameters(nodes: &str, harm: Harm) -> String {
+fn with_harm(nodes: &str, harm: Harm) -> String {
     match harm {
         Harm::Clock(Skew::Jump { by }) => format!("{nodes}\nskew = {{ jump = \"{by}\" }}"),
         Harm::Clock(Skew::Drift { percent }) => format!("{nodes}\nskew = {{ drift = {percent} }}"),
@@ -156,6 +166,6 @@ fn conditions_of(weather: &LinkConditions) -> String {
     format!("conditions = {{ {} }}", itertools::join(fields, ", "))
 }
 
-fn quoted<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+pub(super) fn quoted<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     format!("[{}]", itertools::join(items.into_iter().map(|item| format!("\"{item}\"")), ", "))
 }

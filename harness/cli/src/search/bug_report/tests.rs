@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::args::RunArgs;
+use crate::case::Identity;
 use crate::plan::resolve;
 
 const SYSTEM: &str = r#"
@@ -150,7 +151,7 @@ fn compose_project_contributes_only_configuration_and_code() {
 }
 
 #[test]
-fn replay_tests_the_project_unless_the_copy_is_edited_or_alone() {
+fn replay_tests_the_project_unless_the_copy_is_alone() {
     let (project, report) = project_with_report();
     let system = |report: &Path| PathBuf::from(Case::read(report).unwrap().chosen.common.system());
     assert_eq!(system(&report), project.path().canonicalize().unwrap().join("db/system.toml"));
@@ -162,5 +163,26 @@ fn replay_tests_the_project_unless_the_copy_is_edited_or_alone() {
 
     fs::rename(&moved, &report).unwrap();
     fs::write(report.join("db/conf/server.conf"), "port {port}\n").unwrap();
-    assert_eq!(system(&report), report.join("db/system.toml"));
+    assert_eq!(system(&report), project.path().canonicalize().unwrap().join("db/system.toml"));
+}
+
+#[test]
+fn report_matches_its_system_and_settings_in_any_checkout() {
+    let (_project, report) = project_with_report();
+    let matches = |directory: &str, first_line: &str, settings: &str| {
+        let checkout = tempfile::tempdir().unwrap();
+        let file = checkout.path().join(directory).join("renamed.toml");
+        fs::create_dir(file.parent().unwrap()).unwrap();
+        fs::write(&file, format!("{first_line}{SYSTEM}")).unwrap();
+        let mut words = vec![format!("--system={}", file.display())];
+        words.extend(settings.split_whitespace().map(|setting| format!("--set={setting}")));
+        let case = Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap();
+        Identity::read(&report).unwrap().matches(&Identity::from_case(&case))
+    };
+    assert!(matches("db", "# edited", "max-keys=100000 user-password=another"));
+    assert!(!matches("cache", "", "max-keys=100000"));
+    assert!(!matches("db", "name = 'cache'", "max-keys=100000"));
+    for settings in ["", "max-keys=5", "max-keys=100000 sync=always"] {
+        assert!(!matches("db", "", settings), "{settings}");
+    }
 }

@@ -5,8 +5,6 @@
 
 use std::path::PathBuf;
 
-use frontend::recheck::{SavedEngine, SavedFinding};
-
 use super::*;
 
 fn recorded(name: &str) -> Outcome {
@@ -20,14 +18,14 @@ fn recorded(name: &str) -> Outcome {
     outcome
 }
 
-/// The names of the recorded runs that replace the variations. The last run repeats.
-struct Playback<'a>(&'a [&'a str]);
+/// The names of the recorded runs that replace the variations, and their finding. The last run repeats.
+struct Playback<'a>(&'a [&'a str], SavedFinding);
 
 impl Variations for Playback<'_> {
     fn run(&self, number: u64, _: &Path, _: &(dyn Fn() -> bool + Sync)) -> Result<Option<Outcome>, Refusal> {
         let index = usize::try_from(number).unwrap().min(self.0.len() - 1);
         let mut outcome = recorded(self.0[index]);
-        count_power_failures(&mut outcome);
+        check_conditions(&self.1, &mut outcome)?;
         Ok(Some(outcome))
     }
 
@@ -40,11 +38,12 @@ impl Variations for Playback<'_> {
 #[track_caller]
 fn assert_status(before: &str, after: &[&str], status: &str) {
     let scratch = tempfile::tempdir().unwrap();
-    let failed = recorded(before);
-    let mut saved = SavedFinding::new(SavedEngine::Run, &failed.finding.unwrap().signature, &failed.coverage);
-    saved.measure(&Playback(&[before]), scratch.path(), 5, Duration::MAX).unwrap();
+    let failed = record_of(&recorded(before)).unwrap().unwrap();
+    let mut saved = conditions::finding_of(&failed.findings[0].signature, &failed);
+    saved.measure(&Playback(&[before], saved.clone()), scratch.path(), 5, Duration::MAX).unwrap();
 
-    let result = saved.recheck(&Playback(after), scratch.path(), Duration::MAX).unwrap().object();
+    let result =
+        saved.recheck(&Playback(after, saved.clone()), scratch.path(), Duration::MAX).unwrap().object();
     assert_eq!(result["status"], status, "{result}");
 }
 

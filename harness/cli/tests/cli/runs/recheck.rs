@@ -123,3 +123,36 @@ fn known_finding_is_not_reduced_and_hides_none_with_other_faults() {
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("\"kill\"", "\"partition\"")).unwrap();
     search().assert_verdict("invalid");
 }
+
+#[test]
+#[ignore = "night: the interrupt must arrive during the reducer's first run"]
+fn interrupted_reduction_leaves_a_report_that_follows_its_role() {
+    const APPLICATION: &str = r#"
+protocol = "redis"
+connect-to = "db"
+defaults = { workload = "set", concurrency = 2, rate = 20 }
+role.db.nodes = 1
+role.db.start = ["redis-server", "--bind", "{host}", "--port", "{port}", "--dir", "{data}", "--protected-mode", "no"]
+role.worker = { nodes = 1, port = false, start = ["sleep", "600"] }
+"#;
+    if is_skipped() || !is_installed("redis-server") {
+        return;
+    }
+    let project = folder(&[("system.toml", APPLICATION), ("schedule.toml", SCHEDULE)]);
+    let run = "run --system system.toml --schedule schedule.toml --time-limit 3";
+    Run::of(&mut harness(project.path(), run)).assert_verdict("invalid");
+
+    let latest = project.path().join("histories/runs/latest");
+    let mut reduce = harness(project.path(), "reduce latest").stdout(Stdio::null()).spawn().unwrap();
+    while !latest.join("reduced-runs").exists() && reduce.try_wait().unwrap().is_none() {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+    }
+    Command::new("sh").args(["-c", &format!("kill -INT {}", reduce.id())]).status().unwrap();
+    reduce.wait().unwrap();
+    fs::rename(latest.join("reduced"), project.path().join("known")).unwrap();
+    assert_recheck(&project, "", 1, "still-fails");
+
+    fs::write(project.path().join("system.toml"), APPLICATION.replace("db", "store")).unwrap();
+    let renamed = Run::of(&mut harness(project.path(), "recheck known"));
+    assert!(renamed.stderr.contains("no longer exists (unknown role `db`"), "{renamed}");
+}

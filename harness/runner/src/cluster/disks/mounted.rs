@@ -56,6 +56,10 @@ pub(crate) struct NodeDisk {
     syncs_at_last_error: u64,
     /// The last flipped bit.
     flip: Option<Flip>,
+    /// The number of syncs during a startup whose writes the harness made durable anyway.
+    pub(super) startup_syncs: u64,
+    /// The number of syncs between that startup and the first power failure.
+    pub(super) syncs_before_power_failure: Option<u64>,
     pub(super) power_failures: u32,
     /// The files that lost bytes in the last of them, until that is reported. The greatest loss comes first.
     pub(super) damaged_files: Vec<String>,
@@ -98,6 +102,8 @@ impl MountedDisks {
             at_start: Counts::default(),
             syncs_at_last_error: 0,
             flip: None,
+            startup_syncs: 0,
+            syncs_before_power_failure: None,
             power_failures: 0,
             damaged_files: Vec::new(),
             spared_files: Vec::new(),
@@ -161,6 +167,11 @@ impl MountedDisks {
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         let listed = files.iter().take(MAX_LISTED).join(", ");
         (!files.is_empty()).then(|| format!("files that lost bytes: {listed}{more}"))
+    }
+
+    /// Counts the syncs of the nodes that lost power, up to that moment. Returns `None` if no node lost power.
+    pub(crate) fn syncs_before_power_failure(&self) -> Option<u64> {
+        self.nodes.values().filter_map(|own| own.syncs_before_power_failure).sum1()
     }
 
     /// Names the nodes that lost power but never synced. Their real data may be elsewhere, where nothing is lost.

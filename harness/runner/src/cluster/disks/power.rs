@@ -68,6 +68,7 @@ impl Cluster {
         own.recovery = Some(Recovery::default());
         let number = own.power_failures;
         if number == 1 {
+            own.syncs_before_power_failure = Some(own.disk.counts().syncs.saturating_sub(own.startup_syncs));
             own.spared_files = own.disk.spared_startup_files();
         }
         let Damage { files, losses, bytes, names } = own.disk.cut_power(number, &mut rng, &record)?;

@@ -13,11 +13,12 @@ const MAX_NAMED: usize = 5;
 
 impl MountedDisks {
     /// Ends the startup of the nodes. Their writes so far become durable, unless `may_lose_writes`.
-    pub(crate) fn end_startup(&self, may_lose_writes: bool) {
-        for own in self.nodes.values() {
+    pub(crate) fn end_startup(&mut self, may_lose_writes: bool) {
+        for own in self.nodes.values_mut() {
             own.disk.end_startup();
             if !may_lose_writes {
                 own.disk.settle();
+                own.startup_syncs = own.disk.counts().syncs;
             }
         }
     }

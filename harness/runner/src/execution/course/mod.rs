@@ -356,6 +356,9 @@ impl Run {
         if let Some(checks) = self.invariants.checks() {
             coverage.add(Fact::INVARIANT_CHECK, checks);
         }
+        if let Some(syncs) = cluster.mounted.syncs_before_power_failure() {
+            coverage.add(Fact::SYNC_BEFORE_POWER_FAILURE, syncs);
+        }
         if self.settings.overrides.upgrade_to.is_some() {
             coverage.add(Fact::UPGRADE, cluster.upgraded_nodes());
         }
@@ -364,7 +367,7 @@ impl Run {
     /// The main phase, the heal, and the final reads.
     async fn work(
         &mut self,
-        cluster: Cluster,
+        mut cluster: Cluster,
         ops: &mut dyn Ops,
         recorder: &Arc<Recorder>,
         observer: &Observer,

@@ -1,0 +1,87 @@
+//! Decides whether two cases test the same system with the same settings.
+//!
+//! Paths, checksums and secrets are left out, because they differ between checkouts and with every commit.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use frontend::exit::Refusal;
+use runner::system::FROM_ENVIRONMENT;
+
+use super::Case;
+use super::report::ReportFiles;
+
+/// The name of the copy of the system file in a run directory.
+pub(super) const SNAPSHOT: &str = "system.toml";
+
+/// The system and the settings of a case.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    /// The system's name in the catalog or in its file, or the scheme of its URL.
+    name: Option<String>,
+    /// The directory that names a system file without a `name`. `None` if it is unknown, or is the root of the
+    /// project, whose name differs between checkouts.
+    directory: Option<String>,
+    /// The value of each setting, or `None` for a secret.
+    settings: BTreeMap<String, Option<String>>,
+    /// The names of the settings that the user chose. A search sampled the others.
+    chosen: Vec<String>,
+}
+
+impl Identity {
+    pub(crate) fn from_case(case: &Case) -> Identity {
+        let case = case.with_absolute_paths().without_secrets();
+        let system = case.chosen.common.system();
+        let is_file = runner::system::is_file(system);
+        let settings = case.flags().settings.into_iter().map(|setting| {
+            let is_secret = setting.value.starts_with(FROM_ENVIRONMENT);
+            (setting.name, (!is_secret).then_some(setting.value))
+        });
+        Identity {
+            name: if is_file {
+                declared_name(system.as_ref())
+            } else {
+                system.split(':').next().map(Into::into)
+            },
+            directory: directory_name(system),
+            settings: settings.collect(),
+            chosen: case.chosen.settings.iter().map(|setting| setting.name.clone()).collect(),
+        }
+    }
+
+    /// Reads the identity that a bug report or a run had when it was saved.
+    pub(crate) fn read(directory: &Path) -> Result<Identity, Refusal> {
+        let case = Case::read(directory)?;
+        let files = ReportFiles::read(directory)?.unwrap_or_default();
+        let mut identity = Identity::from_case(&case);
+        let copy = directory.join(files.system.as_deref().unwrap_or(SNAPSHOT));
+        if runner::system::is_file(case.chosen.common.system()) && copy.exists() {
+            identity.name = declared_name(&copy);
+        }
+        identity.directory =
+            files.origin.filter(|path| path.starts_with("./")).as_deref().and_then(directory_name);
+        Ok(identity)
+    }
+
+    /// True if a `run` tests the system of this saved case, and differs at most in further sampled settings.
+    pub(crate) fn matches(&self, run: &Identity) -> bool {
+        let has_same_value = |name: &String| match (self.settings.get(name), run.settings.get(name)) {
+            (Some(None), _) | (_, Some(None)) => true,
+            (saved, current) => saved == current,
+        };
+        let is_named_by_directory = self.name.is_none() && self.directory.is_some();
+        self.name == run.name
+            && (!is_named_by_directory || self.directory == run.directory)
+            && self.settings.keys().chain(&run.chosen).all(has_same_value)
+    }
+}
+
+/// Returns the `name` key of a system file. It works on a copy that can't be loaded without the project.
+pub(super) fn declared_name(file: &Path) -> Option<String> {
+    let table: toml::Table = toml::from_str(&history::read_text(file).ok()?).ok()?;
+    Some(table.get("name")?.as_str()?.to_owned())
+}
+
+fn directory_name(file: &str) -> Option<String> {
+    Some(Path::new(file).parent()?.file_name()?.to_string_lossy().into_owned())
+}

@@ -1,0 +1,90 @@
+//! Keeps the faults of a saved case on the same roles after the system has changed.
+//!
+//! The schedule of a run, or of a bug report from 0.1.5, can have node numbers. Their roles come from the run's
+//! record, or from the report's copy of the system file.
+
+use std::collections::BTreeMap;
+
+use frontend::Board;
+use frontend::exit::Refusal;
+use nemesis::{AnySchedule, Nodes, Roles};
+use runner::{Observed, Overrides, RealRun};
+
+use super::report::ReportFiles;
+use super::{Case, resolved_value};
+use crate::args::parse_schedule;
+
+impl Case {
+    /// Aims the schedule at the roles that it hit in `saved`, which is this case before the user's flags were
+    /// applied. Fails if a target no longer exists.
+    pub(crate) fn retarget(&mut self, saved: &Case) -> Result<(), Refusal> {
+        let Some(text) = &self.schedule else { return Ok(()) };
+        let chosen = self.chosen.common.system();
+        let system = self.unpacked.as_ref().map_or(chosen, |unpacked| &unpacked.system);
+        // Planning the run gives a better message for a system that can't be loaded.
+        let Ok(new) = self.roles_in(system) else { return Ok(()) };
+        match saved.original_roles(&new) {
+            // A schedule that doesn't fit the original roles was edited to fit the new ones.
+            Ok(old) if old == new || AnySchedule::parse(text, &old).is_err() => {}
+            Ok(old) => self.schedule = Some(retargeted(text, &old, &new)?.to_toml_by_role(&new)),
+            Err(_) if new.as_slice().len() == 1 => {}
+            Err(error) => Board::new().line(&format!(
+                "note: the saved system can't be loaded, so any node numbers are used unchanged: {}",
+                error.why()
+            )),
+        }
+        Ok(())
+    }
+
+    /// Returns the roles that the system had when this case was saved.
+    fn original_roles(&self, current: &Roles) -> Result<Roles, Refusal> {
+        let Some(directory) = self.file.as_ref().and_then(|file| file.parent()) else {
+            return Ok(current.clone());
+        };
+        if let Ok(run) = Observed::read(directory) {
+            return Ok(roles_of_run(&run, current));
+        }
+        match ReportFiles::read(directory)?.and_then(|files| files.system) {
+            Some(copy) => self.roles_in(&directory.join(copy).to_string_lossy()),
+            None => self.roles_in(self.chosen.common.system()),
+        }
+    }
+
+    /// Returns the roles of a system with the node counts and settings of this case.
+    fn roles_in(&self, system: &str) -> Result<Roles, Refusal> {
+        let flags = self.flags();
+        let mut overrides = Overrides::default();
+        overrides.role_nodes = flags.common.role_nodes();
+        let system = runner::system::find_with(system, &overrides).map_err(Refusal::wrong)?;
+        let mut settings = BTreeMap::new();
+        for setting in &flags.settings {
+            // A missing secret doesn't change the roles.
+            let value = resolved_value(setting, &*system).unwrap_or_else(|_| setting.value.clone());
+            settings.insert(setting.name.clone(), value);
+        }
+        let layout = system.layout(flags.common.chosen_nodes(), &settings).map_err(Refusal::wrong)?;
+        Ok(layout.roles().clone())
+    }
+}
+
+/// Parses the schedule that a run recorded, and aims it at the same roles in the `current` system.
+pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<AnySchedule, Refusal> {
+    retargeted(text, &roles_of_run(run, current), current)
+}
+
+fn roles_of_run(run: &RealRun, current: &Roles) -> Roles {
+    let mut nodes: BTreeMap<String, Nodes> = BTreeMap::new();
+    for node in &run.nodes {
+        nodes.entry(node.role.clone()).or_default().insert(node.name);
+    }
+    current.with_nodes(nodes)
+}
+
+fn retargeted(text: &str, old: &Roles, new: &Roles) -> Result<AnySchedule, Refusal> {
+    parse_schedule(text, None, old)?.retargeted(old, new).map_err(|error| {
+        Refusal::wrong(format_args!(
+            "a target of the saved faults no longer exists ({}); restore it, or search for the bug again",
+            error.problem
+        ))
+    })
+}

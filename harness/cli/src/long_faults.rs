@@ -1,0 +1,112 @@
+//! Makes the faults of a schedule much longer, so that a recheck doesn't mistake a raised timeout for a fix.
+//!
+//! Time is stretched only while a fault is active. Faults therefore start and end in the same order, and the gaps
+//! between them stay the same.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use nemesis::{AnySchedule, AnyStep, End, Span, Start, Time, Wait};
+
+const FACTOR: u32 = 20;
+const MAX_LENGTH: Duration = Duration::from_mins(1);
+/// An unreduced run can have dozens of faults. They share this much time, so that the run fits into a recheck.
+const MAX_TOTAL: Duration = Duration::from_mins(10);
+
+/// A schedule whose faults were lengthened.
+pub(crate) struct LongFaults {
+    pub(crate) schedule: AnySchedule,
+    /// The length of the longest fault.
+    pub(crate) longest: Duration,
+    /// The time to add to the run's time limit.
+    pub(crate) extra_time: Duration,
+}
+
+impl LongFaults {
+    /// Returns `None` if the schedule has no steps.
+    pub(crate) fn new(mut schedule: AnySchedule) -> Option<LongFaults> {
+        let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
+        let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);
+
+        // Where faults overlap, the longest one decides the factor, so that none exceeds the limit.
+        let periods = schedule.steps.iter().filter_map(period).collect_vec();
+        let edges = periods.iter().flat_map(|period| [period.start, period.end]).sorted().dedup();
+        let mut additions = Vec::new();
+        for (from, to) in edges.tuple_windows() {
+            let active = periods.iter().filter(|period| period.contains(&from));
+            if let Some(length) = active.map(|period| period.end.since(period.start)).max() {
+                additions.push((to, to.since(from).mul_f64(lengthen(length).div_duration_f64(length) - 1.0)));
+            }
+        }
+        let added_by = |time: Time| -> Duration {
+            additions.iter().filter(|(end, _)| *end <= time).map(|(_, added)| added).sum()
+        };
+        let stretch = |time: Time| time.after(added_by(time));
+
+        let mut longest = Duration::ZERO;
+        let mut extra_time = added_by(Time(u64::MAX));
+        for step in &mut schedule.steps {
+            let mut length = Duration::ZERO;
+            if let Some(Range { start, end }) = period(step) {
+                length = stretch(end).since(stretch(start));
+                step.end = End::Until(stretch(end));
+            } else if let End::Lasting(wait) = &mut step.end {
+                length = lengthen(wait.mean().duration());
+                *wait = Wait::Exactly(span(length));
+                extra_time += length;
+            }
+            if let Start::At(at) = &mut step.start {
+                *at = stretch(*at);
+            }
+            // The fault must outlast the system's reaction. The cue stays, because the next step may wait for it.
+            if let Some(cue) = &mut step.heal_cue {
+                cue.linger = span(length);
+            }
+            longest = longest.max(length);
+        }
+        schedule.until = schedule.until.map(|until| until.after(extra_time));
+        Some(LongFaults { schedule, longest, extra_time })
+    }
+}
+
+/// Returns the time during which a fault is active, if that is known in advance.
+fn period(step: &AnyStep) -> Option<Range<Time>> {
+    let Start::At(at) = step.start else { return None };
+    Some(at..step.until()?)
+}
+
+fn span(length: Duration) -> Span {
+    Span(Time::default().after(length).0)
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{Roles, cluster};
+
+    use super::*;
+
+    fn schedule(timings: &[&str]) -> AnySchedule {
+        let steps =
+            timings.iter().map(|timing| format!("{{ {timing}, fault = 'kill', nodes = 'one' }}")).join(",");
+        AnySchedule::parse(&format!("step = [{steps}]"), &Roles::single(cluster(3))).unwrap()
+    }
+
+    #[test]
+    fn faults_keep_their_order_and_gaps_and_last_at_most_a_minute() {
+        let short = ["at = '1s', lasting = '1s'", "at = '3s', until = '9s'", "at = '8s', until = '10s'"];
+        let expected =
+            ["at = '1s', until = '21s'", "at = '22s', until = '82s'", "at = '72s', until = '102s'"];
+        let long = LongFaults::new(schedule(&short)).unwrap();
+        assert_eq!(long.schedule, schedule(&expected));
+        assert_eq!((long.longest.as_secs(), long.extra_time.as_secs()), (60, 92));
+        assert!(LongFaults::new(AnySchedule::default()).is_none());
+    }
+
+    #[test]
+    fn failover_does_not_end_a_long_fault() {
+        let long = LongFaults::new(schedule(&["when = 'serving', lasting = '2s', heal-when = 'failover'"]));
+        let expected = "when = 'serving', lasting = '40s', heal-when = 'failover', linger = '40s'";
+        assert_eq!(long.unwrap().schedule, schedule(&[expected]));
+    }
+}

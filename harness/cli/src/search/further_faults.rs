@@ -1,0 +1,100 @@
+//! Removes the faults of known findings from a run, to show whether its other faults cause the same violation.
+//!
+//! Suppose that killing the API is known to lose an order, and a run kills both the API and the worker. If orders are
+//! still lost when only the worker is killed, there is a second bug.
+
+use engine::Targets;
+use frontend::exit::Refusal;
+use frontend::recheck::SavedFinding;
+use itertools::Itertools as _;
+use nemesis::{Aim, AnyStep, Fault, Grudge, Roles};
+use runner::RealRun;
+
+use super::reduce::first_candidate;
+use crate::case::Case;
+use crate::conditions::{link_target, needs, node_target, target_names};
+
+/// Returns the case of a run without the faults that the `known` findings need, or `None` if that would prove nothing.
+pub(super) fn without_known_faults(
+    case: &Case,
+    run: &RealRun,
+    known: &[&SavedFinding],
+) -> Result<Option<Case>, Refusal> {
+    // A bug that needs no fault would appear again in any case.
+    let needs_no_fault = known.iter().any(|saved| saved.faults.is_empty() && saved.targets.is_empty());
+    let has_further_fault = run.faults.iter().any(|fault| {
+        target_names(&fault.targets, run).iter().any(|target| !is_known(known, &fault.kind, target))
+    });
+    if needs_no_fault || !has_further_fault {
+        return Ok(None);
+    }
+    let (mut candidate, ..) = first_candidate(case, run)?;
+    let steps =
+        candidate.steps.iter().filter_map(|step| remainder(step, &candidate.roles, run, known)).collect_vec();
+    candidate.replace_steps(&steps);
+    Ok(Some(candidate.to_case()))
+}
+
+fn is_known(known: &[&SavedFinding], kind: &str, target: &str) -> bool {
+    known.iter().any(|saved| needs(saved, kind, target))
+}
+
+/// Returns the part of a step that no known finding needs.
+fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFinding]) -> Option<AnyStep> {
+    let mut step = step.clone();
+    let Some(fault) = step.example_fault(roles) else { return Some(step) };
+    let mut all = Targets::default();
+    match fault.built_in() {
+        Some(fault) => all = fault.into(),
+        None => all.nodes = fault.nodes(),
+    }
+    let mut rest = all.clone();
+    rest.nodes.retain(|node| !is_known(known, fault.name(), &node_target(*node, run)));
+    rest.links.retain(|link| !is_known(known, fault.name(), &link_target(*link, run)));
+    if rest == Targets::default() {
+        return None;
+    }
+    // A custom fault stays whole. At worst, a known finding is then reported as new.
+    if rest != all
+        && let Some(fault) = fault.built_in()
+    {
+        let narrowed = match *fault {
+            Fault::Partition { sever, .. } => Fault::Partition { grudge: Grudge::Links(rest.links), sever },
+            Fault::Packets { weather, .. } => Fault::Packets { links: rest.links, weather },
+            _ => fault.harm()?.0.on(rest.nodes),
+        };
+        step.aim = Aim::Exactly(narrowed).into();
+        step.favorite = None;
+    }
+    Some(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::{AnySchedule, Kind, NodeId, Role};
+
+    use super::*;
+    use crate::conditions::finding_of;
+    use crate::conditions::tests::run;
+
+    #[test]
+    fn only_the_known_targets_are_removed() {
+        let run = run(&["api", "worker"], &[("kill", 1)]);
+        let mut known = finding_of("lost order", &run);
+        known.targets.insert("partition".to_owned(), ["api->worker".to_owned()].into());
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, true);
+        let roles = Roles::new(vec![role("api", 1), role("worker", 2)], 0);
+        let step = |fault: &str| {
+            let text = format!("step = [{{ at = '1s', until = '2s', fault = {fault} }}]");
+            AnySchedule::parse(&text, &roles).unwrap().steps.remove(0)
+        };
+        for (fault, expected) in [
+            ("'kill', nodes = 'leader'", None),
+            ("'kill', nodes = ['n1', 'n2']", Some("'kill', nodes = ['n2']")),
+            ("'pause', nodes = 'leader'", Some("'pause', nodes = 'leader'")),
+            ("'partition', blocks = [['n1'], ['n2']]", Some("'partition', links = ['n2->n1']")),
+        ] {
+            assert_eq!(remainder(&step(fault), &roles, &run, &[&known]), expected.map(step), "{fault}");
+        }
+    }
+}
