@@ -21,7 +21,7 @@ pub(crate) const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
 
 /// The part of a run's `run.json` that has its settings.
 #[derive(Deserialize)]
-struct RunRecord {
+struct RecordedSettings {
     settings: BTreeMap<String, String>,
 }
 
@@ -35,13 +35,10 @@ fn looks_secret(Setting { name, value }: &Setting) -> bool {
     Classifier::default().scan_value(name, value)
 }
 
-/// True if the value contains a placeholder such as `secret-3fa9c1d2e07b5a64`.
+/// True if the value contains `[redacted]`, or a placeholder such as `secret-3fa9c1d2e07b5a64`.
 fn is_redacted(value: &str) -> bool {
-    value.contains("[redacted]")
-        || value
-            .split("secret-")
-            .skip(1)
-            .any(|rest| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 16)
+    let starts_with_hash = |text: &str| text.bytes().take_while(u8::is_ascii_hexdigit).count() >= 16;
+    value.contains("[redacted]") || value.split("secret-").skip(1).any(starts_with_hash)
 }
 
 /// Returns the value of a setting for the runner. The case keeps the variable's name, because it gets printed.
@@ -88,7 +85,7 @@ impl Case {
             // `run.json` has a trivial or merely suspect value, and any value if an earlier release wrote it.
             let recorded = || {
                 let text = history::read_text(&file.with_file_name("run.json")).ok()?;
-                serde_json::from_str::<RunRecord>(&text).ok()?.settings.remove(name)
+                serde_json::from_str::<RecordedSettings>(&text).ok()?.settings.remove(name)
             };
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(

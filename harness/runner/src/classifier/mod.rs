@@ -8,6 +8,7 @@ mod rules;
 mod syntax;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tokens;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::syntax::MYSQL_PASSWORD;
 
+pub(super) const MIN_TOKEN_LENGTH: usize = 8;
 /// A name with one of these endings holds a secret wherever it occurs.
 const PASSWORD_ENDINGS: &str = "password passwd passphrase pass pwd rootpw bindpw secret secretkey secretkeybase \
     masterauth cliauth erlangcookie";
@@ -58,7 +59,8 @@ pub(super) fn is_suspect(name: &str, value: &str) -> bool {
 /// True if a suspect value is almost certainly secret. `is_exact` is false if it was picked out of free text.
 pub(super) fn is_certain(name: &str, value: &str, is_exact: bool) -> bool {
     let name = letters(name);
-    let is_token = looks_random(value) || (is_exact && value.len() >= 8 && ends_in(&name, TOKEN_ENDINGS));
+    let is_token =
+        looks_random(value) || (is_exact && value.len() >= MIN_TOKEN_LENGTH && ends_in(&name, TOKEN_ENDINGS));
     let is_file = [KEY_EXTENSIONS, "crt der pub json txt conf yaml yml"]
         .iter()
         .any(|list| has_extension(value.as_ref(), list));
@@ -117,7 +119,7 @@ fn is_path(value: &str) -> bool {
 fn looks_random(value: &str) -> bool {
     let is_mixed =
         value.contains(|letter: char| letter.is_ascii_digit()) && value.contains(char::is_alphabetic);
-    value.len() >= 8 && is_mixed && !value.contains([' ', '{'])
+    value.len() >= MIN_TOKEN_LENGTH && is_mixed && !value.contains([' ', '{'])
 }
 
 fn consists_of(text: &str, is_allowed: fn(&char) -> bool, others: &str) -> bool {

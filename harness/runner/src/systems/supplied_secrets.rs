@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use super::{FROM_ENVIRONMENT, load};
-use crate::classifier::{Classifier, is_code};
+use crate::classifier::{Classifier, for_each_named_value, is_code, text_of};
 use crate::paths::is_file;
 use crate::settings::layout::Layout;
 use crate::settings::plan::Plan;
@@ -30,9 +30,16 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
     let system = Path::new(&plan.system);
     if is_file(&plan.system) {
         let text = load::text_of(system).unwrap_or_default();
-        classifier.scan_system_file(text.parse().unwrap_or_default());
         files.extend(named_files(&text, system).chain([system.with_file_name(".env")]));
         files.extend(layout.compose_paths().into_iter().map(|(path, _)| path));
+        // A whole value can be a path that is absolute or has spaces. These files are scanned first.
+        let mut table = text.parse().unwrap_or_default();
+        for_each_named_value(&mut table, &layout.secrets.names, &mut |name, value| {
+            classifier.scan_value(name, &text_of(value));
+            files.push(system.with_file_name(text_of(value)));
+        });
+    }
+    if is_file(&plan.system) || plan.bin.is_some() {
         // The user's programs inherit these variables. Most are unrelated to the test, so short values don't count.
         for (name, value) in env::vars_os().filter(|(_, value)| value.len() >= 8) {
             classifier.scan_value(&name.to_string_lossy(), &value.to_string_lossy());

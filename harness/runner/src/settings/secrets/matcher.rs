@@ -1,12 +1,12 @@
 //! Finds known secrets in a text.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use super::encodings::{base64_spellings, for_each_decoding};
 
 /// A shorter secret could be a part of any text, so it is not searched for within other words.
-pub(super) const MIN_LENGTH: usize = 8;
+const MIN_LENGTH: usize = 8;
 /// A truncated secret is recognized if this many bytes of it remain.
 const PREFIX_LENGTH: usize = 12;
 
@@ -15,13 +15,13 @@ const PREFIX_LENGTH: usize = 12;
 pub(super) struct Matcher {
     long: Patterns,
     in_base64: Patterns,
-    /// The short secrets in ops, which can be as common as `1`.
-    short: BTreeSet<String>,
-    /// The short passwords that the user has supplied.
-    words: BTreeSet<String>,
+    /// The short secrets, by their first character.
+    words: BTreeMap<char, BTreeSet<String>>,
 }
 
-/// Byte strings of at least [`MIN_LENGTH`]. Logs can be huge, so the search skips ahead as in the Wu-Manber algorithm.
+/// Byte strings of at least [`MIN_LENGTH`]. Logs can be huge, so the search skips ahead as in the Wu-Manber
+/// algorithm. Every response can add a token, so rebuilding an Aho-Corasick automaton, or searching once per
+/// pattern, would make a run quadratic.
 #[derive(Default)]
 struct Patterns {
     /// The patterns by their last bytes: tokens often begin alike.
@@ -47,12 +47,12 @@ impl Patterns {
         true
     }
 
-    /// Needs at least one pattern.
+    /// Returns the positions of all matches, ordered by their ends.
     fn find(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let skips = self.skips.as_slice();
         let mut found = Vec::new();
         let mut end = MIN_LENGTH;
-        while end <= bytes.len() {
+        while end <= bytes.len() && !skips.is_empty() {
             let skip = skips[bytes[end - 2] as usize * 256 + bytes[end - 1] as usize];
             if skip == 0 {
                 let candidates = self.by_ending.get(&bytes[end - MIN_LENGTH..end]).into_iter().flatten();
@@ -73,15 +73,10 @@ impl Matcher {
 
     /// Adds a secret that is found as a whole word, if it is short.
     pub(super) fn add_word(&mut self, secret: &str) {
-        if secret.len() < MIN_LENGTH {
-            self.words.insert(secret.to_owned());
-        }
-    }
-
-    /// Adds a secret for [`Matcher::find_short`], if it is short.
-    pub(super) fn add_short(&mut self, secret: &str) {
-        if (1..MIN_LENGTH).contains(&secret.len()) {
-            self.short.insert(secret.to_owned());
+        if secret.len() < MIN_LENGTH
+            && let Some(first) = secret.chars().next()
+        {
+            self.words.entry(first).or_default().insert(secret.to_owned());
         }
     }
 
@@ -99,32 +94,12 @@ impl Matcher {
 
     /// Returns the positions of the long secrets and of the words, in any encoding. They may overlap.
     pub(super) fn find(&self, text: &str) -> Vec<Range<usize>> {
-        let mut found = self.find_long(text);
-        if !self.words.is_empty() {
-            for_each_decoding(text, &mut |decoded| {
-                let text = str::from_utf8(decoded.bytes).unwrap_or_default();
-                for (start, word) in self.words.iter().flat_map(|word| text.match_indices(word)) {
-                    let end = start + word.len();
-                    // MySQL's flag is attached to its password.
-                    let before = text[..start].trim_end_matches("-p");
-                    if !before.ends_with(char::is_alphanumeric)
-                        && !text[end..].starts_with(char::is_alphanumeric)
-                    {
-                        found.push(decoded.origin(start..end));
-                    }
-                }
-            });
-        }
-        found
-    }
-
-    fn find_long(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if !self.long.by_ending.is_empty() {
+        if !self.is_empty() {
             for_each_decoding(text, &mut |decoded| {
-                let ranges =
-                    self.long.find(decoded.bytes).into_iter().chain(self.find_in_base64(decoded.bytes));
-                found.extend(ranges.map(|range| decoded.origin(range)));
+                let bytes = decoded.bytes;
+                let ranges = [self.long.find(bytes), self.find_in_base64(bytes), self.find_words(bytes)];
+                found.extend(ranges.into_iter().flatten().map(|range| decoded.origin(range)));
             });
         }
         found
@@ -133,28 +108,38 @@ impl Matcher {
     /// Returns each run of Base64 digits that encodes a secret, with or without other data.
     fn find_in_base64(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let is_digit = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+/-_".contains(byte);
-        let mut found = self.in_base64.find(bytes);
-        for run in &mut found {
-            run.start -= bytes[..run.start].iter().rev().take_while(is_digit).count();
-            run.end += bytes[run.end..].iter().take_while(is_digit).count();
+        let mut runs: Vec<Range<usize>> = Vec::new();
+        for Range { start, end } in self.in_base64.find(bytes) {
+            // A run can repeat the secret many times, so measure it only once.
+            if runs.last().is_none_or(|run| run.end < end) {
+                let before = bytes[..start].iter().rev().take_while(is_digit).count();
+                let after = bytes[end..].iter().take_while(is_digit).count();
+                runs.push(start - before..end + after);
+            }
         }
-        found
+        runs
     }
 
-    /// Returns the positions of short secrets that are whole words.
-    pub(super) fn find_short(&self, text: &str) -> Vec<Range<usize>> {
+    /// Returns the positions of the short secrets that are whole words.
+    fn find_words(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if self.short.is_empty() {
-            return found;
-        }
-        let starts = text.char_indices().map(|(start, _)| start);
-        for start in starts.filter(|start| !text[..*start].ends_with(char::is_alphanumeric)) {
-            for end in start + 1..start + MIN_LENGTH {
-                let is_secret = text.get(start..end).is_some_and(|word| self.short.contains(word));
-                if is_secret && !text[end..].starts_with(char::is_alphanumeric) {
-                    found.push(start..end);
+        let mut offset = 0;
+        // Decoding an escape such as `%ff` yields invalid UTF-8, which must not hide the rest.
+        for chunk in bytes.utf8_chunks() {
+            let text = chunk.valid();
+            // MySQL's flag is attached to its password.
+            let is_start = |at: usize| !text[..at].trim_end_matches("-p").ends_with(char::is_alphanumeric);
+            for (first, words) in &self.words {
+                for (start, _) in text.match_indices(*first).filter(|(start, _)| is_start(*start)) {
+                    for end in start + 1..start + MIN_LENGTH {
+                        let is_secret = text.get(start..end).is_some_and(|word| words.contains(word));
+                        if is_secret && !text[end..].starts_with(char::is_alphanumeric) {
+                            found.push(offset + start..offset + end);
+                        }
+                    }
                 }
             }
+            offset += text.len() + chunk.invalid().len();
         }
         found
     }

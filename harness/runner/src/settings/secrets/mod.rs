@@ -14,7 +14,6 @@ mod encodings;
 mod matcher;
 #[cfg(test)]
 mod tests;
-mod tokens;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -29,7 +28,7 @@ use workload::application::text_of;
 
 pub(crate) use self::encodings::percent_encoded;
 use self::matcher::Matcher;
-use self::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
+use crate::classifier::tokens::{TOKEN_LENGTH, find_tokens, is_ordinary_data};
 
 /// The beginning of every placeholder.
 pub(crate) const PREFIX: &str = "secret-";
@@ -49,6 +48,8 @@ pub(crate) struct Secrets {
 struct Known {
     by_placeholder: HashMap<String, Value>,
     matcher: Matcher,
+    /// The short secrets in ops, which can be as common as `1`.
+    short: Matcher,
     passwords: Matcher,
     /// Short words and numbers, such as `main` or `2024`. They stay in any text that the harness still has to parse.
     weak_passwords: Matcher,
@@ -82,22 +83,16 @@ impl Secrets {
         self.lock().matcher.add(secret);
     }
 
-    /// Learns a secret and each of its long lines. Logs are redacted line by line, and a PEM key has several.
+    /// Learns a secret and each of its long lines.
     pub(crate) fn learn_with_lines(&self, secret: &str) {
-        self.learn(secret);
-        for line in secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH) {
-            self.learn(line);
-        }
+        with_long_lines(secret).for_each(|part| self.learn(part));
     }
 
     /// Learns a password from the configuration.
     pub(crate) fn learn_password(&self, password: &str) {
         let is_plain = password.chars().all(char::is_alphabetic) || password.chars().all(char::is_numeric);
         let known = &mut *self.lock();
-        known.passwords.add(password);
-        for line in password.lines().filter(|line| line.len() >= TOKEN_LENGTH) {
-            known.passwords.add(line);
-        }
+        with_long_lines(password).for_each(|part| known.passwords.add(part));
         let words = if is_plain { &mut known.weak_passwords } else { &mut known.passwords };
         words.add_word(password);
     }
@@ -150,9 +145,8 @@ impl Secrets {
     pub(crate) fn stand_in(&self, secret: &Value) -> String {
         for_each_scalar(secret, &mut |part| {
             let text = text_of(part);
-            let matcher = &mut self.lock().matcher;
-            matcher.add(&text);
-            matcher.add_short(&text);
+            self.learn(&text);
+            self.lock().short.add_word(&text);
         });
         self.placeholder(secret.clone())
     }
@@ -218,7 +212,7 @@ impl Secrets {
     pub(crate) fn concealed_output(&self, text: &str) -> String {
         let known = self.lock();
         let matcher = &known.matcher;
-        let found = [matcher.find(text), matcher.find_short(text), matcher.find_truncated(text)].concat();
+        let found = [matcher.find(text), known.short.find(text), matcher.find_truncated(text)].concat();
         drop(known);
         self.without_weak_passwords(&self.replace(text, found))
     }
@@ -278,6 +272,11 @@ impl Secrets {
     fn lock(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns a secret and its long lines. Logs are redacted line by line, and a PEM key has several.
+fn with_long_lines(secret: &str) -> impl Iterator<Item = &str> {
+    secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH).chain([secret])
 }
 
 /// Replaces each of these parts of the text. Parts that overlap get one replacement.

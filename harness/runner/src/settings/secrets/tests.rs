@@ -92,6 +92,21 @@ fn password_is_replaced_in_logs_but_not_in_results() {
 }
 
 #[test]
+fn encoded_short_password_is_found_next_to_binary_data() {
+    let secrets = Secrets::default();
+    secrets.learn_password("a&b1");
+    assert_eq!(secrets.concealed_log("%ff a%26b1 %fe"), "%ff [redacted] %fe");
+}
+
+#[test]
+fn base64_that_repeats_a_secret_is_one_match() {
+    let mut matcher = Matcher::default();
+    matcher.add("open sesame");
+    let run = BASE64_STANDARD_NO_PAD.encode("open sesame".repeat(30));
+    assert_eq!(matcher.find(&format!("{run} {run}")), [0..440, 441..881]);
+}
+
+#[test]
 fn only_equal_secrets_of_one_system_have_equal_placeholders() {
     let [one, other] = [secrets(), secrets()];
     assert_eq!(one.stand_in(&json!("x")), one.stand_in(&json!("x")));

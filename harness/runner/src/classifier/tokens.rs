@@ -2,14 +2,13 @@
 //!
 //! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token is a leak.
 
-use super::matcher::MIN_LENGTH;
-use crate::classifier::is_credential_name;
+use super::rules::{MIN_TOKEN_LENGTH, is_credential_name};
 
 /// A shorter string is a token only if its name or the system file says so.
-pub(super) const TOKEN_LENGTH: usize = 20;
+pub(crate) const TOKEN_LENGTH: usize = 20;
 
 /// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be truncated.
-pub(super) fn find_tokens(text: &str) -> Vec<&str> {
+pub(crate) fn find_tokens(text: &str) -> Vec<&str> {
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_.~+/%".contains(letter);
     let words = text.split(is_separator).map(|word| word.trim_matches('.')).filter(|word| !word.is_empty());
     let mut tokens = Vec::new();
@@ -18,7 +17,7 @@ pub(super) fn find_tokens(text: &str) -> Vec<&str> {
         // In all these formats, the name of a value is the word before it.
         let is_long = word.len() >= TOKEN_LENGTH;
         let is_token = if is_credential_name(previous) {
-            is_long || (word.len() >= MIN_LENGTH && looks_random(word))
+            is_long || (word.len() >= MIN_TOKEN_LENGTH && looks_random(word))
         } else {
             is_long && looks_random(word)
         };
@@ -40,7 +39,7 @@ fn looks_random(word: &str) -> bool {
 }
 
 /// True for a timestamp or an email address. Both are long and common in login responses, but grant no access.
-pub(super) fn is_ordinary_data(text: &str) -> bool {
+pub(crate) fn is_ordinary_data(text: &str) -> bool {
     is_timestamp(text) || is_email_address(text)
 }
 
