@@ -118,7 +118,12 @@ impl SystemFiles {
             self.private_texts.extend(text);
             return Err(MAY_HOLD_KEYS);
         }
-        if has_ending(path, DATA_ENDINGS) || DUMP_MARKERS.iter().any(|marker| content.contains(marker)) {
+        if has_ending(path, "sql cql") && inserts_rows(content) {
+            // The script may also set a password that other files repeat.
+            self.private_texts.extend(text);
+            return Err(MAY_HOLD_DATA);
+        }
+        if is_data(path, content) {
             return Err(MAY_HOLD_DATA);
         }
         if self.texts.len() >= MAX_FILES {
@@ -197,6 +202,22 @@ fn is_source(file: &Path) -> bool {
     let names = file.iter().rev().take(2).map(|name| name.to_string_lossy()).collect::<String>();
     let has_name = ["conf", "settings", "definitions", "package"].iter().any(|part| names.contains(part));
     has_name || file.extension().is_none() || has_ending(file, SOURCE_ENDINGS)
+}
+
+/// True for a data format, a database dump, or a JSON array that isn't named like configuration.
+fn is_data(path: &Path, text: &str) -> bool {
+    let is_array = has_ending(path, "json") && text.trim_start().starts_with('[') && !is_source(path);
+    is_array || has_ending(path, DATA_ENDINGS) || DUMP_MARKERS.iter().any(|marker| text.contains(marker))
+}
+
+/// True if a SQL script has literal rows. The body of a function, between `$$`, is code.
+fn inserts_rows(script: &str) -> bool {
+    let script = script.split("$$").step_by(2).collect::<String>().to_lowercase();
+    script.split(';').any(|statement| {
+        let words = statement.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        let mut rest = words.skip_while(|word| !["insert", "into", "copy"].contains(word));
+        rest.any(|word| ["values", "stdin"].contains(&word))
+    })
 }
 
 /// Recognizes an environment file by its lines, because an included Compose file or a script can give it any name.

@@ -127,7 +127,7 @@ fn compose_project_contributes_only_configuration_and_code() {
     let project = tempfile::tempdir().unwrap();
     for (name, content) in [
         ("compose.yaml", "env_file: web.conf\nextends: base.yaml\nvolumes: ['./users.csv:/users.csv']"),
-        ("base.yaml", "env_file: envs/production"),
+        ("base.yaml", "env_file: envs/production\nvolumes: ['./orders.json:/orders.json']"),
         ("web.conf", "mode=live"),
         ("envs/production", "# Live\nMODE=live"),
         ("users.csv", "1,ann"),
@@ -135,7 +135,11 @@ fn compose_project_contributes_only_configuration_and_code() {
         ("state/rows.xml", "<ann/>"),
         ("init/schema.sql", "CREATE TABLE users ();"),
         ("init/rows.sql", "-- Dumping data for table `users`"),
-        ("init/users.json", "[]"),
+        ("init/users.json", "{}"),
+        ("init/seed.sql", "CREATE TABLE a (name text); insert into a\nvalues('ann');"),
+        ("init/copy.sql", "COPY a FROM stdin;\nann"),
+        ("init/trigger.sql", "CREATE FUNCTION f() AS $$ BEGIN INSERT INTO a VALUES (NEW.name); END $$;"),
+        ("orders.json", r#"[{"customer": "ann"}]"#),
     ] {
         let path = project.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -146,7 +150,7 @@ fn compose_project_contributes_only_configuration_and_code() {
 
     let files = SystemFiles::collect(&project.path().join("compose.yaml"), &paths).unwrap();
     let copied = itertools::join(files.texts.keys().map(|path| path.display()), " ");
-    assert_eq!(copied, "base.yaml compose.yaml init/schema.sql state/db.conf");
+    assert_eq!(copied, "base.yaml compose.yaml init/schema.sql init/trigger.sql state/db.conf");
     assert!(files.omitted.contains_key(Path::new("init/users.json")));
 }
 
