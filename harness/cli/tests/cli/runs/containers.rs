@@ -25,10 +25,10 @@ fn shell(script: &str) -> String {
 }
 
 /// An image with etcd and a shell. Dropping it removes the image, and the volume of the same name.
-struct TestImage(String);
+pub(super) struct TestImage(pub(super) String);
 
 impl TestImage {
-    fn import() -> Option<TestImage> {
+    pub(super) fn import() -> Option<TestImage> {
         if !has_containers() {
             return None;
         }

@@ -1,24 +1,28 @@
 //! Supplies passwords that start with `hush`, has every program print them, and looks for them in all output.
 //!
-//! The passwords of a Compose project are tested in `containers`, and declared secrets in `applications`.
+//! The secrets that a system file declares are tested in `applications`.
 
 use std::fs;
+use std::net::TcpStream;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use nemesis_net::{Launch, Port, Process, Supervisor};
 use tempfile::TempDir;
 
+use super::containers::TestImage;
 use super::machine::PYTHON_PATH;
+use super::processes::becomes_true;
 use super::{Run, folder};
 
 const SYSTEM: &str = r#"
 protocol = "command"
 nodes = 1
-templates = ["server.conf"]
+templates = ["server.conf", "more users.conf"]
 start = ["python3", "-S", "node.py", "--admin-password", "hush-flag", "{api-token}"]
 prepare = ["sh", "prepare.sh"]
-setup = ["cat", "{config}/server.conf"]
+setup = ["cat", "{config}/server.conf", "{config}/more users.conf"]
 client = ["python3", "-S", "client.py", "amqp://ann:hush%2Furl@mq"]
 options.api-token.default = ""
 # This matches only if the node gets the real values, and the pattern sees them.
@@ -58,8 +62,68 @@ for number, line in enumerate(sys.stdin):
     print(json.dumps(outcome), flush=True)
 "#;
 
+/// A Redis server with the same bug as [`CLIENT`]. A client's first operation fails and quotes the password.
+const REDIS: &str = r#"
+import socketserver, sys
+replies = {
+    b"INFO": b"$11\r\nrole:master",
+    b"SADD": b":1",
+    b"EXEC": b"*2\r\n*1\r\n$6\r\nmaster\r\n*1\r\n$6\r\n999999",  # A read is ROLE and SMEMBERS.
+    b"SCAN": b"*2\r\n$1\r\n0\r\n*0",
+}
+class Connection(socketserver.StreamRequestHandler):
+    def handle(self):
+        password = None
+        errors = [b"-OOM no room for hush/login"]
+        for count in self.rfile:
+            words = [self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2] for _ in range(int(count[1:]))]
+            if words[0] == b"AUTH":
+                password = words[-1]
+            fails = errors and words[0] in [b"SADD", b"EXEC"]
+            reply = errors.pop() if fails else replies.get(words[0], b"+OK")
+            self.wfile.write((reply if password == b"hush/login" else b"-NOAUTH") + b"\r\n")
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("127.0.0.1", int(sys.argv[1])), Connection).serve_forever()
+"#;
+
+const COMPOSE_SYSTEM: &str = r#"
+compose = "compose.yaml"
+protocol = "command"
+client = ["python3", "-S", "client.py", "no-password"]
+defaults = { workload = "set", concurrency = 1, rate = 20 }
+timeouts = { start = "300s", op = "120s" }
+role.db.port = 2379
+"#;
+
+const COMPOSE: &str = "
+services:
+  db:
+    image: IMAGE
+    init: true
+    command: [sh, /start.sh, --admin-password, hush-flag]
+    environment: { MYSQL_PWD: hush-literal, FROM_DOTENV: '${DB_PASS}', FROM_SHELL: '${INHERITED_TOKEN}' }
+    env_file: production
+    secrets: [license]
+    volumes: ['./start.sh:/start.sh:ro', './server.conf:/server.conf:ro']
+secrets:
+  license: { file: ./license }
+";
+
+/// The service starts only if it gets every real value. etcd merely provides an open port.
+const START_SERVICE: &str = r#"
+read -r license </run/secrets/license
+read -r directive mounted </server.conf
+for value in "$2" "$MYSQL_PWD" "$FROM_DOTENV" "$FROM_SHELL" "$SESSION_SECRET" "$license" "$mounted"; do
+    case $value in h?sh-*) echo "the service got $value";; *) exit 3;; esac
+done
+exec etcd --data-dir /data --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://db:2379 \
+    --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
+    --initial-cluster default=http://127.0.0.1:2380
+"#;
+
+const SYSTEM_FILE: &str = "--system system.toml";
 const SETTINGS: &str = "--set api-token=hush-option --set db-password=hush-setting";
-const FLAGS: &str = "--system system.toml --nemesis none --time-limit 1 --out out";
+const FLAGS: &str = "--nemesis none --time-limit 1 --out out";
 const VARIABLES: [(&str, &str); 2] =
     [("SECRET_API_TOKEN", "hush-option"), ("SECRET_DB_PASSWORD", "hush-setting")];
 
@@ -69,9 +133,25 @@ fn project() -> TempDir {
         ("node.py", NODE),
         ("client.py", CLIENT),
         ("server.conf", "requirepass hush-template\n"),
+        ("more users.conf", "masterauth hush-spaces\n"),
         ("prepare.sh", ". ./.env\nPGPASSWORD=hush-script\necho $PGPASSWORD $SESSION_SECRET\n"),
         (".env", "SESSION_SECRET=hush-env-file\n"),
     ])
+}
+
+/// Starts [`REDIS`], and returns the flags that select it.
+fn start_redis(project: &TempDir, port: &Port) -> (Process, String) {
+    let launch = Launch {
+        program: "python3".into(),
+        arguments: ["-S", "-c", REDIS, &port.address().port().to_string()].map(Into::into).into(),
+        stdout: project.path().join("redis.log"),
+        stderr: project.path().join("redis.log"),
+        ..Launch::default()
+    };
+    let process = Supervisor::start().unwrap().spawn(launch).unwrap();
+    assert!(becomes_true(|| TcpStream::connect(port.address()).is_ok()));
+    let url = format!("redis://ann:hush%2Flogin@{}", port.address());
+    (process, format!("--system {url} --workload set --concurrency 1 --rate 20 --op-timeout 120"))
 }
 
 /// Runs a command, and asserts that it leaks no password.
@@ -112,10 +192,27 @@ fn assert_safe_to_upload(path: &Path, project_name: &str) {
     }
 }
 
+/// Takes a bug through `run`, `reduce`, `recheck` and `search`.
+fn assert_no_command_leaks(project: &TempDir, system: &str, settings: &str, variables: &[(&str, &str)]) {
+    // `recheck` accepts a secret as a setting too.
+    let recheck_variables = if settings.is_empty() { variables } else { &[] };
+    for (words, variables) in [
+        (format!("run {system} {FLAGS} {settings}"), &[][..]),
+        ("check out/latest".to_owned(), &[]),
+        ("reduce out/latest --for 1s".to_owned(), variables),
+        (format!("recheck out/latest/reduced --out out {settings}"), recheck_variables),
+        (format!("search {system} {FLAGS} {settings} --seeds 0..1 --reduce-for 1s"), &[]),
+    ] {
+        let run = harness(project, &words, variables);
+        assert_eq!(run.code, Some(1), "{words}: {run}");
+    }
+    assert!(project.path().join("out/latest-search/finding-1-runs").is_dir());
+}
+
 #[test]
 fn run_leaks_no_password_and_can_be_checked_and_replayed() {
     let project = project();
-    let run = harness(&project, &format!("run {FLAGS} {SETTINGS} --verbose"), &[]);
+    let run = harness(&project, &format!("run {SYSTEM_FILE} {FLAGS} {SETTINGS} --verbose"), &[]);
     assert_eq!(run.code, Some(1), "{run}");
     let read = |name| fs::read_to_string(project.path().join("out/latest").join(name)).unwrap();
     for name in ["nodes.log", "setup", "nodes/n1/stderr", "nodes/n1/prepare", "nodes/n1/clients"] {
@@ -134,15 +231,45 @@ fn run_leaks_no_password_and_can_be_checked_and_replayed() {
 #[test]
 #[ignore = "night: real runs"]
 fn search_reduce_and_recheck_leak_no_password() {
-    let project = project();
-    for (words, variables) in [
-        (format!("run {FLAGS} {SETTINGS}"), &[][..]),
-        ("reduce out/latest --for 1s".to_owned(), &VARIABLES),
-        (format!("recheck out/latest/reduced --out out {SETTINGS}"), &[]),
-        (format!("search {FLAGS} {SETTINGS} --seeds 0..1 --reduce-for 1s"), &[]),
-    ] {
-        let run = harness(&project, &words, variables);
-        assert_eq!(run.code, Some(1), "{words}: {run}");
-    }
-    assert!(project.path().join("out/latest-search/finding-1-runs").is_dir());
+    assert_no_command_leaks(&project(), SYSTEM_FILE, SETTINGS, &VARIABLES);
+}
+
+#[test]
+fn run_leaks_no_password_of_a_url() {
+    let project = folder(&[]);
+    let port = Port::reserve().unwrap();
+    let (_server, system) = start_redis(&project, &port);
+
+    harness(&project, &format!("run {system} {FLAGS} --verbose --json"), &[]).assert_verdict("invalid");
+    let history = fs::read_to_string(project.path().join("out/latest/history.jsonl")).unwrap();
+    assert!(history.contains("no room for [redacted]"), "{history}");
+    harness(&project, "check out/latest --json", &[]).assert_verdict("invalid");
+}
+
+#[test]
+#[ignore = "night: real runs"]
+fn no_command_leaks_the_password_of_a_url() {
+    let project = folder(&[]);
+    let port = Port::reserve().unwrap();
+    let (_server, system) = start_redis(&project, &port);
+    assert_no_command_leaks(&project, &system, "", &[("SECRET_URL_PASSWORD", "hush/login")]);
+}
+
+#[test]
+#[ignore = "night: real runs"]
+fn no_command_leaks_a_password_of_a_compose_project() {
+    let Some(image) = TestImage::import() else { return };
+    let project = folder(&[
+        ("system.toml", COMPOSE_SYSTEM),
+        ("compose.yaml", &COMPOSE.replace("IMAGE", &image.0)),
+        ("start.sh", START_SERVICE),
+        ("client.py", CLIENT),
+        ("server.conf", "requirepass hush-mounted\n"),
+        ("license", "hush-license\n"),
+        ("production", "SESSION_SECRET=hush-env-file\n"),
+        (".env", "DB_PASS=hush-dotenv\n"),
+    ]);
+    assert_no_command_leaks(&project, SYSTEM_FILE, "", &[]);
+    let log = fs::read_to_string(project.path().join("out/latest-search/finding-1/nodes.log")).unwrap();
+    assert_eq!(log.matches("the service got ").count(), 7, "{log}");
 }
