@@ -8,6 +8,9 @@ mod commands;
 #[cfg(feature = "full")]
 mod crash;
 #[cfg(feature = "full")]
+#[path = "../../../../systems/node/tests/fixtures/http.rs"]
+mod http_client;
+#[cfg(feature = "full")]
 mod runs;
 mod smoke;
 #[cfg(feature = "full")]

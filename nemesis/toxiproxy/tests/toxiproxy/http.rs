@@ -6,6 +6,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use toxiproxy::Server;
 
+use crate::http_client::Request;
+
 async fn start() -> Server {
     Server::bind("127.0.0.1:0").await.unwrap()
 }
@@ -16,15 +18,9 @@ async fn ask(server: &Server, request: &str, body: &str) -> (u16, String) {
 }
 
 async fn ask_as(agent: &str, server: &Server, request: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(server.address()).await.unwrap();
-    let length = body.len();
-    let head =
-        format!("{request} HTTP/1.1\r\nhost: x\r\nuser-agent: {agent}\r\ncontent-length: {length}\r\n");
-    stream.write_all(format!("{head}connection: close\r\n\r\n{body}").as_bytes()).await.unwrap();
-    let mut reply = String::new();
-    stream.read_to_string(&mut reply).await.unwrap();
-    let (head, body) = reply.split_once("\r\n\r\n").unwrap();
-    (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+    let request = Request::new(server.address(), request).header("user-agent", agent).body(body);
+    let response = request.send_async().await.unwrap();
+    (response.status, response.body().to_owned())
 }
 
 /// The same, and reads the body as JSON.

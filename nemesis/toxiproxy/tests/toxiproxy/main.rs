@@ -3,3 +3,5 @@
 mod client;
 mod conformance;
 mod http;
+#[path = "../../../../systems/node/tests/fixtures/http.rs"]
+mod http_client;

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use nemesis_net::{Launch, Port, Process, Supervisor};
 
-use crate::running::{PATIENCE, until};
+use crate::fixtures::server::launch;
+use crate::fixtures::wait::{TIMEOUT, until};
 
 /// Commands that both servers have. Left out are `IFEQ`, which Redis 7.0 does not have, `DBSIZE`, which counts expired
 /// keys in Redis, and `GETEX` with an invalid time, which Redis refuses only if the key exists.
@@ -224,22 +225,12 @@ pub(crate) struct Server {
 
 pub(crate) fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Server> {
     let port = Port::reserve().unwrap();
-    let flags = ["--port".to_owned(), port.address().port().to_string()];
-    let launch = Launch {
-        program: program.into(),
-        arguments: flags
-            .into_iter()
-            .chain(more.iter().map(|word| (*word).to_owned()))
-            .map(Into::into)
-            .collect(),
-        folder: Some(folder.to_owned()),
-        stdout: folder.join("output"),
-        stderr: folder.join("output"),
-        ..Launch::default()
-    };
+    let flags = ["--port", &port.address().port().to_string()];
+    let launch =
+        Launch { folder: Some(folder.to_owned()), ..launch(program, &[&flags, more].concat(), folder) };
     let process = Supervisor::start().unwrap().spawn(launch).ok()?;
     let stream = until("it listens", || TcpStream::connect(port.address()).ok());
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     Some(Server { stream, _process: process, _port: port })
 }
 
@@ -275,7 +266,7 @@ impl Clients {
     fn of(server: Server) -> Clients {
         let connect = |_| {
             let stream = TcpStream::connect(server.stream.peer_addr().unwrap()).unwrap();
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             stream
         };
         // With a client that always tracks keys, neither server ever forgets what others have read.

@@ -4,10 +4,12 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use nemesis_net::{Launch, Port, Supervisor};
+use nemesis_net::Port;
 
 use crate::client::Client;
-use crate::running::{PATIENCE, Running, until};
+use crate::fixtures::server::{launch, spawn};
+use crate::fixtures::wait::{TIMEOUT, until};
+use crate::running::Running;
 
 #[test]
 fn invalid_request_ends_the_connection_after_earlier_replies() {
@@ -94,7 +96,7 @@ fn pipeline_may_be_sent_whole_before_any_reply_is_read() {
 #[test]
 fn client_that_reads_no_replies_is_closed_at_the_limit() {
     let limit = ["--client-query-buffer-limit".to_owned(), "1mb".to_owned()];
-    let server = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &limit);
+    let server = Running::start_with(&limit);
     assert_eq!(server.ask(&[b"SET big ".to_vec(), vec![b'x'; 60_000], b"\r\n".to_vec()].concat()), "+OK\r\n");
     let mut greedy = server.connect();
     greedy.set_write_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -102,7 +104,7 @@ fn client_that_reads_no_replies_is_closed_at_the_limit() {
     let many = b"GET big\r\n".repeat(4_000_000);
     assert!(greedy.write_all(&many).is_err());
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n");
-    assert!(server.memory() < 50_000, "{} kB", server.memory());
+    assert!(server.resident_kib() < 50_000, "{} kB", server.resident_kib());
     server.until_logged("reads no replies");
 }
 
@@ -121,18 +123,14 @@ fn listed_client_can_be_killed() {
 fn port_in_use_is_reported_and_sigterm_ends_the_process() {
     let mut server = Running::start();
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n", "it has started, and handles signals");
-    let launch = Launch {
-        program: env!("CARGO_BIN_EXE_cache-server").into(),
-        arguments: ["--port".into(), server.address.port().to_string().into()].into(),
-        stdout: server.folder.path().join("second"),
-        stderr: server.folder.path().join("second"),
-        ..Launch::default()
-    };
-    let ending = Supervisor::start().unwrap().spawn(launch).unwrap().wait(false).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--port", &server.address.port().to_string()];
+    let mut second = spawn(launch(env!("CARGO_BIN_EXE_cache-server"), &flags, directory.path()));
+    let ending = second.wait(false).unwrap();
     assert_eq!(ending.status.code(), Some(254));
-    let said = std::fs::read_to_string(server.folder.path().join("second")).unwrap();
+    let said = std::fs::read_to_string(directory.path().join("stderr")).unwrap();
     assert!(said.contains("Address already in use"), "{said}");
-    assert_eq!(server.process.stop(PATIENCE).unwrap().status.code(), Some(0));
+    assert_eq!(server.process.stop(TIMEOUT).unwrap().status.code(), Some(0));
 }
 
 #[test]
@@ -141,7 +139,7 @@ fn empty_requests_are_ignored() {
     for empty in [&b"\r\n"[..], b"*0\r\n"] {
         assert_eq!(server.ask(&[&empty.repeat(1_000_000), &b"PING\r\n"[..]].concat()), "+PONG\r\n");
     }
-    assert!(server.memory() < 50_000, "{} kB", server.memory());
+    assert!(server.resident_kib() < 50_000, "{} kB", server.resident_kib());
 }
 
 #[test]
@@ -155,9 +153,9 @@ fn too_long_value_is_refused_before_it_is_sent() {
 #[test]
 fn memory_limit_is_kept_and_reported() {
     let flags = ["--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"].map(str::to_owned);
-    let server = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
+    let server = Running::start_with(&flags);
     assert_eq!(server.ask(b"PING\r\n"), "+PONG\r\n", "it has started");
-    let before = server.memory();
+    let before = server.resident_kib();
     // 60 MB in values of different lengths.
     let mut requests = Vec::new();
     for key in 0..30_000 {
@@ -166,7 +164,7 @@ fn memory_limit_is_kept_and_reported() {
         requests.extend([&value[..], b"\r\n"].concat());
     }
     assert_eq!(server.ask(&requests), "+OK\r\n".repeat(30_000));
-    let grown = server.memory() - before;
+    let grown = server.resident_kib() - before;
     assert!((15_000..27_000).contains(&grown), "{grown} kB");
     let info = server.ask(b"INFO\r\n");
     let value = |name: &str| info.lines().find_map(|line| line.strip_prefix(name)).unwrap();
@@ -181,13 +179,13 @@ fn memory_limit_is_kept_and_reported() {
 fn idle_connections_keep_no_reply_buffers() {
     let server = Running::start();
     assert_eq!(server.ask(&[b"SET big ".to_vec(), vec![b'x'; 50_000], b"\r\n".to_vec()].concat()), "+OK\r\n");
-    let before = server.memory();
+    let before = server.resident_kib();
     let mut clients: Vec<TcpStream> = (0..400).map(|_| server.connect()).collect();
     for client in &mut clients {
         client.write_all(b"GET big\r\n").unwrap();
         client.read_exact(&mut vec![0; 50_010]).unwrap();
     }
-    let grown = server.memory() - before;
+    let grown = server.resident_kib() - before;
     assert!(grown < 5_000, "{grown} kB");
 }
 
@@ -197,14 +195,7 @@ fn client_beyond_the_limit_gets_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let program = env!("CARGO_BIN_EXE_cache-server");
     let command = format!("ulimit -n 40; exec {program} --port {}", port.address().port());
-    let launch = Launch {
-        program: "sh".into(),
-        arguments: ["-c".into(), command.into()].into(),
-        stdout: folder.path().join("output"),
-        stderr: folder.path().join("output"),
-        ..Launch::default()
-    };
-    let _process = Supervisor::start().unwrap().spawn(launch).unwrap();
+    let _process = spawn(launch("sh", &["-c", &command], folder.path()));
     let mut first = until("it listens", || TcpStream::connect(port.address()).ok());
     // Half of the descriptors are for clients.
     let clients: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(port.address()).unwrap()).collect();

@@ -1,7 +1,7 @@
 //! Tests of three processes in async mode.
 
 use crate::cluster::Cluster;
-use crate::running::until;
+use crate::fixtures::wait::until;
 
 #[test]
 fn mode_of_the_first_start_stays() {

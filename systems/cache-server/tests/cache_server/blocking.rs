@@ -1,7 +1,8 @@
 //! Blocking pops on a single node.
 
 use crate::client::Client;
-use crate::running::{Running, until};
+use crate::fixtures::wait::until;
+use crate::running::Running;
 
 /// Waits until this many clients are blocked.
 pub(crate) fn until_blocked(client: &mut Client, count: usize) {

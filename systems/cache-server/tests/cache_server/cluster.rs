@@ -12,7 +12,10 @@ use cache::replication::Hello;
 use nemesis_net::Port;
 use raft::{Index, NodeId};
 
-use crate::running::{PATIENCE, Running, until};
+use crate::fixtures::http::get;
+use crate::fixtures::server::{free_port, free_ports, initial_cluster, url};
+use crate::fixtures::wait::{TIMEOUT, until};
+use crate::running::Running;
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Running>,
@@ -34,45 +37,33 @@ impl Cluster {
 
     /// Starts `count` nodes with these flags, and waits until every shard has three copies.
     pub(crate) fn start_nodes(count: usize, more: &[&str]) -> Cluster {
-        let ports = || (0..count).map(|_| Port::reserve().unwrap()).collect::<Vec<_>>();
-        let (clients, peers, admin) = (ports(), ports(), ports());
-        let all = peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
-        let all = all.collect::<Vec<_>>().join(",");
-        let (mut nodes, mut flags) = (Vec::new(), Vec::new());
-        for (port, node) in clients.into_iter().zip(1..) {
-            let folder = tempfile::tempdir().unwrap();
-            let own = [
-                ("--name", format!("n{node}")),
-                ("--initial-cluster", all.clone()),
-                ("--data-dir", folder.path().join("data").display().to_string()),
-                ("--listen-metrics-urls", format!("http://{}", admin[node - 1].address())),
-            ];
-            let own: Vec<String> =
-                own.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-            let own = [own, more.iter().map(ToString::to_string).collect()].concat();
-            nodes.push(Running::start_with(port, folder, &own));
-            flags.push(own);
+        let mut cluster = Cluster {
+            nodes: Vec::new(),
+            flags: Vec::new(),
+            peers: free_ports(count),
+            admin: free_ports(count),
+        };
+        for node in 0..count {
+            cluster.start_next(&["--listen-metrics-urls", &url(&cluster.admin[node])], more);
         }
-        let cluster = Cluster { nodes, flags, peers, admin };
         cluster.until_whole();
         cluster
     }
 
     /// Starts a new node that joins the cluster, with these flags only.
     pub(crate) fn join(&mut self, more: &[&str]) {
-        self.peers.push(Port::reserve().unwrap());
-        let all = self.peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
+        self.peers.push(free_port());
+        self.start_next(&["--initial-cluster-state", "existing"], more);
+    }
+
+    fn start_next(&mut self, own: &[&str], more: &[&str]) {
         let folder = tempfile::tempdir().unwrap();
-        let own = [
-            ("--name", format!("n{}", self.peers.len())),
-            ("--initial-cluster", all.collect::<Vec<_>>().join(",")),
-            ("--initial-cluster-state", "existing".to_owned()),
-            ("--data-dir", folder.path().join("data").display().to_string()),
-        ];
-        let mut flags: Vec<String> =
-            own.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-        flags.extend(more.iter().map(ToString::to_string));
-        self.nodes.push(Running::start_with(Port::reserve().unwrap(), folder, &flags));
+        let name = format!("n{}", self.nodes.len() + 1);
+        let members = initial_cluster(&self.peers);
+        let data = folder.path().join("data");
+        let common = ["--name", &name, "--initial-cluster", &members, "--data-dir", data.to_str().unwrap()];
+        let flags: Vec<String> = [&common, own, more].concat().into_iter().map(str::to_owned).collect();
+        self.nodes.push(Running::start_in(folder, &flags));
         self.flags.push(flags);
     }
 
@@ -145,14 +136,6 @@ impl Cluster {
         let value = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         value.unwrap_or_else(|| panic!("{name} is not in {status}")).to_owned()
     }
-
-    fn health(&self, node: usize) -> String {
-        let mut stream = TcpStream::connect(self.admin[node].address()).unwrap();
-        stream.write_all(b"GET /health HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").unwrap();
-        let mut said = String::new();
-        stream.read_to_string(&mut said).unwrap();
-        said
-    }
 }
 
 /// Whether one of these replies says that the node does not serve the slot at present.
@@ -175,7 +158,7 @@ fn write_survives_the_loss_of_its_primary() {
     cluster.restart(first);
     cluster.until_whole();
     until("it says that it is well", || {
-        cluster.health(first).ends_with("{\"health\":\"true\"}").then_some(())
+        get(cluster.admin[first].address(), "/health").text.ends_with("{\"health\":\"true\"}").then_some(())
     });
     assert_eq!(cluster.losses(first), 0);
 }
@@ -242,7 +225,7 @@ fn stopped_node_hands_its_data_over() {
     // A node that has to detect a failure never serves at once. After a handover it does, unless a process stalls.
     until("the others serve at once, and so does the node after its start", || {
         let first = cluster.primary("key");
-        let ending = cluster.nodes[first].process.stop(PATIENCE).unwrap();
+        let ending = cluster.nodes[first].process.stop(TIMEOUT).unwrap();
         assert_eq!(ending.status.code(), Some(0));
         let is_served = (0..3).any(|node| cluster.served_by(node, b"GET key\r\n").is_some());
         assert_eq!(cluster.ask(b"GET key\r\n"), "$1\r\n1\r\n");
@@ -309,7 +292,7 @@ fn invalid_peer_streams_are_refused() {
     ];
     for (number, stranger) in strangers.iter().enumerate() {
         let mut stream = TcpStream::connect(cluster.peers[0].address()).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(stranger).unwrap();
         // The server closes the stream. If it had unread bytes, the client sees a reset.
         let end = stream.read(&mut [0]);
@@ -356,7 +339,7 @@ fn clients_learn_that_a_key_has_moved() {
     // If a process stalls, the client has to discard all values before the key moves. It is told in any case.
     until("the message names the key", || {
         let (node, mut client) = tracking(&cluster);
-        let ending = cluster.nodes[node].process.stop(PATIENCE).unwrap();
+        let ending = cluster.nodes[node].process.stop(TIMEOUT).unwrap();
         assert_eq!(ending.status.code(), Some(0));
         let said = read_until(&mut client, &[DISCARD_KEY, DISCARD_ALL]).expect("the client is told");
         if said.contains(DISCARD_KEY) {

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::running::{PATIENCE, until};
+use crate::fixtures::wait::{TIMEOUT, until};
 
 /// A connection that may be closed, or may get no reply.
 struct Listener(BufReader<TcpStream>);
@@ -83,7 +83,7 @@ fn collections_and_messages_work_across_the_cluster() {
     assert!(before.starts_with("*200\r\n"), "{before}");
     until("the waiter is redirected", || {
         let (node, mut waiter) = block(&cluster, "jobs");
-        assert_eq!(cluster.nodes[node].process.stop(PATIENCE).unwrap().status.code(), Some(0));
+        assert_eq!(cluster.nodes[node].process.stop(TIMEOUT).unwrap().status.code(), Some(0));
         assert_eq!(cluster.ask(read), before);
         cluster.restart(node);
         cluster.until_whole();
@@ -119,7 +119,7 @@ fn million_members_are_copied_without_a_failover() {
     cluster.until_whole();
     let primary = cluster.primary("large");
     let replica = (primary + 1) % 3;
-    cluster.nodes[replica].process.stop(PATIENCE).unwrap();
+    cluster.nodes[replica].process.stop(TIMEOUT).unwrap();
     cluster.restart(replica);
 
     // Keep writing during the copy. A failover or a removal would interrupt the replies or demote the other replica.
@@ -138,7 +138,7 @@ fn million_members_are_copied_without_a_failover() {
 
     // Restart the other two nodes, so that the data has to survive being copied again.
     for node in [primary, other] {
-        cluster.nodes[node].process.stop(PATIENCE).unwrap();
+        cluster.nodes[node].process.stop(TIMEOUT).unwrap();
         cluster.restart(node);
         cluster.until_whole();
     }

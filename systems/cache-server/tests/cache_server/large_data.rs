@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::running::{PATIENCE, try_ask, until};
+use crate::fixtures::wait::{TIMEOUT, until};
+use crate::running::try_ask;
 
 /// Runs a Lua statement for each `i` below `count`. `key` returns `KEYS[1]` for each batch of 500.
 fn load(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String, statement: &str) {
@@ -36,7 +37,7 @@ fn restart_under_load(cluster: &mut Cluster) {
     let acknowledged: Vec<usize> = thread::scope(|scope| {
         let restarts = scope.spawn(|| {
             for node in 0..addresses.len() {
-                assert_eq!(cluster.nodes[node].process.stop(5 * PATIENCE).unwrap().status.code(), Some(0));
+                assert_eq!(cluster.nodes[node].process.stop(5 * TIMEOUT).unwrap().status.code(), Some(0));
                 cluster.restart(node);
             }
         });

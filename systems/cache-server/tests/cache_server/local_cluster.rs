@@ -8,7 +8,7 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 use crate::client::Client;
-use crate::running::PATIENCE;
+use crate::fixtures::wait::TIMEOUT;
 
 /// Returns the next line that contains this text.
 fn until(lines: &mut Lines<BufReader<ChildStdout>>, text: &str) -> String {
@@ -29,7 +29,7 @@ fn ask(entry: SocketAddr, command: &str) -> String {
         if reply.starts_with("-MOVED") {
             reply = Client::of(address_in(&reply)).ask(command);
         }
-        if !reply.starts_with('-') || start.elapsed() > PATIENCE {
+        if !reply.starts_with('-') || start.elapsed() > TIMEOUT {
             return reply;
         }
     }

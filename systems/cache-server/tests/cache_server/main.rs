@@ -9,6 +9,8 @@ mod blocking;
 mod client;
 mod cluster;
 mod cluster_collections;
+#[path = "../../../node/tests/fixtures/mod.rs"]
+mod fixtures;
 mod large_data;
 mod local_cluster;
 mod map_versions;

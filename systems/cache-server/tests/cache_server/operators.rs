@@ -1,13 +1,14 @@
 //! Tests of what operators see: `status`, `locate`, the failover log, and the standard Redis tools.
 
 use std::process::Command;
-use std::time::Instant;
 
 use serde_json::Value;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::running::{PATIENCE, Running, until};
+use crate::fixtures::assert_keys;
+use crate::fixtures::wait::{poll, until};
+use crate::running::Running;
 
 /// Runs a subcommand against a node. Returns the exit code, and standard output followed by standard error.
 pub(crate) fn run(arguments: &[&str], node: &Running) -> (i32, String) {
@@ -24,26 +25,16 @@ pub(crate) fn json(arguments: &[&str], node: &Running) -> Value {
     })
 }
 
-/// Asserts that a JSON object has these keys. Scripts read them, so a released key must stay.
-#[track_caller]
-pub(crate) fn assert_keys(object: &Value, keys: &str) {
-    for key in keys.split(' ') {
-        assert!(object.get(key).is_some(), "`{key}` is missing from {object:#}");
-    }
-}
-
 /// Waits until a subcommand succeeds and prints `expected`, in which `*` matches any word. The widths of the columns are ignored.
+#[track_caller]
 fn until_printed(arguments: &[&str], node: &Running, expected: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    until(expected, || {
-        let (actual_code, output) = run(arguments, node);
+    let patterns: Vec<&str> = expected.split_whitespace().collect();
+    let is_expected = |(code, output): &(i32, String)| {
         let words: Vec<&str> = output.split_whitespace().collect();
-        let patterns: Vec<&str> = expected.split_whitespace().collect();
         let matches = words.iter().zip(&patterns).all(|(word, pattern)| *pattern == "*" || word == pattern);
-        let is_expected = actual_code == 0 && words.len() == patterns.len() && matches;
-        assert!(is_expected || Instant::now() < deadline, "expected:\n{expected}\nprinted:\n{output}");
-        is_expected.then_some(())
-    });
+        *code == 0 && words.len() == patterns.len() && matches
+    };
+    poll(|| run(arguments, node), is_expected);
 }
 
 #[test]

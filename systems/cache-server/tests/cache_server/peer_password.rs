@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use nemesis_net::Port;
 use tempfile::TempDir;
 
-use crate::running::{Running, until};
+use crate::fixtures::server::initial_cluster;
+use crate::fixtures::wait::until;
+use crate::running::Running;
 
 const PASSWORD: &str = "sesame";
 const WRONG: &str = "sesame-2";
@@ -27,12 +29,9 @@ impl Cluster {
     }
 
     fn flags(&self, node: usize, password: &str) -> Vec<String> {
-        let listed = self.peers.iter().zip(1..=node.max(2));
-        let listed: Vec<_> =
-            listed.map(|(port, node)| format!("n{node}=http://{}", port.address())).collect();
         vec![
             format!("--name=n{node}"),
-            format!("--initial-cluster={}", listed.join(",")),
+            format!("--initial-cluster={}", initial_cluster(&self.peers[..node.max(2)])),
             format!("--initial-cluster-state={}", if node == 3 { "existing" } else { "new" }),
             format!("--data-dir={}/n{node}", self.data.path().display()),
             format!("--requirepass={password}"),
@@ -41,7 +40,7 @@ impl Cluster {
 
     fn start(&self, node: usize, password: &str) -> Running {
         let flags = self.flags(node, password);
-        let node = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
+        let node = Running::start_with(&flags);
         node.until_logged("listens at");
         node
     }

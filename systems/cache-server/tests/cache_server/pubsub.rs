@@ -2,8 +2,9 @@
 
 use crate::against_redis::{Random, Server, start};
 use crate::client::Client;
+use crate::fixtures::wait::until;
 use crate::random_commands::{OF_COLLECTIONS, OF_KEYS, command};
-use crate::running::{Running, until};
+use crate::running::Running;
 
 #[test]
 fn message_reaches_channels_patterns_and_shard_channels() {

@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 
 use crate::cluster::Cluster;
-use crate::operators::{assert_keys, json, run};
-use crate::running::until;
+use crate::fixtures::assert_keys;
+use crate::fixtures::wait::until;
+use crate::operators::{json, run};
 
 const KEYS: usize = 400;
 

@@ -6,7 +6,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
-use crate::running::{NOTIFY_SOCKET, Running, until};
+use crate::fixtures::wait::until;
+use crate::running::{NOTIFY_SOCKET, Running};
 
 fn terminate(node: &Running) {
     kill(Pid::from_raw(node.process.pid().try_into().unwrap()), Signal::SIGTERM).unwrap();

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
-use crate::running::{Running, until};
+use crate::fixtures::wait::until;
+use crate::running::Running;
 
 /// Its pattern backtracks for hours.
 const SLOW_PATTERN: &str = r#"EVAL 'return ("12,"):rep(300):match("^(.-),(.-),(.-),(.-),(.-),(.-)!")' 0"#;
@@ -186,8 +187,7 @@ fn time_goes_on_after_a_slow_script() {
 #[test]
 fn client_needs_the_password() {
     let flags = ["--requirepass", "secret"].map(str::to_owned);
-    let server =
-        Running::start_with(nemesis_net::Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &flags);
+    let server = Running::start_with(&flags);
     for (commands, reply) in [
         ("GET k", "-NOAUTH"),
         ("AUTH wrong", "-WRONGPASS"),

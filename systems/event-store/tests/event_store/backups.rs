@@ -25,7 +25,7 @@ async fn fill(server: &Running, ids: std::ops::Range<u64>) {
     for id in ids {
         append(&mut client, "a", vec![event(id, &format!("\"{id:0300}\""))]).await.unwrap();
     }
-    until(|| server.metric("event_store_files"), |now| *now > files);
+    poll(|| server.metric("event_store_files"), |now| *now > files);
 }
 
 /// Creates the group `workers` on a stream.
@@ -36,8 +36,7 @@ async fn create_group(server: &Running, stream: &str) {
         settings: Some(Settings::default()),
         ..Default::default()
     };
-    let url = format!("http://{}", server.port.address());
-    let mut client = PersistentSubscriptionsClient::new(Endpoint::from_shared(url).unwrap().connect_lazy());
+    let mut client = PersistentSubscriptionsClient::new(server.endpoint().connect_lazy());
     client.create(DefineReq { options: Some(options) }).await.unwrap();
 }
 
@@ -60,9 +59,7 @@ pub(super) fn start_restored(backup: &Path, restore_flags: &[&str], flags: &[&st
     let folder = tempfile::tempdir().unwrap();
     let output = restore_with(backup, &folder, &[restore_flags, flags].concat());
     assert!(output.status.success(), "{output:?}");
-    let port = Port::reserve().unwrap();
-    let admin = Port::reserve().unwrap();
-    Running { process: spawn_with(&port, &admin, &folder, flags), port, admin, folder }
+    Running::start_in(folder, flags)
 }
 
 /// Restores a node, and returns the name of its new cluster.
@@ -85,11 +82,10 @@ async fn restored_store_has_the_events_and_projections() {
     assert!(report.contains("complete up to position 81;"), "{report}");
     assert_eq!(first_file(), copied_at, "only new files are copied");
 
-    let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let folder = tempfile::tempdir().unwrap();
     assert!(restore(&backup, &folder).status.success());
     assert_eq!(restore(&backup, &folder).status.code(), Some(254), "the folder is in use");
-    let restored = Running { process: spawn(&port, &admin, &folder), port, admin, folder };
+    let restored = Running::start_in(folder, NO_FLAGS);
     restored.client().await;
     for question in ["read $all", "query counts"] {
         assert_eq!(restored.answer(question), server.answer(question));
@@ -144,17 +140,13 @@ async fn member_that_is_restored_again_does_not_start() {
     let (_first, mut second) = (restored("n1"), restored("n2"));
 
     // A member has run once it has published its client addresses.
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    eventually("the members have published their addresses", || async {
         let (rosters, _) = node::rosters("cluster", &urls[..1], &BTreeMap::new()).await;
-        if rosters.iter().any(|roster| roster.members.values().all(|about| !about.client_urls.is_empty())) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "the members do not publish their addresses");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        rosters.into_iter().find(|roster| roster.members.values().all(|about| !about.client_urls.is_empty()))
+    })
+    .await;
     second.process.kill().unwrap();
-    restored("n2").logged("has already run");
+    restored("n2").until_logged("has already run");
 }
 
 /// Creating a group doesn't append an event, so both backups end with the same event.
@@ -176,9 +168,9 @@ async fn nodes_restored_to_different_states_reject_each_other() {
 
     majority[0].client().await;
     for node in majority.iter().chain([&outsider]) {
-        node.logged("the nodes were not restored to the same state");
+        node.until_logged("the nodes were not restored to the same state");
     }
-    assert!(get(&outsider.port, "/health").starts_with("HTTP/1.1 503 "));
+    assert_eq!(get(outsider.address, "/health").status, 503);
 }
 
 #[tokio::test]
@@ -217,8 +209,7 @@ async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
     client.read(subscription(of_stream("a", 39))).await.unwrap();
 
     append(&mut client, "a", (100..110).map(|id| event(id, "1")).collect()).await.unwrap();
-    restored.process.kill().unwrap();
-    restored.process = spawn(&restored.port, &restored.admin, &restored.folder);
+    restored.kill_and_restart(NO_FLAGS);
     let mut client = restored.client().await;
     let mut messages = client.read(subscription(all(AllFrom::At(46), 0))).await.unwrap().into_inner();
     let mut positions = Vec::new();

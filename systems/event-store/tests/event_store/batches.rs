@@ -87,17 +87,17 @@ async fn appends_are_carried_out_without_a_reader() {
     let server = Running::start();
     server.client().await;
     // The first answer fills the window.
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap();
+    let endpoint = server.endpoint();
     let channel = endpoint.initial_stream_window_size(1).connect().await.unwrap();
     let large = "x".repeat(500_000);
     let parts = (0..APPENDS).map(move |number| part(number, vec![event(number, &large)], true));
     let mut client = StreamsClient::new(channel);
     let _unread = client.batch_append(stream::iter(parts)).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while server.metric("event_store_appended_total") < APPENDS {
-        assert!(Instant::now() < deadline, "{} appends", server.metric("event_store_appended_total"));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    retry(async || match server.metric("event_store_appended_total") {
+        APPENDS.. => Ok(()),
+        count => Err(count),
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -108,15 +108,8 @@ async fn node_without_a_leader_sends_clients_away() {
     let [second, third] = others.each_ref().map(Port::address);
     let all = format!("n1=http://{},n2=http://{second},n3=http://{third}", own.address());
     let server = Running::start_with(&["--name", "n1", "--initial-cluster", &all]);
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    let channel = loop {
-        match endpoint.connect().await {
-            Ok(channel) => break channel,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    let endpoint = server.endpoint();
+    let channel = retry(async || endpoint.connect().await).await;
     let parts = vec![part(7, vec![event(1, "1")], true)];
     let (codes, end) = codes(&mut StreamsClient::new(channel.clone()), parts).await;
     // Clients look for another node only if the call itself fails.

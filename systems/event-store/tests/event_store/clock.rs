@@ -44,10 +44,10 @@ async fn event_times_ahead_of_the_clock_are_reported() {
     append(&mut server.client().await, "a", vec![event(1, "1")]).await.unwrap();
     server.process.kill().unwrap();
     clock.set_wrong(&WrongClocks::default()).unwrap();
-    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.start_again(NO_FLAGS);
     append(&mut server.client().await, "a", vec![event(2, "1")]).await.unwrap();
     assert!(server.metric("event_store_seconds_ahead") > 80_000);
-    server.logged("ahead of this node's clock");
+    server.until_logged("ahead of this node's clock");
     let (events, messages) = read_as_of_now(&server);
     assert!(events == 0 && messages.contains("this result may omit them"), "{messages}");
 }

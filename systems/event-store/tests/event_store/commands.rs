@@ -74,7 +74,7 @@ async fn control_characters_in_names_are_escaped() {
     server.create("name = 'fails'\n[[rule]]\nset.x = 'data.x'");
     append(&mut client, name, vec![event(1, "{}")]).await.unwrap();
     let run = |arguments: &[&str]| {
-        let url = format!("http://{}", server.port.address());
+        let url = format!("http://{}", server.address);
         let program = env!("CARGO_BIN_EXE_event-store");
         let output = Command::new(program).args(arguments).args(["--url", &url]).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
@@ -93,15 +93,14 @@ async fn control_characters_in_names_are_escaped() {
         let is_escaped = said.contains("[2J") && !said.contains(['\u{1b}', '\u{202e}']);
         assert!(is_escaped && !said.contains("\n\\u202e"), "{arguments:?}: {said:?}");
     }
-    let stopped = server.logged("a projection has stopped");
+    let stopped = server.until_logged("a projection has stopped");
     assert!(stopped.contains("[2J\\u000a\\u202eb`"), "{stopped:?}");
 }
 
 #[tokio::test]
 async fn lines_too_large_together_are_appended_one_by_one() {
     let mut server = Running::start();
-    server.process.kill().unwrap();
-    server.process = spawn_with(&server.port, &server.admin, &server.folder, &["--max-append-size", "1024"]);
+    server.kill_and_restart(&["--max-append-size", "1024"]);
     server.client().await;
     let line = format!("\"{}\"\n", "x".repeat(700));
     let output = server.run("append orders placed", &line.repeat(3));
@@ -119,7 +118,7 @@ async fn reader_can_follow_a_stream() {
     server.client().await;
     server.answer("append orders placed 1");
     server.answer("append orders placed 2");
-    let url = format!("http://{}", server.port.address());
+    let url = format!("http://{}", server.address);
     let mut reader = Command::new(env!("CARGO_BIN_EXE_event-store"))
         .args(["read", "orders", "--from", "1", "--follow", "--url", &url])
         .stdout(Stdio::piped())
@@ -147,9 +146,9 @@ async fn url_list_skips_nodes_that_are_down_or_hang() {
     };
 
     // On a busy machine, the working node can miss its probe too. Nothing is appended in that case.
-    let nodes = format!("{},{},{}", down.address(), hanging.local_addr().unwrap(), server.port.address());
-    let was_too_slow = format!("{}/ did not respond", server.port.address());
-    let output = until(
+    let nodes = format!("{},{},{}", down.address(), hanging.local_addr().unwrap(), server.address);
+    let was_too_slow = format!("{}/ did not respond", server.address);
+    let output = poll(
         || run(format!("kurrentdb://{nodes}?tls=false")),
         |output| !String::from_utf8_lossy(&output.stderr).contains(&was_too_slow),
     );

@@ -89,21 +89,15 @@ async fn filtered_subscription_gets_a_checkpoint_every_32_events() {
 #[tokio::test]
 async fn header_for_stale_reads_has_any_case() {
     // The two other nodes never start, so this one has no leader.
-    let all = ["n1", "n2", "n3"].map(|name| (name, Port::reserve().unwrap()));
-    let list = all.each_ref().map(|(name, port)| format!("{name}=http://{}", port.address())).join(",");
-    let server = Running::start_with(&["--name", "n1", "--initial-cluster", &list]);
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap();
-    let mut client = StreamsClient::new(endpoint.connect_lazy());
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let mut request = tonic::Request::new(super::all(AllFrom::Start, 1));
+    let peers = free_ports(3);
+    let server = Running::start_with(&["--name", "n1", "--initial-cluster", &initial_cluster(&peers)]);
+    let mut client = StreamsClient::new(server.endpoint().connect_lazy());
+    retry(async || {
+        let mut request = tonic::Request::new(all(AllFrom::Start, 1));
         request.metadata_mut().insert("requires-leader", "False".parse().unwrap());
-        match client.read(request).await {
-            Ok(_) => break,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        client.read(request).await
+    })
+    .await;
 }
 
 /// The client may have sent an expectation or a filter that this server does not know.

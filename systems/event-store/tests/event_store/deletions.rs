@@ -32,7 +32,7 @@ pub(super) async fn category(server: &Running) -> Vec<String> {
 
 /// Returns the revisions of the next two links that the group `workers` delivers.
 pub(super) async fn next_deliveries(server: &Running) -> Vec<u64> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap();
+    let endpoint = server.endpoint();
     let options = groups::read_req::Options {
         stream_identifier: Some(name("$ce-person")),
         group_name: "workers".to_owned(),
@@ -45,7 +45,7 @@ pub(super) async fn next_deliveries(server: &Running) -> Vec<u64> {
     let mut responses = client.read(requests).await.unwrap().into_inner();
     let mut revisions = Vec::new();
     while revisions.len() < 2 {
-        let response = timeout(PATIENCE, responses.message()).await.unwrap().unwrap().unwrap();
+        let response = timeout(TIMEOUT, responses.message()).await.unwrap().unwrap().unwrap();
         if let Some(groups::read_resp::Content::Event(event)) = response.content {
             revisions.push(event.link.unwrap().stream_revision);
         }
@@ -62,8 +62,7 @@ async fn old_store_keeps_its_link_revisions_and_links_new_deletions() {
     assert_eq!(next_deliveries(&server).await, [2, 3]);
     assert!(server.answer("read $et-$deleted").contains("9223372036854775807@person-2"));
 
-    server.process.kill().unwrap();
-    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.kill_and_restart(NO_FLAGS);
     assert_eq!(category(&server).await, expected, "after a restart");
     let backup = server.folder.path().join("backup");
     assert!(back_up(&server, &backup).status.success());
@@ -89,7 +88,7 @@ async fn deletion_has_no_link_and_cannot_be_undone_while_a_member_is_outdated() 
     let mut client = nodes[0].client().await;
     append(&mut client, "person-1", vec![event(1, "1")]).await.unwrap();
     tombstone(&mut client, "person-1").await;
-    nodes[0].logged("until all members are upgraded");
+    nodes[0].until_logged("until all members are upgraded");
     assert_eq!(category(&nodes[1]).await, ["0@person-1"]);
 
     // The delete guard can't be enabled either, so a write that would undo a delete has to wait for the upgrade.
@@ -100,6 +99,6 @@ async fn deletion_has_no_link_and_cannot_be_undone_while_a_member_is_outdated() 
     append(&mut client, "$$person-3", vec![event(5, "{}")]).await.unwrap();
 
     let _upgraded = Running::start_with(&["--name", "n3", "--initial-cluster", &list]);
-    until(|| nodes[0].run("append $$person-2 $metadata {}", ""), |output| output.status.success());
+    poll(|| nodes[0].run("append $$person-2 $metadata {}", ""), |output| output.status.success());
     assert_eq!(nodes[1].answer("read person-2"), "");
 }

@@ -26,19 +26,12 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn start() -> Cluster {
-        let peers: Vec<Port> = (0..3).map(|_| Port::reserve().unwrap()).collect();
-        let all = peers.iter().zip(1..).map(|(port, node)| format!("n{node}=http://{}", port.address()));
-        let all = all.collect::<Vec<_>>().join(",");
+        let peers = free_ports(3);
+        let all = initial_cluster(&peers);
         let flags =
             |node| ["--name".to_owned(), format!("n{node}"), "--initial-cluster".to_owned(), all.clone()];
         let flags: Vec<Vec<String>> = (1..=3).map(|node| flags(node).into()).collect();
-        let nodes = flags.iter().map(|flags| {
-            let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-            let folder = tempfile::tempdir().unwrap();
-            let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-            let process = spawn_with(&port, &admin, &folder, &flags);
-            Running { process, port, admin, folder }
-        });
+        let nodes = flags.iter().map(|flags| Running::start_with(flags));
         let cluster = Cluster { nodes: nodes.collect(), flags, _peers: peers };
         for node in &cluster.nodes {
             node.client().await;
@@ -49,7 +42,7 @@ impl Cluster {
     /// Waits for a leader, and returns its index.
     pub(super) fn leader(&self) -> usize {
         let leader = || self.nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
-        until(leader, Option::is_some).unwrap()
+        poll(leader, Option::is_some).unwrap()
     }
 
     /// Kills the leader, and starts it again.
@@ -61,29 +54,25 @@ impl Cluster {
 
     /// Starts a node that was killed.
     pub(super) async fn restart(&mut self, index: usize) {
-        let (node, flags) = (&mut self.nodes[index], &self.flags[index]);
-        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        node.process = spawn_with(&node.port, &node.admin, &node.folder, &flags);
-        node.client().await;
+        self.nodes[index].start_again(&self.flags[index]);
+        self.nodes[index].client().await;
     }
 }
 
 /// What a subcommand prints that is safe to repeat. It can fail during an election, but must not find damage.
 pub(super) fn insist(node: &Running, arguments: &str, input: &str) -> String {
-    let output = until(|| node.run(arguments, input), |output| output.status.code() != Some(1));
+    let output = poll(|| node.run(arguments, input), |output| output.status.code() != Some(1));
     assert!(output.status.success(), "{arguments}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
 }
 
 /// The customers in all output streams, in the order of the versions.
 async fn customers(node: &Running) -> Vec<u64> {
-    let deadline = Instant::now() + PATIENCE;
-    let messages = loop {
-        match read(&mut node.client().await, all(AllFrom::Start, u64::MAX)).await {
-            Ok(messages) => break messages,
-            Err(why) => assert!(why.code() == Code::Unavailable && Instant::now() < deadline, "{why}"),
-        }
-    };
+    let messages = retry(async || {
+        let result = read(&mut node.client().await, all(AllFrom::Start, u64::MAX)).await;
+        result.inspect_err(|why| assert_eq!(why.code(), Code::Unavailable, "{why}"))
+    })
+    .await;
     let mut outputs: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for message in messages {
         let Some(Content::Event(event)) = message.content else { continue };
@@ -128,7 +117,7 @@ async fn events_emitted_once_while_leaders_are_killed() {
     let is_complete =
         |list: &String| list.lines().count() == 2 && list.ends_with("running, 4950 events emitted");
     for node in &cluster.nodes {
-        until(|| insist(node, "projection list", ""), is_complete);
+        poll(|| insist(node, "projection list", ""), is_complete);
     }
     assert!(customers(&cluster.nodes[0]).await.into_iter().eq(0..EVENTS), "each once, and in order");
     for node in &cluster.nodes {
@@ -149,7 +138,7 @@ async fn foreign_event_in_output_stops_only_its_projection() {
     assert!(refusal.contains(why), "{refusal}");
     assert_eq!(server.answer("query count --key all"), r#"{"events":1}"#);
     assert!(server.refusal("projection resume mails", "").contains("Replace it with a version that"));
-    until(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
+    poll(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
     // From now on, only the projection can write there.
     let refused = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
     assert!(
@@ -180,7 +169,7 @@ async fn replacement_says_where_its_output_begins() {
     assert_eq!(replaced.stdout, expected.as_bytes(), "{replaced:?}");
     let refusal = server.refusal("projection replace -", &format!("{from}# 2"));
     assert!(refusal.contains("`emit_from` is still that of the current version"), "{refusal}");
-    let emitted = until(|| server.answer("read emitted-mails-*"), |emitted| emitted.lines().count() >= 2);
+    let emitted = poll(|| server.answer("read emitted-mails-*"), |emitted| emitted.lines().count() >= 2);
     let customers: Vec<Value> = emitted
         .lines()
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["data"]["to"].clone())

@@ -21,7 +21,7 @@ mod operators;
 pub(super) type Groups = PersistentSubscriptionsClient<Channel>;
 
 pub(super) fn channel(server: &Running) -> Channel {
-    Endpoint::from_shared(format!("http://{}", server.port.address())).unwrap().connect_lazy()
+    server.endpoint().connect_lazy()
 }
 
 /// The group `workers` on a stream, from its start.
@@ -69,7 +69,7 @@ impl Consumer {
 
     /// The id of the next link, and the data of its target.
     pub(super) async fn next(&mut self) -> Result<(Vec<Uuid>, bytes::Bytes), Status> {
-        let response = timeout(PATIENCE, self.events.message()).await.unwrap()?.unwrap();
+        let response = timeout(TIMEOUT, self.events.message()).await.unwrap()?.unwrap();
         let Some(groups::read_resp::Content::Event(event)) = response.content else { panic!("{response:?}") };
         Ok((vec![event.link.unwrap().id.unwrap()], event.event.unwrap().data))
     }
@@ -81,15 +81,11 @@ impl Consumer {
 
 /// Waits until the only group is as expected.
 pub(super) async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    retry(async || {
         let info = client.list(ListReq::default()).await.unwrap().into_inner().subscriptions.remove(0);
-        if is_expected(&info) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{info:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        if is_expected(&info) { Ok(()) } else { Err(info) }
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -123,8 +119,7 @@ async fn group_on_a_category_goes_on_after_a_kill() {
     })
     .await;
 
-    server.process.kill().unwrap();
-    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.kill_and_restart(NO_FLAGS);
     server.client().await;
     let mut client = Groups::new(channel(&server));
     let mut consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
@@ -150,7 +145,7 @@ async fn only_a_consumer_that_is_dropped_gets_an_error() {
 
     let Consumer { answers, mut events } = Consumer::connect(&mut client, "orders").await.unwrap();
     drop(answers);
-    assert_eq!(timeout(PATIENCE, events.message()).await.unwrap().unwrap(), None);
+    assert_eq!(timeout(TIMEOUT, events.message()).await.unwrap().unwrap(), None);
 
     let mut consumer = Consumer::connect(&mut client, "orders").await.unwrap();
     consumer.answer(groups::read_req::Content::Options(groups::read_req::Options::default())).await;

@@ -10,6 +10,8 @@ mod commands;
 mod compatible;
 mod deletions;
 mod emitted;
+#[path = "../../../node/tests/fixtures/mod.rs"]
+mod fixtures;
 mod groups;
 mod local_cluster;
 mod metadata;
@@ -18,20 +20,20 @@ mod orders;
 mod own_process;
 mod projections;
 mod rebuilds;
+mod running;
 mod scavenge;
 mod subscriptions;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use nemesis_net::{Launch, Port, Process, Supervisor};
+use nemesis_net::Port;
 use tempfile::TempDir;
 use tokio::time::timeout;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 use wire::event_store::client::streams::read_req::options::{CountOption, FilterOption, StreamOption};
 use wire::event_store::client::streams::read_req::{self, all_options, stream_options};
@@ -42,115 +44,11 @@ use wire::event_store::client::streams::{
 };
 use wire::event_store::client::{AllStreamPosition, Empty, StreamIdentifier, Uuid, uuid};
 
-/// The timeout for any operation. All of them are much faster.
-const PATIENCE: Duration = Duration::from_mins(2);
-
-/// Repeats `ask` until its answer is as expected, and returns that answer.
-fn until<T: Debug>(mut ask: impl FnMut() -> T, is_expected: impl Fn(&T) -> bool) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let answer = ask();
-        if is_expected(&answer) {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "after {PATIENCE:?}: {answer:?}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Asserts that a JSON object has these keys. Scripts read them, so a released key must stay.
-#[track_caller]
-fn assert_keys(object: &serde_json::Value, keys: &str) {
-    for key in keys.split(' ') {
-        assert!(object.get(key).is_some(), "`{key}` is missing from {object:#}");
-    }
-}
-
-struct Running {
-    process: Process,
-    port: Port,
-    admin: Port,
-    folder: TempDir,
-}
-
-impl Running {
-    fn start() -> Running {
-        Running::start_with(&[])
-    }
-
-    fn start_with(flags: &[&str]) -> Running {
-        let (port, folder) = (Port::reserve().unwrap(), tempfile::tempdir().unwrap());
-        let admin = Port::reserve().unwrap();
-        let process = spawn_with(&port, &admin, &folder, flags);
-        Running { process, port, admin, folder }
-    }
-
-    /// A client. Waits until the node serves.
-    async fn client(&self) -> StreamsClient<Channel> {
-        let endpoint = Endpoint::from_shared(format!("http://{}", self.port.address())).unwrap();
-        let mut client = StreamsClient::new(endpoint.connect_lazy());
-        let deadline = Instant::now() + PATIENCE;
-        while read(&mut client, all(AllFrom::Start, 1)).await.is_err() {
-            assert!(Instant::now() < deadline, "{:?} does not serve", self.process);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        client
-    }
-
-    /// The value of one of its metrics.
-    fn metric(&self, name: &str) -> u64 {
-        let page = get(&self.admin, "/metrics");
-        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        value.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
-    }
-
-    /// Waits until a line of its log has this text, and returns the line. The log is written in the background.
-    fn logged(&self, text: &str) -> String {
-        let read = || std::fs::read_to_string(self.folder.path().join("stderr")).unwrap();
-        let log = until(read, |log| log.contains(text) && log.ends_with('\n'));
-        log.lines().find(|line| line.contains(text)).unwrap().to_owned()
-    }
-
-    /// How much memory it uses, in MiB.
-    fn memory(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.pid())).unwrap();
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-        resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1024
-    }
-}
-
-/// The response to an HTTP request, with its head.
-fn get(port: &Port, path: &str) -> String {
-    let mut stream = TcpStream::connect(port.address()).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response
-}
-
-fn spawn(port: &Port, admin: &Port, folder: &TempDir) -> Process {
-    spawn_with(port, admin, folder, &[])
-}
-
-fn spawn_with(port: &Port, admin: &Port, folder: &TempDir, more: &[&str]) -> Process {
-    let data = folder.path().join("data").display().to_string();
-    let metrics = format!("http://{}", admin.address());
-    let flags = [
-        ("--port", port.address().port().to_string()),
-        ("--data-dir", data),
-        ("--listen-metrics-urls", metrics),
-    ];
-    let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]);
-    let flags = flags.chain(more.iter().map(|flag| (*flag).to_owned()));
-    let launch = Launch {
-        program: env!("CARGO_BIN_EXE_event-store").into(),
-        arguments: flags.map(Into::into).collect(),
-        stdout: folder.path().join("stdout"),
-        stderr: folder.path().join("stderr"),
-        ..Launch::default()
-    };
-    Supervisor::start().unwrap().spawn(launch).unwrap()
-}
+use self::fixtures::assert_keys;
+use self::fixtures::http::{self, get};
+use self::fixtures::server::{NO_FLAGS, free_ports, initial_cluster};
+use self::fixtures::wait::{TIMEOUT, eventually, poll, retry};
+use self::running::Running;
 
 fn event(id: u64, data: &str) -> ProposedMessage {
     let halves = uuid::Structured { most_significant_bits: 0, least_significant_bits: id.cast_signed() };
@@ -308,9 +206,9 @@ async fn other_users_cannot_read_the_data() {
 async fn browser_shows_how_to_connect() {
     let server = Running::start();
     server.client().await;
-    let answer = get(&server.port, "/");
-    let is_page = answer.starts_with("HTTP/1.1 200 ") && answer.contains("content-type: text/plain");
-    assert!(is_page && answer.contains("kurrentdb://"), "{answer}");
+    let page = get(server.address, "/");
+    assert_eq!(page.status, 200, "{page:?}");
+    assert!(page.text.contains("content-type: text/plain") && page.text.contains("kurrentdb://"), "{page:?}");
 }
 
 #[tokio::test]
@@ -319,10 +217,10 @@ async fn client_port_without_a_quorum_is_not_healthy() {
     let [own, absent] = peers.each_ref().map(Port::address);
     let server =
         Running::start_with(&["--initial-cluster", &format!("default=http://{own},n2=http://{absent}")]);
-    server.logged("ready");
+    server.until_logged("ready");
     for (path, status) in [("/health", 503), ("/readyz", 404), ("/metrics", 200)] {
-        let response = get(&server.port, path);
-        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {response}");
+        let response = get(server.address, path);
+        assert_eq!(response.status, status, "{path}: {response:?}");
     }
 }
 
@@ -335,7 +233,7 @@ async fn missing_features_are_not_silent() {
         assert!(refused.message().contains(&format!("`{stream}` is not supported")), "{refused}");
     }
     append(&mut client, "$$a", vec![event(1, r#"{"$acl":{"$r":"ops"}}"#)]).await.unwrap();
-    server.logged("$acl is stored, but not enforced");
+    server.until_logged("$acl is stored, but not enforced");
 }
 
 /// As browsers send it for a page of another origin, without asking the server first.
@@ -346,19 +244,12 @@ async fn request_of_a_web_page_changes_nothing() {
     append(&mut client, "invoices", vec![event(1, "1")]).await.unwrap();
     // Tombstones `invoices`.
     let body = b"\0\0\0\0\x10\x0a\x0e\x0a\x0a\x1a\x08invoices\"\0";
-    for headers in
-        ["content-type: text/plain", "content-type: application/grpc\r\norigin: http://127.0.0.1:8000"]
+    for (content_type, origin) in [("text/plain", None), ("application/grpc", Some("http://127.0.0.1:8000"))]
     {
-        let head = format!(
-            "POST /event_store.client.streams.Streams/Tombstone HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\
-             content-length: {}\r\n{headers}\r\n\r\n",
-            body.len()
-        );
-        let mut stream = TcpStream::connect(server.port.address()).unwrap();
-        stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
+        let request =
+            http::Request::new(server.address, "POST /event_store.client.streams.Streams/Tombstone");
+        let request = request.header("content-type", content_type).header("origin", origin).body(body);
+        assert_eq!(request.send().unwrap().status, 403, "{content_type}");
     }
     append(&mut client, "invoices", vec![event(2, "2")]).await.unwrap();
 }
@@ -370,8 +261,7 @@ async fn events_survive_a_kill() {
     for number in 0..50 {
         append(&mut client, "a", vec![event(number, "1")]).await.unwrap();
     }
-    server.process.kill().unwrap();
-    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.kill_and_restart(NO_FLAGS);
     let mut client = server.client().await;
     let events = read(&mut client, of_stream("a", 10)).await.unwrap();
     let revisions: Vec<u64> = events
@@ -405,7 +295,7 @@ async fn subscription_ends_when_its_stream_is_tombstoned() {
         let metadata = event.event.unwrap().metadata;
         assert!(metadata.iter().any(|pair| pair.key == "type" && pair.value == kind), "{metadata:?}");
     }
-    let end = timeout(PATIENCE, following.message()).await.unwrap().unwrap_err();
+    let end = timeout(TIMEOUT, following.message()).await.unwrap().unwrap_err();
     let late = client.read(follow).await.unwrap_err();
     for end in [end, late] {
         assert_eq!(end.metadata().get("exception").unwrap(), "stream-deleted", "{end}");
@@ -444,7 +334,7 @@ async fn slow_readers_cost_little_memory_and_do_not_delay_others() {
     for number in 0..60 {
         append(&mut client, "a", vec![event(number, &large)]).await.unwrap();
     }
-    let before = server.memory();
+    let before = server.resident_kib();
     let mut stuck = Vec::new();
     for _ in 0..50 {
         // Each has its own connection, whose window is full after a part of the first event.
@@ -456,6 +346,6 @@ async fn slow_readers_cost_little_memory_and_do_not_delay_others() {
         append(&mut client, "a", vec![event(number, "1")]).await.unwrap();
     }
     // Together they would take 1.5 GB if everything that they read was kept in memory.
-    let grown = server.memory().saturating_sub(before);
+    let grown = server.resident_kib().saturating_sub(before) / 1024;
     assert!(grown < 300, "{grown} MiB for {} readers", stuck.len());
 }

@@ -1,13 +1,12 @@
 //! The example `orders`, with a server in the process of the test.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use nemesis_net::Port;
 use tokio::runtime::Runtime;
 
+use crate::fixtures::wait::{poll, retry};
 use crate::own_process::in_own_process;
-use crate::{PATIENCE, until};
 
 #[expect(dead_code, reason = "the test has another main function")]
 #[path = "../../examples/orders/main.rs"]
@@ -31,11 +30,7 @@ async fn place_pay_and_ship() {
         let words: Vec<&str> = command.split(' ').collect();
         example::run(&url, &words).await
     };
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(why) = orders("setup").await {
-        assert!(Instant::now() < deadline, "the server does not start: {why}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    retry(async || orders("setup").await).await;
     for (command, answer) in [
         ("pay 1", Err("there is no such order")),
         ("place 1 alice 1999", Ok("order-1: alice, 1999 cents, placed")),
@@ -55,7 +50,7 @@ async fn place_pay_and_ship() {
         String::from_utf8(output.stdout).unwrap()
     };
     assert_eq!(query("query customers --key alice"), "{\"cents\":2000,\"orders\":2}\n");
-    until(
+    poll(
         || query("projection list"),
         |list| list.contains("order-mails") && list.contains("1 events emitted"),
     );

@@ -30,7 +30,7 @@ impl Running {
     pub(super) fn run(&self, arguments: &str, input: &str) -> Output {
         let mut child = Command::new(env!("CARGO_BIN_EXE_event-store"))
             .args(arguments.split(' '))
-            .args(["--url", &format!("http://{}", self.port.address())])
+            .args(["--url", &format!("http://{}", self.address)])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -47,7 +47,7 @@ impl Running {
             let error = String::from_utf8_lossy(&output.stderr);
             error.contains(BEHIND) || (arguments.starts_with("query") && error.contains("Timeout expired"))
         };
-        until(|| self.run(arguments, input), |output| !is_behind(output))
+        poll(|| self.run(arguments, input), |output| !is_behind(output))
     }
 
     /// Waits until a query is refused because its projection is stuck at some position, and the error has this text.
@@ -58,13 +58,13 @@ impl Running {
             assert!(output.status.code() == Some(1) && refusal.contains(BEHIND), "{arguments}: {output:?}");
             refusal
         };
-        until(refusal, |refusal| refusal.contains(text));
+        poll(refusal, |refusal| refusal.contains(text));
     }
 
     /// Waits until the last line of `projection list` has these words. The list does not wait for the latest events.
     fn lists(&self, words: [&str; 6]) {
         let has_words = |list: &String| list.lines().last().unwrap().split_whitespace().eq(words);
-        until(|| self.answer("projection list"), has_words);
+        poll(|| self.answer("projection list"), has_words);
     }
 
     /// What a successful subcommand prints.
@@ -136,7 +136,7 @@ async fn pages_of_a_list_are_from_one_state() {
     let mut client = server.client().await;
     server.create(TOTALS);
     append(&mut client, "a", vec![amount(1), amount(2), amount(3)]).await.unwrap();
-    let mut queries = QueriesClient::connect(format!("http://{}", server.port.address())).await.unwrap();
+    let mut queries = QueriesClient::connect(format!("http://{}", server.address)).await.unwrap();
     let (mut as_of, mut behind) = (None, None);
     for (key, more_events) in [("a01", 50), ("a02", 100), ("a03", 150)] {
         let state = Some(Wanted { projection: "totals".to_owned(), after: 0, as_of });
@@ -174,8 +174,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
     for _ in 0..2 {
         assert_eq!(server.answer("query totals --key a01"), r#"{"latest":101,"total":153}"#);
         server.lists(["totals", "4", "8", "0", "1", "running"]);
-        server.process.kill().unwrap();
-        server.process = spawn(&server.port, &server.admin, &server.folder);
+        server.kill_and_restart(NO_FLAGS);
         server.client().await;
     }
     assert!(
@@ -230,8 +229,7 @@ async fn projection_that_fails_stops_alone() {
 async fn projection_that_outgrows_its_memory_stops_alone() {
     let limit = ["--max-projection-state", "1048576"];
     let mut server = Running::start();
-    server.process.kill().unwrap();
-    server.process = spawn_with(&server.port, &server.admin, &server.folder, &limit);
+    server.kill_and_restart(&limit);
     let mut client = server.client().await;
     server.create("name = 'large'\n[[rule]]\nappend.all = 'data'");
     server.create("name = 'small'\n[[rule]]\ncount = 'events'");
@@ -247,13 +245,11 @@ async fn projection_that_outgrows_its_memory_stops_alone() {
         assert!(server.refusal("query large --as-of 7", "").contains("`large` had stopped at position 6"));
         assert!(server.answer("query large --as-of 3").len() > 300_000);
         assert!(server.answer("verify").contains("no damage up to position 7"));
-        server.process.kill().unwrap();
-        server.process = spawn_with(&server.port, &server.admin, &server.folder, &limit);
+        server.kill_and_restart(&limit);
         server.client().await;
     }
     // With a higher limit, it continues.
-    server.process.kill().unwrap();
-    server.process = spawn(&server.port, &server.admin, &server.folder);
+    server.kill_and_restart(NO_FLAGS);
     server.client().await;
     assert!(server.answer("query large").len() > 1_500_000);
 }
@@ -283,8 +279,7 @@ async fn paused_projection_keeps_its_place_after_a_restart() {
     append(&mut client, "a", vec![amount(101)]).await.unwrap();
     for _ in 0..2 {
         server.lists(["totals", "1", "4", "1", "1", "paused"]);
-        server.process.kill().unwrap();
-        server.process = spawn(&server.port, &server.admin, &server.folder);
+        server.kill_and_restart(NO_FLAGS);
         server.client().await;
     }
     server.answer("projection resume totals");
@@ -294,8 +289,7 @@ async fn paused_projection_keeps_its_place_after_a_restart() {
 #[tokio::test]
 async fn unreadable_events_stop_only_the_projections_that_need_them() {
     let mut server = Running::start();
-    server.process.kill().unwrap();
-    server.process = spawn_with(&server.port, &server.admin, &server.folder, &["--event-file-size", "4096"]);
+    server.kill_and_restart(&["--event-file-size", "4096"]);
     let mut client = server.client().await;
     server.create(TOTALS);
     append(&mut client, "a", (1..=100).map(amount).collect()).await.unwrap();
@@ -303,11 +297,7 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     server.answer("query totals --key a01");
     // The first file has the definition.
     let file = server.folder.path().join("data/000000000002.events");
-    let deadline = Instant::now() + PATIENCE;
-    while !file.exists() {
-        assert!(Instant::now() < deadline, "no event file is written");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("an event file is written", || async { file.metadata().ok() }).await;
     let mut damaged = std::fs::read(&file).unwrap();
     damaged[300] ^= 1;
     std::fs::write(&file, damaged).unwrap();
@@ -374,7 +364,7 @@ async fn state_files_save_time_and_change_no_answer() {
             damaged[place] ^= 1;
             std::fs::write(&file, damaged).unwrap();
         }
-        server.process = spawn(&server.port, &server.admin, &server.folder);
+        server.start_again(NO_FLAGS);
         server.client().await;
         assert_eq!(server.answer("query totals --key a07"), total);
         assert_eq!(server.answer("projection list --digest"), digest);

@@ -19,7 +19,7 @@ async fn rebuild_replaces_a_damaged_snapshot_and_emits_nothing_again() {
     server.client().await;
     server.create(MAILS);
     server.answer("append orders placed 1");
-    until(|| server.metric("event_store_position"), |position| *position == 3);
+    poll(|| server.metric("event_store_position"), |position| *position == 3);
     assert!(server.answer("projection snapshots mails").starts_with("mails has no snapshots on this node"));
 
     let taken = server.answer("projection snapshot mails");
@@ -102,6 +102,6 @@ async fn every_node_rebuilds_even_one_that_was_down() {
     // A finished rebuild has removed the snapshot.
     cluster.restart(2).await;
     for node in &cluster.nodes {
-        until(|| snapshots(node), Vec::is_empty);
+        poll(|| snapshots(node), Vec::is_empty);
     }
 }

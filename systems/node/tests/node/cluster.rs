@@ -16,12 +16,14 @@ use node::{Config, End, Handle, Listeners};
 use raft::{Envelope, Index, Membership, Message, NodeId, RequestId, Role, SessionId, Term};
 use replica::Outcome;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Uri;
 use wal::Identity;
 use wire::peer::Frames;
 use wire::peer::peer_client::PeerClient;
+
+use crate::fixtures::http::Request;
+use crate::fixtures::wait::{eventually, in_time};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -80,7 +82,10 @@ impl Cluster {
     }
 
     async fn leader(&self) -> NodeId {
-        eventually(async || self.nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id)).await
+        eventually("a node leads", async || {
+            self.nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id)
+        })
+        .await
     }
 
     async fn write(&self, id: NodeId, text: &str) -> Vec<Bytes> {
@@ -119,35 +124,12 @@ async fn write(node: &Handle<Journal>, text: &str) -> Vec<Bytes> {
     .await
 }
 
-/// Repeats `ask` until it returns a value.
-async fn eventually<T>(ask: impl AsyncFn() -> Option<T>) -> T {
-    in_time(async {
-        loop {
-            if let Some(answer) = ask().await {
-                return answer;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await
-}
-
-/// Limits a wait, so that a broken guarantee fails the test instead of blocking it.
-async fn in_time<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_mins(2), what).await.expect("it happens within two minutes")
-}
-
 fn leads(node: &Handle<Journal>) -> bool {
     node.status().replica.role == Role::Leader
 }
 
 async fn get(address: std::net::SocketAddr, path: &str) -> String {
-    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    Request::new(address, &format!("GET {path}")).send_async().await.unwrap().text
 }
 
 #[tokio::test]
@@ -191,7 +173,7 @@ async fn restarted_node_catches_up() {
     assert_eq!(cluster.stop(away).await, End::Stopped);
     cluster.write(leader, "two").await;
     cluster.start(away, "test", None).await;
-    let state = eventually(async || {
+    let state = eventually("the node has caught up", async || {
         let Outcome::Done(state) = cluster.nodes[&away].stale(()).await else {
             panic!("a stale read answers")
         };
@@ -235,7 +217,7 @@ async fn peer_of_another_cluster_is_refused() {
         let count = metrics.lines().find_map(|line| line.strip_prefix("peer_refused_links_total "));
         count.is_some_and(|count| count != "0").then_some(())
     };
-    eventually(refused).await;
+    eventually("a link is rejected", refused).await;
     let third = cluster.nodes[&NodeId(3)].status();
     assert_eq!(third.replica.commit, Index(0));
     assert!(third.reachable.is_empty());
@@ -273,7 +255,7 @@ async fn health_and_metrics_show_the_state_of_a_node() {
     cluster.write(NodeId(1), "x").await;
     let healthy =
         async || Some(get(address, "/health").await).filter(|page| page.starts_with("HTTP/1.1 200"));
-    let well = eventually(healthy).await;
+    let well = eventually("the node is healthy", healthy).await;
     assert!(well.ends_with(r#"{"health":"true"}"#), "{well}");
     let metrics = get(address, "/metrics").await;
     for name in ["raft_term ", "raft_commit_index ", "node_writes_total ", "peer_dropped_total{peer=\"n2\"} "]

@@ -14,6 +14,8 @@ use replica::{Failed, Outcome, Unknown};
 use tempfile::TempDir;
 use wal::Identity;
 
+use crate::fixtures::wait::eventually;
+
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SET_TO_ONE: Command = Bytes::from_static(b"set to 1");
 /// The command of the later version.
@@ -124,12 +126,7 @@ impl Cluster {
 }
 
 async fn until(holds: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_mins(2), waiting).await.expect("it happens within two minutes");
+    eventually("the condition holds", || async { holds().await.then_some(()) }).await;
 }
 
 fn refusal(member: NodeId) -> Refusal {

@@ -10,7 +10,8 @@ use wire::etcdserverpb::alarm_request::AlarmAction;
 use wire::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use wire::etcdserverpb::request_op::Request as Op;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::put_at_last;
 use crate::raw;
 

@@ -5,55 +5,30 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nemesis_net::Port;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::cluster_client::ClusterClient;
 use wire::etcdserverpb::kv_client::KvClient;
 use wire::etcdserverpb::maintenance_client::MaintenanceClient;
 
-/// Longer than any machine needs: a wait that takes this long has failed.
-const TIMEOUT: Duration = Duration::from_mins(2);
+use crate::fixtures::http::Request;
+use crate::fixtures::server::{free_port, free_ports, initial_cluster, url};
+use crate::fixtures::wait::eventually;
+
 /// The election timeout of a steady cluster. A node gives up on a call after the same time.
 const STEADY: Duration = Duration::from_secs(5);
-
-/// Repeats `ask` until it returns a value.
-pub(crate) async fn eventually<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    mut ask: impl FnMut() -> F,
-) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        assert!(start.elapsed() < TIMEOUT, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
 
 /// The program under test: this build's, or `RAFT_NODE`, to see which tests another build fails.
 pub(crate) fn program() -> OsString {
     std::env::var_os("RAFT_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_raft-node").into())
-}
-
-/// A port that no other process gets as long as it is held.
-fn reserved() -> Port {
-    Port::reserve().expect("the machine has a free port")
-}
-
-fn url(port: &Port) -> String {
-    format!("http://{}", port.address())
 }
 
 /// One node: its flags, and its process while it runs.
@@ -70,7 +45,7 @@ pub(crate) struct Node {
 
 impl Node {
     fn new(name: &str, initial_cluster: &str, peers: Port, folder: &Path) -> Node {
-        let (clients, metrics) = (reserved(), reserved());
+        let (clients, metrics) = (free_port(), free_port());
         let (client_url, peer_url) = (url(&clients), url(&peers));
         let data = folder.join(name);
         let flags = [
@@ -201,12 +176,8 @@ impl Node {
 
     /// The value of a metric, if the node answers.
     pub(crate) async fn metric(&self, name: &str) -> Option<String> {
-        let mut stream = TcpStream::connect(self.ports[2].address()).await.ok()?;
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: n\r\nconnection: close\r\n\r\n").await.ok()?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).await.ok()?;
-        let mut lines = page.lines().filter_map(|line| line.split_once(' '));
-        lines.find_map(|(known, value)| (known == name).then(|| value.to_owned()))
+        let page = Request::new(self.ports[2].address(), "GET /metrics").send_async().await.ok()?;
+        page.metric(name).map(str::to_owned)
     }
 
     /// Waits until its log has this text. The log is written in the background.
@@ -244,19 +215,17 @@ impl Cluster {
     /// Describes a cluster. No node is started.
     pub(crate) fn new(size: usize) -> Cluster {
         let folder = TempDir::new().expect("a folder can be made");
-        let peers: Vec<(String, Port)> =
-            (1..=size).map(|number| (format!("n{number}"), reserved())).collect();
-        let items: Vec<String> = peers.iter().map(|(name, port)| format!("{name}={}", url(port))).collect();
-        let list = items.join(",");
-        let nodes =
-            peers.into_iter().map(|(name, port)| Node::new(&name, &list, port, folder.path())).collect();
+        let peers = free_ports(size);
+        let list = initial_cluster(&peers);
+        let node = |(port, number)| Node::new(&format!("n{number}"), &list, port, folder.path());
+        let nodes = peers.into_iter().zip(1..).map(node).collect();
         Cluster { nodes, folder }
     }
 
     /// Describes one more node, which is to join the others and knows all of them. It is neither added nor
     /// started.
     pub(crate) fn joiner(&self, name: &str) -> Node {
-        let port = reserved();
+        let port = free_port();
         let others = self.nodes.iter().map(|node| format!("{}={}", node.name, node.peer_url));
         let list: Vec<String> = others.chain([format!("{name}={}", url(&port))]).collect();
         let mut node = Node::new(name, &list.join(","), port, self.folder.path());

@@ -5,7 +5,8 @@ use std::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_at_last, value, value_at_last};
 
 /// The node's limit on file descriptors.

@@ -5,7 +5,8 @@ use std::fs::File;
 use bytes::Bytes;
 use wire::etcdserverpb as pb;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put_at_last, value};
 
 /// Starts a node by a script, with a disk of this size for its data. `false` if the system does not allow

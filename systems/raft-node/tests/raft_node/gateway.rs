@@ -1,31 +1,14 @@
 //! HTTP on the client port.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::Cluster;
+use crate::fixtures::http::Request;
+use crate::fixtures::wait::eventually;
 
 /// Sends a request, and reads the response until it has the expected text.
-async fn ask(node: &Node, line: &str, header: &str, body: &str, expected: &str) {
-    ask_at(&node.client_url, line, header, body, expected).await;
-}
-
-async fn ask_at(url: &str, line: &str, header: &str, body: &str, expected: &str) {
-    let mut socket = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();
-    let request = format!(
-        "{line} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{header}content-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    socket.write_all(request.as_bytes()).await.unwrap();
-    let mut response = Vec::new();
-    while !String::from_utf8_lossy(&response).contains(expected) {
-        assert!(
-            socket.read_buf(&mut response).await.unwrap() > 0,
-            "{line}: {}",
-            String::from_utf8_lossy(&response)
-        );
-    }
+async fn assert_response(request: Request, expected: &str) {
+    let response = request.read_until(expected).send_async().await.unwrap();
+    assert!(response.text.contains(expected), "no `{expected}` in {response:?}");
 }
 
 #[tokio::test]
@@ -73,7 +56,7 @@ async fn json_is_served_as_by_etcd() {
         ("POST /v3/kv/put", "key=a", "the request is not JSON"),
         ("GET /v2/keys", "", "404 Not Found"),
     ] {
-        ask(&cluster.nodes[0], line, "", body, expected).await;
+        assert_response(Request::new(&cluster.nodes[0].client_url, line).body(body), expected).await;
     }
 }
 
@@ -81,7 +64,8 @@ async fn json_is_served_as_by_etcd() {
 async fn web_page_changes_nothing() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
-    ask(node, "POST /v3/kv/put", "origin: null\r\n", r#"{"key":"YQ=="}"#, "403 Forbidden").await;
+    let request = Request::new(&node.client_url, "POST /v3/kv/put").header("origin", "null");
+    assert_response(request.body(r#"{"key":"YQ=="}"#), "403 Forbidden").await;
     assert_eq!(crate::api::read(node, "a").await, None);
 }
 
@@ -101,7 +85,7 @@ async fn node_without_a_quorum_is_live_but_not_ready() {
             ("GET /readyz/linearizable_read", "[-]linearizable_read failed: etcdserver: no leader"),
             ("GET /readyz/serializable_read", "200 OK"),
         ] {
-            ask_at(url, line, "", "", expected).await;
+            assert_response(Request::new(url, line), expected).await;
         }
     }
 }

@@ -15,7 +15,8 @@ use wire::v3lockpb::lock_client::LockClient;
 use wire::v3lockpb::{LockRequest, UnlockRequest};
 
 use crate::api::put;
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::value_at_last;
 
 async fn grant(node: &Node, ttl: i64) -> i64 {

@@ -9,7 +9,8 @@ use machine::disk::{Control, Troubles};
 use nix::sys::signal::Signal;
 use wire::etcdserverpb as pb;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 
 /// Runs a command that is expected to end by itself.
 pub(crate) async fn run(node: &Node, change: impl FnOnce(&mut std::process::Command)) -> Output {

@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use wire::etcdserverpb as pb;
 use wire::etcdserverpb::kv_client::KvClient;
 
-use crate::cluster::{eventually, program};
+use crate::cluster::program;
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, refusal};
 
 /// A `cluster` command, with its output in a file.

@@ -5,6 +5,8 @@ mod api;
 mod auth;
 mod cluster;
 mod descriptors;
+#[path = "../../../node/tests/fixtures/mod.rs"]
+mod fixtures;
 mod full_disk;
 mod gateway;
 mod leases;

@@ -9,7 +9,8 @@ use raft_node::saved;
 use tonic::{Code, Status};
 use wire::etcdserverpb as pb;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_at_last, refusal, run, value, value_at_last};
 
 async fn list(node: &Node) -> Vec<pb::Member> {

@@ -5,7 +5,8 @@ use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Cluster, eventually, program};
+use crate::cluster::{Cluster, program};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put_at_last, run, value};
 
 /// A file on a full disk.

@@ -6,7 +6,8 @@ use std::process::Output;
 use bytes::Bytes;
 use wire::etcdserverpb as pb;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_at_last, refusal, value, value_at_last};
 
 /// Takes snapshots every 50 entries, and keeps 10 entries before them.

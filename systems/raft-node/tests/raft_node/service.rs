@@ -4,7 +4,8 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::{Command, Stdio};
 
-use crate::cluster::{Cluster, eventually, program};
+use crate::cluster::{Cluster, program};
+use crate::fixtures::wait::eventually;
 
 #[tokio::test]
 async fn node_without_a_quorum_notifies_systemd_once_it_listens() {

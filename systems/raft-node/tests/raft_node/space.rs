@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use wire::etcdserverpb as pb;
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put_at_last, value_at_last};
 
 const MIB: u64 = 1 << 20;

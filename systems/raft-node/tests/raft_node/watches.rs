@@ -11,7 +11,8 @@ use wire::etcdserverpb::watch_client::WatchClient;
 use wire::etcdserverpb::watch_request::RequestUnion;
 
 use crate::api::{put, put_with};
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 
 /// A watch that needs a leader ends after four to six times this without one. That is enough for several elections.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,13 +1,14 @@
 //! `harness toxiproxy`: its start, its end, and refusals.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::sim::listening;
+use crate::http_client::get;
 
 fn toxiproxy(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -31,10 +32,7 @@ fn server_opens_the_proxies_of_a_file_and_ends_on_a_signal() {
         let mut lines = BufReader::new(server.stderr.take().unwrap()).lines();
         let first = lines.next().unwrap().unwrap();
         let address = first.split("http://").nth(1).unwrap().split(' ').next().unwrap();
-        let mut client = TcpStream::connect(address).unwrap();
-        client.write_all(b"GET /proxies HTTP/1.0\r\n\r\n").unwrap();
-        let mut reply = String::new();
-        client.read_to_string(&mut reply).unwrap();
+        let reply = get(address, "/proxies").text;
         assert!(reply.contains(r#"{"redis":{"name":"redis","listen":"127.0.0.1:"#), "{reply}");
 
         listening(&mut server);

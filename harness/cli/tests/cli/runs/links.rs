@@ -1,7 +1,6 @@
 //! Real nodes with bad links, in a private network, by the harness's own proxies, and by a Toxiproxy server.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use nemesis_net::Port;
@@ -9,6 +8,7 @@ use serde_json::Value;
 
 use super::{Run, command, folder, has_namespaces, is_installed, run, survives};
 use crate::commands::json_keys::assert_keys_of_a_run;
+use crate::http_client::get;
 
 /// Everything that can happen to the links of the leader.
 const SCHEDULE: &str = r#"
@@ -143,11 +143,8 @@ fn failed_run_leaves_no_proxies() {
     let flags = format!("--toxiproxy {} --set election-timeout=wrong --time-limit 1", server.url);
     let run = run(&folder(&[]), &flags);
     assert!(run.report["error"].to_string().contains("exited during startup"), "{run}");
-    let mut api = TcpStream::connect(server.url.trim_start_matches("http://")).unwrap();
-    api.write_all(b"GET /proxies HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    api.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with("\r\n\r\n{}"), "{answer}");
+    let proxies = get(&server.url, "/proxies");
+    assert_eq!((proxies.status, proxies.body()), (200, "{}"));
 }
 
 #[test]

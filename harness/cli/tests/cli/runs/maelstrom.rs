@@ -2,8 +2,7 @@
 //! pipes in real time. Faults and timeouts are tested in `maelstrom-core`.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -11,6 +10,7 @@ use super::attempts::repeat_until;
 use super::machine::PYTHON_PATH;
 use super::{Run, folder, is_night};
 use crate::commands::json_keys::assert_keys;
+use crate::http_client::Request;
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node.py");
@@ -255,11 +255,8 @@ fn under_its_name_it_leaves_what_scripts_expect() {
         .unwrap();
     let announced = BufReader::new(server.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let get = |path: &str, host: &str| {
-        let mut stream = TcpStream::connect(announced.split('/').nth(2).unwrap()).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
+        let request = Request::new(announced.split('/').nth(2).unwrap(), &format!("GET {path}"));
+        request.header("host", host).send().unwrap().text
     };
     let [index, page, outside] =
         ["/", "/latest/report.html", "/../examples/record.py"].map(|path| get(path, "localhost"));

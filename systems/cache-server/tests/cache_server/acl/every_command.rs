@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use cache::command::table;
@@ -11,7 +10,8 @@ use nemesis_net::Port;
 use super::Node;
 use super::requests::{REACH_ALL_KEYS, Template};
 use crate::client::Client;
-use crate::running::until;
+use crate::fixtures::http::Request;
+use crate::fixtures::wait::until;
 
 /// The only commands that need neither a login nor a permission.
 const PUBLIC: [&str; 4] = ["auth", "hello", "quit", "reset"];
@@ -102,13 +102,13 @@ fn http_routes_are_public_and_reveal_no_data() {
     let flags = [format!("--listen-metrics-urls=http://{}", port.address())];
     let node = Node::start_with("user shop on >shop-sesame ~shop:* +set", &flags);
     assert_eq!(node.log_in("shop").ask("SET shop:1 shop-value"), "+OK");
+    until("it listens", || TcpStream::connect(port.address()).ok());
 
     // The credentials are `admin:wrong`, `shop:shop-sesame` and `admin:admin-sesame`.
     for credentials in
         [None, Some("YWRtaW46d3Jvbmc="), Some("c2hvcDpzaG9wLXNlc2FtZQ=="), Some("YWRtaW46YWRtaW4tc2VzYW1l")]
     {
-        let header =
-            credentials.map(|encoded| format!("Authorization: Basic {encoded}\r\n")).unwrap_or_default();
+        let authorization = credentials.map(|encoded| format!("Basic {encoded}"));
         for (route, status) in [
             ("GET /health", 200),
             ("GET /metrics", 200),
@@ -116,12 +116,11 @@ fn http_routes_are_public_and_reveal_no_data() {
             ("POST /metrics", 405),
             ("GET /", 404),
         ] {
-            let mut stream = until("it listens", || TcpStream::connect(port.address()).ok());
-            write!(stream, "{route} HTTP/1.1\r\nHost: localhost\r\n{header}\r\n").unwrap();
-            let mut response = String::new();
-            stream.read_to_string(&mut response).unwrap();
-            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{route}: {response}");
-            assert!(!response.contains("shop"), "{route}: {response}");
+            let request =
+                Request::new(port.address(), route).header("authorization", authorization.as_deref());
+            let response = request.send().unwrap();
+            assert_eq!(response.status, status, "{route}: {response:?}");
+            assert!(!response.text.contains("shop"), "{route}: {response:?}");
         }
     }
 }

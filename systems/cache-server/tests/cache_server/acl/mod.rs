@@ -11,8 +11,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use nemesis_net::Port;
-
 use crate::client::Client;
 use crate::running::Running;
 
@@ -36,7 +34,7 @@ impl Node {
         let file = directory.path().join("users.acl");
         fs::write(&file, format!("{BASE_USERS}{users}")).unwrap();
         let flags = [flags, &[format!("--aclfile={}", file.display())]].concat();
-        Node { running: Running::start_with(Port::reserve().unwrap(), directory, &flags), file }
+        Node { running: Running::start_in(directory, &flags), file }
     }
 
     fn anonymous(&self) -> Client {

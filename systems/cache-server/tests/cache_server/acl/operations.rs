@@ -11,7 +11,8 @@ use nix::unistd::Pid;
 
 use super::{BASE_USERS, Node, expect};
 use crate::client::Client;
-use crate::running::{Running, until};
+use crate::fixtures::wait::until;
+use crate::running::Running;
 
 const SHOP: &str = "user shop on >shop-sesame ~shop:* +@all -@admin";
 
@@ -148,7 +149,7 @@ fn users_can_come_from_the_configuration_file() {
     let file = directory.path().join("redis.conf");
     fs::write(&file, "user shop on \">shop-sesame\" ~shop:* +get \"(%R~other:* +strlen)\"\n").unwrap();
     let flags = [format!("--config-file={}", file.display())];
-    let running = Running::start_with(Port::reserve().unwrap(), directory, &flags);
+    let running = Running::start_in(directory, &flags);
     let mut shop = super::log_in(running.address, "shop");
     expect(&mut shop, &[("GET shop:1", "$-1"), ("STRLEN other:1", ":0"), ("GET other:1", "-NOPERM")]);
 
@@ -211,7 +212,7 @@ fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
         [format!("--name={name}"), members, format!("--data-dir={root}/data/{name}"), credentials]
     };
     let old_flags = flags("n1", "--requirepass=old-sesame".to_owned());
-    let old = Running::start_with(Port::reserve().unwrap(), tempfile::tempdir().unwrap(), &old_flags);
+    let old = Running::start_with(&old_flags);
     let users = "user shop on >shop-sesame ~{shop}:* &* +@all -@admin";
     let new = Node::start_with(users, &flags("n2", format!("--peer-password-file={root}/peer.password")));
     let mut admin = new.log_in("admin");

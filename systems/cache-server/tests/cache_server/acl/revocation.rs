@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{Node, expect};
-use crate::running::until;
+use crate::fixtures::wait::until;
 
 const BEFORE: &str = "user shop on >shop-sesame ~a:* ~b:* &a.* &b.* +@all";
 const AFTER: &str = "user shop on >shop-sesame ~a:* &a.* +@all";

@@ -153,7 +153,7 @@ async fn call_that_is_completed_after_a_revocation_is_denied() {
 async fn subcommands_manage_users_and_log_in() {
     let server = Running::start();
     server.client().await;
-    let url = |login: &str| format!("kurrentdb://{login}@{}?tls=false", server.port.address());
+    let url = |login: &str| format!("kurrentdb://{login}@{}?tls=false", server.address);
     let script = [
         "auth enable",
         "user add admin --group $admins --new-password-file ADMIN_FILE",
@@ -208,7 +208,7 @@ async fn subcommands_manage_users_and_log_in() {
     }
 
     // A login in an http:// URL is never sent, so even the correct password doesn't log in.
-    let ignored = status(&format!("http://admin:hunter2-admin@{}", server.port.address()));
+    let ignored = status(&format!("http://admin:hunter2-admin@{}", server.address));
     let error = String::from_utf8(ignored.stderr).unwrap();
     assert_eq!(error.matches("warning: the login in --url is ignored").count(), 1, "{error}");
     assert!(error.contains("check --user") && !error.contains(PASSWORD_PREFIX), "{error}");

@@ -198,17 +198,8 @@ async fn call(client: &Client, path: &str) -> Outcome {
 
 fn get_page(server: &Running, client: &Client, path: &str) -> u16 {
     let path = path.replace(['{', '}'], "");
-    let header = client.authorization.as_ref().map(|value| format!("authorization: {value}\r\n"));
-    let mut stream = TcpStream::connect(server.port.address()).unwrap();
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{}\r\n",
-        header.unwrap_or_default()
-    )
-    .unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response.split(' ').nth(1).unwrap().parse().unwrap()
+    let request = http::Request::new(server.address, &format!("GET {path}"));
+    request.header("authorization", client.authorization.as_deref()).send().unwrap().status
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

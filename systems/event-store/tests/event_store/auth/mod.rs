@@ -104,8 +104,7 @@ impl Running {
     }
 
     fn anonymous(&self) -> Client {
-        let endpoint = Endpoint::from_shared(format!("http://{}", self.port.address())).unwrap();
-        Client { channel: endpoint.connect_lazy(), authorization: None }
+        Client { channel: self.endpoint().connect_lazy(), authorization: None }
     }
 
     fn user(&self, user: &str) -> Client {
@@ -154,11 +153,7 @@ impl Client {
     }
 
     async fn wait_until_served(&self) {
-        let deadline = Instant::now() + PATIENCE;
-        while let Err(why) = self.read("probe").await {
-            assert!(Instant::now() < deadline, "{why}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        retry(async || self.read("probe").await).await;
     }
 
     async fn append(&self, stream: &str, data: &str) -> Result<(), Status> {
@@ -189,7 +184,7 @@ impl Client {
 }
 
 async fn next(responses: &mut Streaming<Bytes>) -> Result<Option<Bytes>, Status> {
-    timeout(PATIENCE, responses.message()).await.unwrap()
+    timeout(TIMEOUT, responses.message()).await.unwrap()
 }
 
 fn event_data(response: Bytes) -> Option<String> {

@@ -1,5 +1,6 @@
 //! Turning authentication on, and keeping it on across restarts, failovers and restores.
 
+use std::net::TcpStream;
 use std::path::Path;
 
 use wire::etcdserverpb::MemberAddRequest;
@@ -8,11 +9,6 @@ use super::*;
 use crate::backups::start_restored;
 
 impl Running {
-    fn restart_with(&mut self, flags: &[&str]) {
-        self.process.kill().unwrap();
-        self.process = spawn_with(&self.port, &self.admin, &self.folder, flags);
-    }
-
     /// Waits until a snapshot includes the switch, which the node saves as soon as authentication is on.
     fn wait_for_snapshot_with_auth(&self) {
         let is_snapshot = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "snap");
@@ -21,7 +17,7 @@ impl Running {
                 files_with(&self.folder.path().join("data"), r#""is_enabled":true"#).into_iter();
             snapshots.any(|path| is_snapshot(&path))
         };
-        until(has_switch, |found| *found);
+        poll(has_switch, |found| *found);
     }
 }
 
@@ -50,8 +46,8 @@ async fn ignored_password_is_logged_once_and_formats_stay_old() {
     assert!(server.run_as("admin", "auth disable").status.success());
     // This warning comes last, so the log has all earlier warnings once it appears.
     server.anonymous().set_acl("orders", "{}").await;
-    server.logged("$acl is stored, but not enforced");
-    let log = std::fs::read_to_string(server.folder.path().join("stderr")).unwrap();
+    server.until_logged("$acl is stored, but not enforced");
+    let log = server.log();
     assert_eq!(log.lines().filter(|line| line.contains("password")).count(), 1, "{log}");
     assert!(!log.contains(PASSWORD_PREFIX));
 
@@ -72,7 +68,7 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
     // A user types the password in the wrong field.
     let failed = server.login(&password("shop"), &password("wrong")).read("orders").await.unwrap_err();
     assert!(!format!("{failed:?}").contains(PASSWORD_PREFIX));
-    server.logged("a login failed");
+    server.until_logged("a login failed");
 
     let backup = server.folder.path().join("backup");
     assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
@@ -96,11 +92,11 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
 async fn lost_admin_password_is_only_replaced_on_request() {
     let mut server = Running::start_with_admin(&[]).await;
     let new_file = password_file("new");
-    server.restart_with(&["--admin-password-file", &new_file]);
+    server.kill_and_restart(&["--admin-password-file", &new_file]);
     server.user("admin").wait_until_served().await;
     assert_eq!(code(server.login("admin", &password("new")).read("orders").await), Code::Unauthenticated);
 
-    server.restart_with(&["--admin-password-file", &new_file, "--reset-admin-password"]);
+    server.kill_and_restart(&["--admin-password-file", &new_file, "--reset-admin-password"]);
     server.login("admin", &password("new")).wait_until_served().await;
     assert_eq!(code(server.user("admin").read("orders").await), Code::Unauthenticated);
 }
@@ -126,7 +122,7 @@ async fn acls_from_before_the_switch_take_effect() {
     anonymous.set_acl("typo", r#"{"$read": "payroll"}"#).await;
     // Move the settings out of memory, into an event file.
     anonymous.append("orders", &"1".repeat(5000)).await.unwrap();
-    until(|| server.answer("append filler t 1"), |_| server.metric("event_store_files") > 0);
+    poll(|| server.answer("append filler t 1"), |_| server.metric("event_store_files") > 0);
     anonymous.create_user("admin", &["$admins"]).await.unwrap();
     anonymous.create_user("shop", &[]).await.unwrap();
 
@@ -152,7 +148,7 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     second.anonymous().append("orders", "1").await.unwrap();
     let rejected = second.anonymous().create_user("shop", &[]).await.unwrap_err();
     assert!(rejected.message().contains("needs a later version than member"), "{rejected}");
-    first.logged("--admin-password-file has not taken effect yet");
+    first.until_logged("--admin-password-file has not taken effect yet");
     assert_eq!(code(first.anonymous().read("orders").await), Code::Unavailable);
 
     // The switch reaches the nodes that don't have the flag.
@@ -167,10 +163,10 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     }
     // Followers forward this command to the leader, together with its caller.
     for node in &nodes {
-        until(|| node.run_as("shop", "group list"), |output| output.status.success());
+        poll(|| node.run_as("shop", "group list"), |output| output.status.success());
     }
 
-    let leader = until(|| nodes.iter().position(|node| node.metric("raft_is_leader") == 1), Option::is_some);
+    let leader = poll(|| nodes.iter().position(|node| node.metric("raft_is_leader") == 1), Option::is_some);
     drop(nodes.remove(leader.unwrap()));
     for node in &nodes {
         node.user("shop").wait_until_allowed("orders").await;
@@ -180,19 +176,17 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     // Without a quorum, a restarted node only has its snapshot. It must not fall back to serving everyone.
     let mut last = nodes.pop().unwrap();
     drop(nodes);
-    last.restart_with(&flags(if leader == Some(2) { "n2" } else { "n3" }));
-    let page = || TcpStream::connect(last.port.address()).map(|_| get(&last.port, "/subscriptions"));
-    assert!(until(page, Result::is_ok).unwrap().starts_with("HTTP/1.1 401 "));
+    last.kill_and_restart(&flags(if leader == Some(2) { "n2" } else { "n3" }));
+    poll(|| TcpStream::connect(last.address), Result::is_ok).unwrap();
+    assert_eq!(get(last.address, "/subscriptions").status, 401);
 }
 
 impl Client {
     /// Repeats a read while the cluster has no leader. Any other error is a failure.
     async fn wait_until_allowed(&self, stream: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while let Err(why) = self.read(stream).await {
-            let is_rejected = matches!(why.code(), Code::PermissionDenied | Code::Unauthenticated);
-            assert!(!is_rejected && Instant::now() < deadline, "{why}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let assert_not_rejected = |why: &Status| {
+            assert!(!matches!(why.code(), Code::PermissionDenied | Code::Unauthenticated), "{why}");
+        };
+        retry(async || self.read(stream).await.inspect_err(assert_not_rejected)).await;
     }
 }

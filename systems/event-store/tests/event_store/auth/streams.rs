@@ -253,7 +253,7 @@ async fn consumer_gets_only_events_that_it_may_read() {
     };
     assert!(show("admin").contains("access denied  user `shop` may not read `order-vip`"));
     assert!(show("operator").contains("user `shop` may not read a stream that is hidden from you too"));
-    assert!(server.logged("a consumer was disconnected").contains("order-vip"));
+    assert!(server.until_logged("a consumer was disconnected").contains("order-vip"));
 
     let mut consumer = Consumer::connect(&admin, "$ce-order").await.unwrap();
     let mut received = Vec::new();
@@ -305,11 +305,7 @@ async fn group_stores_its_progress_without_a_login() {
     let park = groups::ReadReq { content: Some(groups::read_req::Content::Nack(nack)) };
     requests.send(park.encode_to_vec()).await.unwrap();
     let parked = "$persistentsubscription-order-1::workers-parked";
-    let deadline = Instant::now() + PATIENCE;
-    while admin.read(parked).await.unwrap().is_empty() {
-        assert!(Instant::now() < deadline, "the event was not parked");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the event is parked", || async { admin.read(parked).await.unwrap().pop() }).await;
     assert_denied(shop.read(parked).await);
 }
 
@@ -329,7 +325,7 @@ async fn projection_state_and_output_need_their_own_permissions() {
     // The server emits events under its own identity.
     let text = String::from_utf8(created.stdout).unwrap();
     let output = text.split([' ', '\n', '`']).find(|word| word.starts_with("emitted-")).unwrap();
-    until(|| server.run_as("admin", &format!("read {output}")), |read| read.status.success());
+    poll(|| server.run_as("admin", &format!("read {output}")), |read| read.status.success());
     assert_denied(shop.read(output).await);
 
     for query in ["query counts", "query counts --key all", "query counts --as-of 5"] {
@@ -337,6 +333,6 @@ async fn projection_state_and_output_need_their_own_permissions() {
         assert!(error.contains("access denied"), "{query}: {error}");
     }
     admin.set_acl("$projections-counts", r#"{"$r": "shop"}"#).await;
-    let result = until(|| server.run_as("shop", "query counts"), |query| query.status.success());
+    let result = poll(|| server.run_as("shop", "query counts"), |query| query.status.success());
     assert!(String::from_utf8(result.stdout).unwrap().contains(r#""key":"all""#));
 }

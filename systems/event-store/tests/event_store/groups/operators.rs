@@ -1,5 +1,7 @@
 //! The commands, metrics and HTTP routes with which operators watch groups.
 
+use std::net::SocketAddr;
+
 use serde_json::Value;
 use tonic_prost::ProstCodec;
 
@@ -26,10 +28,10 @@ const HTTP_CONFIG_KEYS: &str = "resolveLinktos startFrom startPosition messageTi
     minCheckPointCount maxCheckPointCount maxSubscriberCount namedConsumerStrategy";
 
 /// The JSON body of a successful HTTP request.
-fn get_json(port: &Port, path: &str) -> Value {
-    let response = until(|| get(port, path), |response| !response.starts_with("HTTP/1.1 503 "));
-    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
-    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+fn get_json(address: SocketAddr, path: &str) -> Value {
+    let response = poll(|| get(address, path), |response| response.status != 503);
+    assert_eq!(response.status, 200, "{response:?}");
+    serde_json::from_str(response.body()).unwrap()
 }
 
 /// Starts a node whose group `workers` on `$ce-order` has parked three events, and returns the group's consumer.
@@ -52,7 +54,7 @@ async fn with_parked_events() -> (Running, Groups, Consumer) {
 #[tokio::test]
 async fn parked_events_are_shown_discarded_and_replayed() {
     let (server, mut client, mut consumer) = with_parked_events().await;
-    assert!(server.logged("events were parked").contains(r#"group="workers""#));
+    assert!(server.until_logged("events were parked").contains(r#"group="workers""#));
     let shown = server.answer("group show workers");
     assert!(shown.contains("parked         3\n") && shown.contains(" ago: no stock\n"), "{shown}");
     let group: Value = serde_json::from_str(&server.answer("group show workers --json")).unwrap();
@@ -122,8 +124,8 @@ async fn names_stay_text_in_metrics_and_tables() {
 
     let line =
         "\nevent_store_group_lag{event_stream_id=\"a\\\"} 7\\n\\\\\u{1b}[2J\",group_name=\"workers\"} 2\n";
-    for port in [&server.port, &server.admin] {
-        let page = get(port, "/metrics");
+    for address in [server.address, server.program.admin.address()] {
+        let page = get(address, "/metrics").text;
         assert!(page.contains(line) && page.contains("raft_is_leader 1"), "{page}");
     }
     let expected = r#"GROUP    STREAM             STATUS  LAG  IN FLIGHT  PARKED  CONSUMERS  EVENTS/S
@@ -143,22 +145,22 @@ async fn follower_reports_the_groups_of_the_leader() {
     let cluster = Cluster::start().await;
     insist(&cluster.nodes[0], "append orders placed 1", "");
     // The leader can change on a busy machine, and groups need every member to have announced its version.
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    retry(async || {
         let mut client = Groups::new(channel(&cluster.nodes[cluster.leader()]));
         match client.create(define("orders", Settings::default())).await {
-            Err(why) if why.code() != Code::AlreadyExists => assert!(Instant::now() < deadline, "{why}"),
-            _ => break,
+            Err(why) if why.code() != Code::AlreadyExists => Err(why),
+            _ => Ok(()),
         }
-    }
+    })
+    .await;
 
     for node in &cluster.nodes {
         let listed: Value = serde_json::from_str(&insist(node, "group list --json", "")).unwrap();
         assert_eq!(listed["groups"][0]["status"], "behind");
         assert_eq!(insist(node, "group replay workers", ""), "workers: no events are parked");
-        let summary = &get_json(&node.port, "/subscriptions")[0];
+        let summary = &get_json(node.address, "/subscriptions")[0];
         assert_eq!((&summary["status"], &summary["lag"]), (&"Behind".into(), &listed["groups"][0]["lag"]));
-        let details = get_json(&node.port, "/subscriptions/orders/workers/info");
+        let details = get_json(node.address, "/subscriptions/orders/workers/info");
         assert_eq!(details["config"]["startFrom"], 0);
         assert_keys(&details, HTTP_GROUP_KEYS);
         assert_keys(&details["config"], HTTP_CONFIG_KEYS);

@@ -44,7 +44,7 @@ async fn concurrent_commands_do_not_overwrite_each_other() {
     let mut client = server.client().await;
     for stream in ["a", "b", "c", "d", "e"] {
         append(&mut client, stream, vec![event(1, "1")]).await.unwrap();
-        let url = format!("http://{}", server.port.address());
+        let url = format!("http://{}", server.address);
         let commands = [
             "truncate --before 1",
             "acl --read r",

@@ -10,7 +10,7 @@ async fn directory_with_backup() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     // The node writes the event file in the background.
     let report = || server.answer(&format!("backup {}", directory.path().join("old").display()));
-    until(report, |report| report.ends_with(", 1 in total"));
+    poll(report, |report| report.ends_with(", 1 in total"));
     directory
 }
 

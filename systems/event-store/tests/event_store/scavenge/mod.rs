@@ -51,7 +51,7 @@ async fn fill(server: &Running, stream: &str, megabytes: u64) {
 /// Connects a consumer to the node that leads. Only that node serves groups.
 async fn connect_to_leader(nodes: &[Running], stream: &str) -> Consumer {
     let find = || nodes.iter().position(|node| node.metric("raft_is_leader") == 1);
-    let leader = &nodes[until(find, Option::is_some).unwrap()];
+    let leader = &nodes[poll(find, Option::is_some).unwrap()];
     Consumer::connect(&mut Groups::new(channel(leader)), stream).await.unwrap()
 }
 
@@ -82,18 +82,12 @@ async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
 
     let output = scavenge(&directory, "old new --allow-projection-changes");
     assert!(output.status.success(), "{output:?}");
-    let peers: Vec<_> =
-        (1..=node_count).map(|number| (format!("n{number}"), Port::reserve().unwrap())).collect();
-    let members: Vec<_> =
-        peers.iter().map(|(name, port)| format!("{name}=http://{}", port.address())).collect();
-    let start = |name| {
-        start_restored(
-            &directory.join("new"),
-            &[],
-            &["--name", name, "--initial-cluster", &members.join(",")],
-        )
+    let peers = free_ports(node_count);
+    let members = initial_cluster(&peers);
+    let start = |name: &str| {
+        start_restored(&directory.join("new"), &[], &["--name", name, "--initial-cluster", &members])
     };
-    let mut nodes: Vec<Running> = peers.iter().map(|(name, _)| start(name)).collect();
+    let mut nodes: Vec<Running> = (1..=node_count).map(|number| start(&format!("n{number}"))).collect();
 
     for node in &nodes {
         node.client().await;
@@ -207,7 +201,7 @@ async fn commands_match_their_transcript_and_leave_the_input_unchanged() {
         append(&mut client, stream, vec![event(1, r#"{"name":"secret"}"#)]).await.unwrap();
         tombstone(&mut client, stream).await;
     }
-    until(|| server.answer("read $all"), |events| events.contains("emitted-mails-3"));
+    poll(|| server.answer("read $all"), |events| events.contains("emitted-mails-3"));
     assert!(back_up(&server, &directory.join("old")).status.success());
     std::os::unix::fs::symlink("old", directory.join("alias")).unwrap();
     let state = fs::read(directory.join("old/state")).unwrap();

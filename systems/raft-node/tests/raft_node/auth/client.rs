@@ -12,7 +12,8 @@ use wire::etcdserverpb::request_op::Request as Op;
 use wire::etcdserverpb::watch_request::RequestUnion;
 use wire::{authpb, etcdserverpb as pb};
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node};
+use crate::fixtures::wait::eventually;
 
 pub(super) const NO_CREDENTIALS: &str = "etcdserver: user name is empty";
 pub(super) const INVALID_TOKEN: &str = "etcdserver: invalid auth token";

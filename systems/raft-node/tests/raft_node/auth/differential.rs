@@ -19,7 +19,8 @@ use wire::{authpb, etcdserverpb as pb, v3electionpb, v3lockpb};
 use super::client::{
     Client, DENIED, INVALID_TOKEN, NO_CREDENTIALS, bytes, outcome, put, range, watch, watch_outcome,
 };
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
+use crate::fixtures::wait::eventually;
 
 const REQUESTS: usize = 5000;
 /// Each user starts with a role of the same name.

@@ -11,7 +11,8 @@ use wire::{authpb, etcdserverpb as pb};
 use super::client::{
     Client, DENIED, INVALID_TOKEN, LOGIN_FAILED, NO_CREDENTIALS, add_users, outcome, password_of, put, range,
 };
-use crate::cluster::{Cluster, Node, eventually, program};
+use crate::cluster::{Cluster, Node, program};
+use crate::fixtures::wait::eventually;
 
 fn password_file(cluster: &Cluster, name: &str, password: &str) -> String {
     let path = cluster.folder.path().join(name);

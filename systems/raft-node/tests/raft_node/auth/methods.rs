@@ -6,8 +6,6 @@ use bytes::{Buf, BufMut};
 use prost::encoding::{DecodeContext, WireType, encode_key, encode_varint};
 use prost::{DecodeError, Message};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use wire::etcdserverpb as pb;
 use wire::schema::{Kind, MESSAGES, METHODS, Method};
 
@@ -17,6 +15,7 @@ use super::client::{
     watch_outcome,
 };
 use crate::cluster::Node;
+use crate::fixtures::http::Request;
 
 /// The callers who may use a method.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -226,20 +225,9 @@ async fn call_grpc(client: &Client, method: &Method, json: &str) -> String {
 
 /// Returns the response up to its end, or up to the first message of a stream.
 async fn call_http(node: &Node, client: &Client, line: &str, body: &str) -> String {
-    let header = client.headers.first().map(|(_, value)| format!("authorization: {value}\r\n"));
-    let header = header.unwrap_or_default();
-    let length = body.len();
-    let request = format!(
-        "{line} HTTP/1.1\r\nhost: n\r\nconnection: close\r\n{header}content-length: {length}\r\n\r\n{body}"
-    );
-    let mut socket = TcpStream::connect(node.client_url.trim_start_matches("http://")).await.unwrap();
-    socket.write_all(request.as_bytes()).await.unwrap();
-
-    let mut response = Vec::new();
-    while !response.windows(2).any(|pair| pair == b"}\n") && socket.read_buf(&mut response).await.unwrap() > 0
-    {
-    }
-    String::from_utf8_lossy(&response).into_owned()
+    let authorization = client.headers.first().map(|(_, value)| value.as_str());
+    let request = Request::new(&node.client_url, line).header("authorization", authorization);
+    request.body(body).read_until("}\n").send_async().await.unwrap().text
 }
 
 /// Converts the JSON of a request in the table to protobuf.

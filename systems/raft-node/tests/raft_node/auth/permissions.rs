@@ -9,7 +9,8 @@ use super::client::{
     Client, DENIED, INVALID_TOKEN, NO_CREDENTIALS, add_users, outcome, put, range, start_with_users, txn,
     watch, watch_outcome,
 };
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::Cluster;
+use crate::fixtures::wait::eventually;
 
 /// Creates lease 7 with a key that only `root` can access.
 async fn add_foreign_lease(root: &Client) {
