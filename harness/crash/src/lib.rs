@@ -10,7 +10,7 @@
 //!    `remedy` then finds the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
 //! 5. After a failure, `variations` runs the program a few more times to measure how often the failure recurs.
-//!    `harness recheck` uses this failure rate, and `work` tells it whether a changed program still does its job.
+//!    `harness recheck` uses this failure rate, and `work` tells it whether a program still does its job.
 //!
 //! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
 //! crate doesn't test a second power failure during recovery. It also tests only the thread interleaving that was

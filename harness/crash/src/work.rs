@@ -1,8 +1,8 @@
 //! Measures how much work a program did, so that `harness recheck` doesn't mistake doing less for a fix.
 //!
-//! A program that saves nothing can't lose anything. A finding therefore records the work of its failed run, and a
-//! passing run only counts if it did comparable work. The comparison is loose, because a real fix may batch its
-//! writes, replace rewrites with a log, or use different file names.
+//! A program that saves nothing can't lose anything. A finding therefore records the work of its failed
+//! run, and a passing run only counts if it did comparable work. The comparison is loose, because a real
+//! fix may batch its writes, replace rewrites with a log, or use different file names.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -57,8 +57,8 @@ impl Work {
         work
     }
 
-    /// Explains why a passing run with this work is no evidence of a fix. `before` is the work of the failed run,
-    /// if its finding has recorded that.
+    /// Explains why a passing run with this work is no evidence of a fix. `before` is the work of the
+    /// failed run, if its finding has recorded that.
     pub(crate) fn shortfall(
         &self,
         before: Option<&Work>,

@@ -1,7 +1,7 @@
 //! The case of a run, which the run saves and `harness recheck` loads. Repeat commands are rendered from it.
 //!
-//! Flags that can't change a run, such as `--threads` and `--out`, aren't serialized. The operations and faults
-//! of a reduced run are in a separate [`CaseFile`](crate::seeds::CaseFile).
+//! Flags that can't change a run, such as `--threads` and `--out`, aren't serialized. The operations and
+//! faults of a reduced run are in a separate [`CaseFile`](crate::seeds::CaseFile).
 
 use std::path::{Path, PathBuf};
 
@@ -76,7 +76,8 @@ impl NodeCase {
         }
     }
 
-    /// Returns the variations of the finding in `directory`. Their repeat commands use the output directory `out`.
+    /// Returns the variations of the finding in `directory`. Their repeat commands use the output directory
+    /// `out`.
     pub fn variations(
         mut self,
         out: &Path,
@@ -181,9 +182,10 @@ mod tests {
     #[test]
     fn saved_case_keeps_every_flag_that_decides_a_run() {
         let flags = "--workload g-set --bin node --strict --log-stderr --real-time --no-mix --replay a.json \
-                     --shrink --node-count 3 --nodes a,b --nodes-file names --concurrency 2n --time-limit 0.5 \
-                     --rate 7 --latency 9 --latency-dist uniform --nemesis kill,loss --nemesis-interval 3 \
-                     --settle 1 --topology tree3 --availability 1 --consistency-models read-committed \
+                     --shrink --node-count 3 --nodes a,b --nodes-file names --concurrency 2n \
+                     --time-limit 0.5 --rate 7 --latency 9 --latency-dist uniform --nemesis kill,loss \
+                     --nemesis-interval 3 --settle 1 --topology tree3 --availability 1 \
+                     --consistency-models read-committed \
                      --key-count 2 --max-txn-length 3 --max-writes-per-key 5 --max-messages 99 -- --seed 1";
         let case = case("harness", &format!("--threads 2 --junit a.xml --json --out x {flags}"));
         assert_eq!(saved_and_loaded(&case).series_name(), format!("maelstrom test {flags}"));

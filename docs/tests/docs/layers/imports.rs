@@ -4,8 +4,8 @@
 //! re-exports counts for the module that it comes from. Comments, strings and items with `#[cfg(test)]` do not count, as
 //! dev-dependencies do not among crates.
 //!
-//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an import. Any
-//! path to that alias counts as an import of `released`.
+//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an
+//! import. Any path to that alias counts as an import of `released`.
 //!
 //! Left out: calls of methods, which only the compiler can resolve.
 

@@ -64,8 +64,8 @@ pub(super) fn with_variations<T>(
     result
 }
 
-/// True if the files that a command names are in its original directory, and none of them is `here`. Another checkout of
-/// the project must test its own files.
+/// True if the files that a command names are in its original directory, and none of them is `here`.
+/// Another checkout of the project must test its own files.
 fn needs_own_directory(command: &SavedCommand, here: &Path) -> bool {
     let parts = command.words.iter().skip(1).flat_map(|word| word.split([' ', '=', '\'', '"', ';']));
     let mut files: Vec<String> = parts.map(str::to_owned).collect();

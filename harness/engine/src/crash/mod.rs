@@ -88,7 +88,8 @@ impl Crash {
         traces.map(|trace| Crash::from_trace(&trace, &lines, "stack trace")).collect()
     }
 
-    /// Returns the message of the last panic or exception in `output`, and the index of its trace's last line.
+    /// Returns the message of the last panic or exception in `output`, and the index of its trace's last
+    /// line.
     pub fn last_message(output: &str) -> Option<(String, usize)> {
         let lines = lines::split(output);
         let mut newest_first = trace::parse_all(&lines).into_iter().rev();
