@@ -6,18 +6,32 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use nemesis::{
-    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, HealCue, Moment, Nodes, Reaction, Route, Shape,
-    Start, StartCue, Time, Trigger, Wait, Who,
+    Activity, Aim, AnyStep, End, Fault, Favorite, Grudge, HealCue, Link, Moment, NodeId, Nodes, Reaction,
+    Roles, Route, Shape, Start, StartCue, Time, Trigger, Wait, Who,
 };
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
 
 /// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected and healed it.
 /// Times have this many `decimals`.
-pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decimals: usize) -> String {
+pub(crate) fn instruction(
+    step: &AnyStep,
+    roles: &Roles,
+    observed: Option<(Time, Time)>,
+    decimals: usize,
+) -> String {
     let (inject, heal) = match step.aim.spec() {
-        Some(spec) => (spec.instruction(&target_of_step(step)), spec.heal_instruction(hits_one_node(step))),
-        None => (format!("inject the fault `{}`", step.aim), Some("Heal it".to_owned())),
+        Some(spec) => {
+            (spec.instruction(&target_of_step(step, roles)), spec.heal_instruction(hits_one_node(step)))
+        }
+        None => {
+            let inject = if roles.as_slice().len() > 1 {
+                format!("inject the fault `{}` into {}", step.aim.name(), target_of_step(step, roles))
+            } else {
+                format!("inject the fault `{}`", step.aim)
+            };
+            (inject, Some("Heal it".to_owned()))
+        }
     };
     let mut text = match (stated_start(step, observed), step.start_cue, step.start) {
         (Some(at), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),
@@ -26,7 +40,7 @@ pub(crate) fn instruction(step: &AnyStep, observed: Option<(Time, Time)>, decima
         (None, None, Start::When(happening)) => format!("At the event `{}`", happening.name()),
     };
     let _ = match &step.moment {
-        Some(moment) => write!(text, ", {}, then {inject}.", wait_for(moment)),
+        Some(moment) => write!(text, ", {}, then {inject}.", wait_for(moment, roles)),
         None => write!(text, ", {inject}."),
     };
     if let Some(favorite) = step.favorite {
@@ -64,7 +78,7 @@ pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Op
 /// Returns a fault in the past tense, such as `killed n1 and n2`.
 #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "only the simulator needs it"))]
 pub(crate) fn in_past_tense(fault: &Fault) -> String {
-    fault.kind().spec().in_past_tense(&target_of_fault(fault))
+    fault.kind().spec().in_past_tense(&target_of_fault(fault, &Roles::single(fault.nodes())))
 }
 
 /// Such as `a, b and c`.
@@ -88,7 +102,7 @@ fn seconds(time: Time) -> f64 {
 }
 
 /// Such as ``wait for sync number 3 of `*.wal` on n2``.
-fn wait_for(moment: &Moment) -> String {
+fn wait_for(moment: &Moment, roles: &Roles) -> String {
     let Moment { activity, pattern, nth, node, max_wait, .. } = moment;
     let which = |noun: &dyn Display| {
         if *nth == 1 { format!("the next {noun}") } else { format!("{noun} number {nth}") }
@@ -98,7 +112,7 @@ fn wait_for(moment: &Moment) -> String {
         _ if pattern == "*" => format!("{} of any file", which(activity)),
         _ => format!("{} of `{pattern}`", which(activity)),
     };
-    let place = node.map(|node| format!(" on {node}")).unwrap_or_default();
+    let place = node.map(|node| format!(" on {}", label(node, roles))).unwrap_or_default();
     let limit = max_wait.map(|limit| format!(" up to {}", length(limit))).unwrap_or_default();
     format!("wait{limit} for {event}{place}")
 }
@@ -144,22 +158,39 @@ fn hits_one_node(step: &AnyStep) -> bool {
 }
 
 /// Names the nodes or links of a step, followed by the fault's parameters: `the leader (jump +10s)`.
-fn target_of_step(step: &AnyStep) -> String {
+fn target_of_step(step: &AnyStep, roles: &Roles) -> String {
+    let (role, isolated) = step.target_in(roles);
+    let has_role = roles.as_slice().len() > 1 && roles.get(&role).is_some();
+    let in_role = if has_role { format!(" in the role {role}") } else { String::new() };
+    let nodes = |who: &Who| match who {
+        Who::Leader => format!("the leader{in_role}"),
+        Who::One => format!("one node{in_role}"),
+        Who::Minority => format!("a minority of the nodes{in_role}"),
+        Who::Majority => format!("a majority of the nodes{in_role}"),
+        Who::All => format!("all nodes{in_role}"),
+        Who::These(nodes) => labels(nodes, roles),
+    };
     let Some(aim) = step.aim.built_in() else { return step.aim.who().map(nodes).unwrap_or_default() };
     match aim {
-        Aim::Exactly(fault) => target_of_fault(fault),
+        Aim::Exactly(fault) => target_of_fault(fault, roles),
         Aim::Harm { harm, .. } if step.hits_previous => format!("{PREVIOUS_NODE}{harm}"),
         Aim::Harm { who, harm } => format!("{}{harm}", nodes(who)),
         Aim::Membership { who } => nodes(who),
-        Aim::Partition { shape, .. } => String::from(match shape {
-            Shape::IsolateLeader => "the leader off from the other nodes",
-            Shape::One => "one node off from the others",
-            Shape::Halves => "the cluster in half",
-            Shape::Majority => "a minority with the leader off from the majority",
-            Shape::Ring => "links so that each node reaches a different majority",
-            Shape::Bridge => "the cluster in two, except for one node that reaches both sides",
-            Shape::OneWay => "the links of one node in one direction",
-        }),
+        Aim::Partition { .. } if has_role && let Some(who) = isolated => {
+            format!("{} off from the others", nodes(who))
+        }
+        Aim::Partition { shape, .. } => {
+            let sides = match shape {
+                Shape::IsolateLeader => "the leader off from the other nodes",
+                Shape::One => "one node off from the others",
+                Shape::Halves => "the cluster in half",
+                Shape::Majority => "a minority with the leader off from the majority",
+                Shape::Ring => "links so that each node reaches a different majority",
+                Shape::Bridge => "the cluster in two, except for one node that reaches both sides",
+                Shape::OneWay => "the links of one node in one direction",
+            };
+            if has_role { format!("{sides}, choosing from the role {role}") } else { sides.to_owned() }
+        }
         Aim::Packets { route, weather } => {
             let links = match route {
                 Route::All => "all links",
@@ -167,52 +198,57 @@ fn target_of_step(step: &AnyStep) -> String {
                 Route::OneNode => "the links of one node",
                 Route::OneLink => "one link",
             };
-            format!("{links} ({weather})")
+            format!("{links}{in_role} ({weather})")
         }
     }
 }
 
-fn target_of_fault(fault: &Fault) -> String {
+fn target_of_fault(fault: &Fault, roles: &Roles) -> String {
+    let arrow = |link: &Link| format!("{}→{}", label(link.from, roles), label(link.to, roles));
     let links =
         |links: Vec<_>| format!("the link{} {}", if links.len() == 1 { "" } else { "s" }, and_list(links));
     match fault {
-        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => sides(blocks),
-        Fault::Partition { grudge: Grudge::Links(cut), .. } => links(cut.iter().collect()),
-        Fault::Packets { links: slow, weather } => format!("{} ({weather})", links(slow.iter().collect())),
+        Fault::Partition { grudge: Grudge::Blocks(blocks), .. } => sides(blocks, roles),
+        Fault::Partition { grudge: Grudge::Links(cut), .. } => links(cut.iter().map(arrow).collect()),
+        Fault::Packets { links: slow, weather } => {
+            format!("{} ({weather})", links(slow.iter().map(arrow).collect()))
+        }
         Fault::Membership { node } => node.to_string(),
         _ => {
             let (harm, victims) = fault.harm().expect("every other fault harms nodes");
-            format!("{}{harm}", and_list(victims))
+            format!("{}{harm}", labels(victims, roles))
         }
     }
 }
 
 /// Names the sides of a partition. Of two sides, the smaller one is cut off.
-fn sides(blocks: &[Nodes]) -> String {
+fn sides(blocks: &[Nodes], roles: &Roles) -> String {
     if let [one, other] = blocks {
         let (fewer, more) = if one.len() <= other.len() { (one, other) } else { (other, one) };
-        return format!("{} off from {}", and_list(fewer), and_list(more));
+        return format!("{} off from {}", labels(fewer, roles), labels(more, roles));
     }
-    let groups = blocks.iter().map(|block| format!("[{}]", itertools::join(block, " ")));
+    let groups = blocks.iter().map(|block| format!("[{}]", roles.label(block)));
     format!("the cluster into {}", and_list(groups))
 }
 
-fn nodes(who: &Who) -> String {
-    match who {
-        Who::Leader => "the leader".to_owned(),
-        Who::One => "one node".to_owned(),
-        Who::Minority => "a minority of the nodes".to_owned(),
-        Who::Majority => "a majority of the nodes".to_owned(),
-        Who::All => "all nodes".to_owned(),
-        Who::These(nodes) => and_list(nodes),
-    }
+fn label(node: NodeId, roles: &Roles) -> String {
+    roles.label(&[node].into())
+}
+
+/// Such as `api (n1) and db (n2)`.
+fn labels(nodes: &Nodes, roles: &Roles) -> String {
+    and_list(nodes.iter().map(|node| label(*node, roles)))
 }
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{Harm, NodeId, Sever, cluster};
+    use nemesis::{Harm, Role, Sever, cluster};
 
     use super::*;
+
+    fn one_role() -> Roles {
+        Roles::single(cluster(3))
+    }
 
     fn from_one_to_two_seconds(aim: Aim) -> AnyStep {
         AnyStep::once(Start::At(Time::seconds(1)), End::Until(Time::seconds(2)), aim)
@@ -223,10 +259,13 @@ mod tests {
         let step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
         let observed = (Time(1_100_000_000), Time(1_242_000_000));
         assert_eq!(
-            instruction(&step, Some(observed), 1),
+            instruction(&step, &one_role(), Some(observed), 1),
             "At 1.1 s, kill all nodes. Restart them 142 ms later."
         );
-        assert_eq!(instruction(&step, None, 3), "At 1.000 s, kill all nodes. Restart them 1.0 s later.");
+        assert_eq!(
+            instruction(&step, &one_role(), None, 3),
+            "At 1.000 s, kill all nodes. Restart them 1.0 s later."
+        );
     }
 
     #[test]
@@ -237,7 +276,7 @@ mod tests {
             moment.pattern = pattern.to_owned();
             moment.nth = nth;
             moment.max_wait = None;
-            wait_for(&moment)
+            wait_for(&moment, &one_role())
         };
         assert_eq!(describe(Activity::Sync, "*", 1), "wait for the next sync of any file");
         assert_eq!(describe(Activity::Rename, "*.tmp", 3), "wait for rename number 3 of `*.tmp`");
@@ -259,8 +298,8 @@ mod tests {
         let expected = "At 1.0 s, wait up to 1.0 s for sync number 3 of any file, then kill all nodes. \
                         Restart them 183 ms later.";
         let observed = (Time(1_400_000_000), Time(1_583_000_000));
-        assert_eq!(instruction(&step, Some(observed), 1), expected);
-        assert_eq!(instruction(&step, None, 1), expected);
+        assert_eq!(instruction(&step, &one_role(), Some(observed), 1), expected);
+        assert_eq!(instruction(&step, &one_role(), None, 1), expected);
     }
 
     #[test]
@@ -268,7 +307,7 @@ mod tests {
         let mut step = from_one_to_two_seconds(Aim::Harm { who: Who::All, harm: Harm::Kill });
         step.moment = Some(Moment::random(&mut rand::rng()));
 
-        let text = instruction(&step, None, 1);
+        let text = instruction(&step, &one_role(), None, 1);
         assert!(text.ends_with("Restart them at 2.0 s."), "{text}");
     }
 
@@ -277,6 +316,21 @@ mod tests {
         let grudge = Grudge::Blocks(vec![cluster(2), [NodeId(3)].into()]);
         let step = from_one_to_two_seconds(Aim::Exactly(Fault::Partition { grudge, sever: Sever::Cut }));
         let expected = "At 1.0 s, cut n3 off from n1 and n2. Heal the partition 1.0 s later.";
-        assert_eq!(instruction(&step, None, 1), expected);
+        assert_eq!(instruction(&step, &one_role(), None, 1), expected);
+    }
+
+    #[test]
+    fn steps_name_the_role() {
+        let role = |name, node| Role::new(name, [NodeId(node)].into(), &[], true);
+        let roles = Roles::new(vec![role("api", 1), role("db", 2)], 1);
+        let describe = |aim| instruction(&from_one_to_two_seconds(aim), &roles, None, 0);
+        assert_eq!(
+            describe(Aim::Exactly(Fault::Kill { nodes: cluster(2) })),
+            "At 1 s, kill api (n1) and db (n2). Restart them 1.0 s later."
+        );
+        assert_eq!(
+            describe(Aim::Harm { who: Who::Leader, harm: Harm::Kill }),
+            "At 1 s, kill the leader in the role db. Restart it 1.0 s later."
+        );
     }
 }

@@ -166,7 +166,7 @@ pub(super) fn reduce_run(
     if let Ok(schedule) = schedule.retargeted(&candidate.roles, settings.layout.roles()) {
         candidate.steps = schedule.steps;
     }
-    let steps = steps_in_words(&candidate, &plan, &results);
+    let steps = steps_in_words(&candidate, settings.layout.roles(), &plan, &results);
     let report = BugReport {
         case: &case,
         plan: &plan,
@@ -239,7 +239,7 @@ fn find_smallest(
 }
 
 /// Returns the faults of a case, and its operations if they are few, in the order of time.
-fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RealRun) -> Vec<String> {
+fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, run: &RealRun) -> Vec<String> {
     let ops = candidate.base.ops.as_deref().filter(|ops| ops.len() <= MAX_LISTED_OPS).unwrap_or_default();
     let decimals = if ops.is_empty() { 1 } else { 3 };
     // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say which.
@@ -252,7 +252,7 @@ fn steps_in_words(candidate: &Candidate, plan: &Plan, run: &RealRun) -> Vec<Stri
     let mut time = Time::default();
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
-        let mut text = instruction(step, observed, decimals);
+        let mut text = instruction(step, roles, observed, decimals);
         // Readers need this to reproduce the failure, and to see why the logs show the kill later than this step.
         if step.aim.built_in().is_some_and(|aim| aim.kind() == nemesis::Kind::Power) {
             text.push_str(

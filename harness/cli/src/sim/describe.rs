@@ -23,7 +23,8 @@ pub(super) fn steps(file: &ReplayFile, result: &RunResult) -> Vec<String> {
             End::Until(applied.until),
             Aim::Exactly(applied.fault.clone()),
         );
-        events.push((applied.at, instruction(&step, None, DECIMALS)));
+        let roles = nemesis::Roles::single(applied.fault.nodes());
+        events.push((applied.at, instruction(&step, &roles, None, DECIMALS)));
     }
     for op in &file.ops {
         let seconds = Duration::from_nanos(op.time).as_secs_f64();

@@ -142,9 +142,9 @@ impl Played {
         if self.aftermath.is_empty() { until } else { until.min(Instant::now() + aftermath::POLL) }
     }
 
-    /// The kinds of the faults that were still active when the run was interrupted.
-    pub(crate) fn interrupted_kinds(&self) -> impl Iterator<Item = Kind> {
-        self.active.iter().map(|active| active.fault.kind())
+    /// The faults that were still active when the run was interrupted.
+    pub(crate) fn interrupted_faults(&self) -> impl Iterator<Item = &Fault> {
+        self.active.iter().map(|active| &active.fault)
     }
 
     /// When the first fault began, and when the last one was healed.
