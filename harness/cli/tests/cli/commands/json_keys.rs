@@ -79,6 +79,11 @@ const REDUCTION_DETAILS: &str = "before.nodes before.clients after.nodes after.c
 const CASE: &str = "format chosen generated flags checksum environment.variables environment.other_variables \
     environment.programs";
 
+// The keys that were added after 69ed550.
+
+const RECORD: &str = "format engine case.chosen nodes.name nodes.role nodes.index faults.effective \
+    faults.targets.nodes faults.targets.links findings.fault_ids";
+
 /// The keys that are missing. Of a list, the first element is searched.
 fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     let has = |path: &&str| {
@@ -102,6 +107,7 @@ pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Va
     assert_keys(runs, RUNS);
     assert_keys(&runs["runs"][0], FAILED_RUN);
     assert_keys(&runs["runs"][0], RUN_FINDINGS);
+    assert_keys(&runs["runs"][0], RECORD);
     assert_keys(&runs["runs"][0]["diagnosis"], DIAGNOSIS);
     assert_keys(&runs["runs"][0]["checks"][0]["witness"], WITNESS);
     for series in [&runs["series"], &search["series"]] {

@@ -255,7 +255,8 @@ fn unknown_run_stays_unknown_when_checked_again() {
 
     // A check that reached its time limit may end with a verdict now.
     let gave_up = "the checker ran out of time";
-    let unknown = doubt.replace("\"valid\"", "\"unknown\"").replace("no fault had an effect", gave_up);
+    let unknown = doubt.replace(r#""valid""#, r#""unknown","why":"out-of-time""#);
+    let unknown = unknown.replace("no fault had an effect", gave_up);
     run_folder(folder.path(), &unknown);
     let (code, text, _) = output(&["check", run]);
     assert!(code == 0 && text.contains(&format!("the run itself was unknown: {gave_up}")), "{text}");
