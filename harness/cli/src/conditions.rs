@@ -14,20 +14,69 @@ use runner::RealRun;
 /// Describes the finding with this name in a failed run.
 pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
     let mut saved = SavedFinding::new(SavedEngine::Run, name, &run.coverage);
-    for fault in run.faults.iter().filter(|fault| counts(fault, &saved)).collect_vec() {
+    for fault in run.faults.iter().filter(|fault| counts(fault, &saved, run)).collect_vec() {
+        let relevant = without_unused_links(&fault.targets, run);
+        if relevant == Targets::default() {
+            continue;
+        }
         let targets = saved.targets.entry(fault.kind.clone()).or_default();
         // In a cluster of equal nodes, the kind says everything.
         if run.nodes.iter().any(|node| node.role != RunRecord::DEFAULT_ROLE) {
-            targets.extend(target_names(&fault.targets, run));
+            targets.extend(target_names(&relevant, run));
         }
     }
     saved
 }
 
-/// A fault must take effect if its kind did so in the failed run. A power failure needn't lose any data, because
-/// that is what a fix looks like.
-fn counts(fault: &RecordedFault, saved: &SavedFinding) -> bool {
-    fault.took_effect == Some(true) || fault.kind == Kind::Power.name() || !saved.faults.contains(&fault.kind)
+/// A fault must take effect if its kind did so in the failed run, unless a fix explains why it didn't.
+fn counts(fault: &RecordedFault, saved: &SavedFinding, run: &RealRun) -> bool {
+    fault.took_effect == Some(true) || needs_no_effect(fault, run) || !saved.faults.contains(&fault.kind)
+}
+
+/// True if a real fix can make this fault harmless. A power failure loses nothing once every write is synced.
+/// A cut between the API and the broker blocks nothing once another role publishes from an outbox.
+pub(crate) fn needs_no_effect(fault: &RecordedFault, run: &RealRun) -> bool {
+    let calls = calls_between_roles(run);
+    // A role that nobody talks to may just have been replaced by one that the fault misses.
+    let is_in_use = |role: &String| calls.iter().any(|(from, to)| from == role || to == role);
+    let is_independent = |link: &Link| {
+        let [one, other] = [link.from, link.to].map(|node| node_target(node, run));
+        is_in_use(&one)
+            && is_in_use(&other)
+            && !depends_on(&one, &other, &calls)
+            && !depends_on(&other, &one, &calls)
+    };
+    let links = &fault.targets.links;
+    fault.kind == Kind::Power.name() || (!links.is_empty() && links.iter().all(is_independent))
+}
+
+/// Returns each pair of a calling role and a different role that it calls.
+fn calls_between_roles(run: &RealRun) -> BTreeSet<(String, String)> {
+    let calls = run.details.calls.iter().map(|link| (node_target(link.from, run), node_target(link.to, run)));
+    calls.filter(|(from, to)| from != to).collect()
+}
+
+/// True if the roles are the same, or if a chain of calls leads from the `caller` to the `callee`.
+fn depends_on(caller: &str, callee: &str, calls: &BTreeSet<(String, String)>) -> bool {
+    let mut reached = BTreeSet::from([caller]);
+    while let Some((_, next)) =
+        calls.iter().find(|(from, to)| reached.contains(from.as_str()) && !reached.contains(to.as_str()))
+    {
+        reached.insert(next);
+    }
+    reached.contains(callee)
+}
+
+/// Removes the links between roles that never talked. Isolating a role cuts them too, but no bug needs them.
+pub(crate) fn without_unused_links(targets: &Targets, run: &RealRun) -> Targets {
+    let calls = calls_between_roles(run);
+    let mut targets = targets.clone();
+    targets.links.retain(|link| {
+        let [one, other] = [link.from, link.to].map(|node| node_target(node, run));
+        let is_unobserved = calls.is_empty() || link.has_clients() || one == other;
+        is_unobserved || calls.contains(&(one.clone(), other.clone())) || calls.contains(&(other, one))
+    });
+    targets
 }
 
 /// Describes a fault that the finding needs, and that a run lacks.
@@ -36,7 +85,7 @@ pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<Strin
         if run.faults.iter().all(|fault| fault.kind != *kind) {
             return Some(format!("the fault {kind} was not injected"));
         }
-        let faults = run.faults.iter().filter(|fault| fault.kind == *kind && counts(fault, saved));
+        let faults = run.faults.iter().filter(|fault| fault.kind == *kind && counts(fault, saved, run));
         let hit = faults.flat_map(|fault| target_names(&fault.targets, run)).collect();
         needed.difference(&hit).next().map(|target| format!("the fault {kind} had no effect on {target}"))
     })
@@ -47,6 +96,13 @@ pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<Strin
 pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool {
     let power = Kind::Power.name();
     if run.coverage.count(Fact::SYNC_BEFORE_POWER_FAILURE) != Some(0) {
+        return false;
+    }
+    // A crash on a damaged file can be fixed without any sync, by discarding that file.
+    let is_data_loss =
+        saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind));
+    if !is_data_loss && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
+    {
         return false;
     }
     // A node that lost nothing in the failed run either may be stateless, with its data on another node.
@@ -117,15 +173,44 @@ pub(crate) mod tests {
         assert_eq!(missing_fault(&saved, &scaled).unwrap(), "the fault pause had no effect on db");
     }
 
+    /// Returns a run with these calls, in which a partition cut these links.
+    fn partitioned(cut: &str, calls: &str, took_effect: bool) -> RealRun {
+        let links = |text: &str| text.split_whitespace().map(|link| link.parse().unwrap()).collect_vec();
+        let mut run = run(&["api", "broker", "db", "other"], &[("partition", 1)]);
+        run.faults[0].targets.nodes.clear();
+        run.faults[0].targets.links.extend(links(cut));
+        run.faults[0].took_effect = Some(took_effect);
+        run.details.calls = links(calls);
+        run
+    }
+
+    #[test]
+    fn finding_needs_only_the_links_that_were_in_use() {
+        let saved = finding_of("lost job", &partitioned("n2->n1 n2->n3 n2->n4", "n1->n2 n1->n3", true));
+        assert_eq!(saved.targets["partition"], ["broker->api".to_owned()].into());
+    }
+
+    #[test]
+    fn cut_needs_no_effect_if_the_fix_has_removed_the_dependency() {
+        let saved = finding_of("lost job", &partitioned("n1->n2", "n1->n2 n1->n3", true));
+        let passes = |calls| missing_fault(&saved, &partitioned("n1->n2", calls, false)).is_none();
+        assert!(passes("n1->n3 n4->n3 n4->n2"), "another role relays an outbox");
+        assert!(!passes("n1->n2 n1->n3"), "the link was merely idle");
+        assert!(!passes("n1->n4 n4->n2"), "a proxy hides the dependency");
+        assert!(!passes("n1->n3 n1->n4"), "another broker has taken over");
+        assert!(!passes(""), "the traffic is unknown");
+    }
+
     #[test]
     fn surviving_a_power_failure_needs_a_sync_or_a_replica() {
-        let bypasses = |roles, syncs| {
+        let bypasses = |name, roles, syncs| {
             let mut run = run(roles, &[("power", 1)]);
             run.coverage.add(Fact::SYNC_BEFORE_POWER_FAILURE, syncs);
-            bypasses_faulty_disk(&finding_of("lost write", &run), &run)
+            bypasses_faulty_disk(&finding_of(name, &run), &run)
         };
-        assert!(bypasses(&["db", "api"], 0));
-        assert!(!bypasses(&["db", "api"], 5));
-        assert!(!bypasses(&["db", "db"], 0));
+        assert!(bypasses("history: lost write", &["db", "api"], 0));
+        assert!(!bypasses("history: lost write", &["db", "api"], 5));
+        assert!(!bypasses("history: lost write", &["db", "db"], 0));
+        assert!(!bypasses("crash: KeyError", &["db", "api"], 0));
     }
 }

@@ -29,13 +29,14 @@ impl LongFaults {
         let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
         let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);
 
-        // Where faults overlap, the longest one decides the factor, so that none exceeds the limit.
+        // Where faults overlap, the shortest one decides the factor. Otherwise, a short fault within a long one
+        // would hardly grow.
         let periods = schedule.steps.iter().filter_map(period).collect_vec();
         let edges = periods.iter().flat_map(|period| [period.start, period.end]).sorted().dedup();
         let mut additions = Vec::new();
         for (from, to) in edges.tuple_windows() {
             let active = periods.iter().filter(|period| period.contains(&from));
-            if let Some(length) = active.map(|period| period.end.since(period.start)).max() {
+            if let Some(length) = active.map(|period| period.end.since(period.start)).min() {
                 additions.push((to, to.since(from).mul_f64(lengthen(length).div_duration_f64(length) - 1.0)));
             }
         }
@@ -93,13 +94,13 @@ mod tests {
     }
 
     #[test]
-    fn faults_keep_their_order_and_gaps_and_last_at_most_a_minute() {
+    fn faults_keep_their_order_and_gaps_and_each_gets_its_full_length() {
         let short = ["at = '1s', lasting = '1s'", "at = '3s', until = '9s'", "at = '8s', until = '10s'"];
         let expected =
-            ["at = '1s', until = '21s'", "at = '22s', until = '82s'", "at = '72s', until = '102s'"];
+            ["at = '1s', until = '21s'", "at = '22s', until = '92s'", "at = '72s', until = '112s'"];
         let long = LongFaults::new(schedule(&short)).unwrap();
         assert_eq!(long.schedule, schedule(&expected));
-        assert_eq!((long.longest.as_secs(), long.extra_time.as_secs()), (60, 92));
+        assert_eq!((long.longest.as_secs(), long.extra_time.as_secs()), (70, 102));
         assert!(LongFaults::new(AnySchedule::default()).is_none());
     }
 

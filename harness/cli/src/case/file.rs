@@ -142,7 +142,13 @@ fn is_permutation(one: &[String], other: &[String]) -> bool {
 /// looks for the file in the current checkout of the project, and then next to the case.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
-    if !runner::system::is_file(flags.common.system()) || system.exists() {
+    if !runner::system::is_file(flags.common.system()) {
+        return;
+    }
+    if system.exists() {
+        if let Some(file) = in_other_checkout(system, case_file) {
+            flags.common.system = Some(file.to_string_lossy().into_owned());
+        }
         return;
     }
     let Some(name) = system.file_name() else { return };
@@ -152,6 +158,18 @@ fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     if found.is_file() {
         flags.common.system = Some(found.to_string_lossy().into_owned());
     }
+}
+
+/// Returns the counterpart of `system` in the Git checkout that holds the case, if both checkouts have that case.
+/// A committed run must test the code next to it, even if the checkout in which it was made still exists.
+fn in_other_checkout(system: &Path, case_file: &Path) -> Option<PathBuf> {
+    let root_of = |file: &Path| file.ancestors().find(|base| base.join(".git").exists()).map(Path::to_owned);
+    let case_file = case_file.canonicalize().ok()?;
+    let old = root_of(system).filter(|root| root.is_absolute())?;
+    let new = root_of(&case_file).filter(|root| *root != old)?;
+    let is_committed = old.join(case_file.strip_prefix(&new).ok()?).exists();
+    let file = new.join(system.strip_prefix(&old).ok()?);
+    (is_committed && file.is_file()).then_some(file)
 }
 
 /// Finds `/old/checkout/db/system.toml` as `db/system.toml`, for example. It must have the same name as the `copy`.

@@ -19,8 +19,7 @@ pub(super) const SNAPSHOT: &str = "system.toml";
 pub(crate) struct Identity {
     /// The system's name in the catalog or in its file, or the scheme of its URL.
     name: Option<String>,
-    /// The directory that names a system file without a `name`. `None` if it is unknown, or is the root of the
-    /// project, whose name differs between checkouts.
+    /// The directory that names a system file without a `name`. `None` if it is unknown.
     directory: Option<String>,
     /// The value of each setting, or `None` for a secret.
     settings: BTreeMap<String, Option<String>>,
@@ -58,8 +57,13 @@ impl Identity {
         if runner::system::is_file(case.chosen.common.system()) && copy.exists() {
             identity.name = declared_name(&copy);
         }
-        identity.directory =
-            files.origin.filter(|path| path.starts_with("./")).as_deref().and_then(directory_name);
+        // The directory of the project's own file is the best name. The directory of a copy means nothing.
+        let own_directory = directory.canonicalize().map_err(Refusal::wrong)?;
+        let system = Path::new(case.chosen.common.system()).canonicalize();
+        if !system.is_ok_and(|system| !system.starts_with(own_directory)) {
+            identity.directory =
+                files.origin.filter(|path| path.starts_with("./")).as_deref().and_then(directory_name);
+        }
         Ok(identity)
     }
 

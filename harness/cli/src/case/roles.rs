@@ -1,13 +1,15 @@
 //! Keeps the faults of a saved case on the same roles after the system has changed.
 //!
 //! The schedule of a run, or of a bug report from 0.1.5, can have node numbers. Their roles come from the run's
-//! record, or from the report's copy of the system file.
+//! record, or from the report's copy of the system file or its history.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
 
-use frontend::Board;
 use frontend::exit::Refusal;
-use nemesis::{AnySchedule, Nodes, Roles};
+use nemesis::{AnySchedule, NodeId, Nodes, Roles};
 use runner::{Observed, Overrides, RealRun};
 
 use super::report::ReportFiles;
@@ -27,11 +29,13 @@ impl Case {
             // A schedule that doesn't fit the original roles was edited to fit the new ones.
             Ok(old) if old == new || AnySchedule::parse(text, &old).is_err() => {}
             Ok(old) => self.schedule = Some(retargeted(text, &old, &new)?.to_toml_by_role(&new)),
-            Err(_) if new.as_slice().len() == 1 => {}
-            Err(error) => Board::new().line(&format!(
-                "note: the saved system can't be loaded, so any node numbers are used unchanged: {}",
-                error.why()
-            )),
+            Err(_) if new.as_slice().len() == 1 || !has_node_numbers(text) => {}
+            Err(error) => {
+                return Err(Refusal::wrong(format_args!(
+                    "the saved faults name nodes whose roles are unknown ({}); name their roles in case.json instead",
+                    error.why()
+                )));
+            }
         }
         Ok(())
     }
@@ -44,10 +48,13 @@ impl Case {
         if let Ok(run) = Observed::read(directory) {
             return Ok(roles_of_run(&run, current));
         }
-        match ReportFiles::read(directory)?.and_then(|files| files.system) {
+        let loaded = match ReportFiles::read(directory)?.and_then(|files| files.system) {
             Some(copy) => self.roles_in(&directory.join(copy).to_string_lossy()),
             None => self.roles_in(self.chosen.common.system()),
-        }
+        };
+        // The copy may need a file that reports leave out, such as a Compose `env_file`.
+        loaded
+            .or_else(|error| roles_in_history(directory).map(|nodes| current.with_nodes(nodes)).ok_or(error))
     }
 
     /// Returns the roles of a system with the node counts and settings of this case.
@@ -70,6 +77,21 @@ impl Case {
 /// Parses the schedule that a run recorded, and aims it at the same roles in the `current` system.
 pub(crate) fn schedule_of_run(text: &str, run: &RealRun, current: &Roles) -> Result<AnySchedule, Refusal> {
     retargeted(text, &roles_of_run(run, current), current)
+}
+
+/// Reads the nodes of each role, which a system with several roles lists in the first line of its history.
+fn roles_in_history(directory: &Path) -> Option<BTreeMap<String, Nodes>> {
+    let history = BufReader::new(File::open(directory.join("history.jsonl")).ok()?);
+    let mut line: serde_json::Value = history.lines().next()?.ok()?.parse().ok()?;
+    if line["f"] != checker::proof::ROLES {
+        return None;
+    }
+    serde_json::from_value(line["value"].take()).ok()
+}
+
+fn has_node_numbers(schedule: &str) -> bool {
+    let mut words = schedule.split(|letter: char| !letter.is_ascii_alphanumeric());
+    words.any(|word| word.parse::<NodeId>().is_ok_and(|node| node != NodeId::CLIENTS))
 }
 
 fn roles_of_run(run: &RealRun, current: &Roles) -> Roles {

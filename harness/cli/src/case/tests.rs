@@ -161,7 +161,7 @@ fn wrong_files_are_rejected_with_a_reason() {
 }
 
 /// Replays a saved kill of n2, which was `db`, in a project that now has these roles.
-fn replay_with_roles(metadata: (&str, &str), roles: [(&str, u16); 2]) -> Result<Case, Refusal> {
+fn replay_with_roles(files: &[(&str, &str)], roles: [(&str, u16); 2]) -> Result<Case, Refusal> {
     let system = |roles: [(&str, u16); 2]| {
         let roles =
             roles.map(|(name, nodes)| format!("role.{name} = {{ nodes = {nodes}, start = ['true'] }}\n"));
@@ -176,8 +176,10 @@ fn replay_with_roles(metadata: (&str, &str), roles: [(&str, u16); 2]) -> Result<
     });
     fs::create_dir(&saved).unwrap();
     fs::write(saved.join(FILE), case.to_string()).unwrap();
-    fs::write(saved.join(metadata.0), metadata.1).unwrap();
     fs::write(saved.join("system.toml"), system([("api", 1), ("db", 1)])).unwrap();
+    for (name, content) in files {
+        fs::write(saved.join(name), content).unwrap();
+    }
     fs::write(project.path().join("system.toml"), system(roles)).unwrap();
     Case::from_args(&RunArgs::parse(&[format!("--replay={}", saved.display())]).unwrap())
 }
@@ -187,10 +189,35 @@ fn node_numbers_of_an_earlier_release_get_their_roles() {
     let run = r#"{"verdict": "invalid", "roles": {"api": ["n1"], "db": ["n2"]}}"#;
     let report = r#"{"format": 1, "engine": "run", "name": "", "faults": [], "threads": 1,
         "setup": {"system": "system.toml", "origin": "./system.toml"}}"#;
-    for metadata in [("results.json", run), ("finding.json", report)] {
+    let history = r#"{"f": "roles", "value": {"api": ["n1"], "db": ["n2"]}}"#;
+    let report = [("finding.json", report), ("system.toml", "broken = true"), ("history.jsonl", history)];
+    let error = replay_with_roles(&report[..2], [("api", 2), ("db", 1)]).unwrap_err();
+    assert!(error.why().contains("roles are unknown"), "{}", error.why());
+
+    for metadata in [&[("results.json", run)][..], &report[..1], &report] {
         let schedule = replay_with_roles(metadata, [("api", 2), ("db", 1)]).unwrap().schedule.unwrap();
         assert!(schedule.contains(r#"nodes = ["db"]"#), "{schedule}");
         let error = replay_with_roles(metadata, [("api", 1), ("cache", 1)]).unwrap_err();
         assert!(error.why().contains("no longer exists (unknown role `db`"), "{}", error.why());
     }
+}
+
+#[test]
+fn saved_run_belongs_to_the_checkout_that_holds_it() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path().canonicalize().unwrap();
+    let case = serde_json::json!({ "format": 2, "chosen": { "system": root.join("first/system.toml") } });
+    for checkout in ["first", "second"].map(|name| root.join(name)) {
+        fs::create_dir_all(checkout.join("known")).unwrap();
+        fs::write(checkout.join(".git"), "").unwrap();
+        fs::write(checkout.join("system.toml"), "").unwrap();
+        fs::write(checkout.join("known").join(FILE), case.to_string()).unwrap();
+    }
+    let [first, second] = ["first/known", "second/known"].map(|run| Case::read(&root.join(run)).unwrap());
+    assert_eq!(Path::new(second.chosen.common.system()), root.join("second/system.toml"));
+
+    // Without a `name`, the directory tells two systems apart.
+    let saved = Identity::read(&root.join("second/known")).unwrap();
+    assert!(saved.matches(&Identity::from_case(&second)));
+    assert!(!saved.matches(&Identity::from_case(&first)));
 }

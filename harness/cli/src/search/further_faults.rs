@@ -12,7 +12,7 @@ use runner::RealRun;
 
 use super::reduce::first_candidate;
 use crate::case::Case;
-use crate::conditions::{link_target, needs, node_target, target_names};
+use crate::conditions::{link_target, needs, node_target, target_names, without_unused_links};
 
 /// Returns the case of a run without the faults that the `known` findings need, or `None` if that would prove nothing.
 pub(super) fn without_known_faults(
@@ -23,7 +23,9 @@ pub(super) fn without_known_faults(
     // A bug that needs no fault would appear again in any case.
     let needs_no_fault = known.iter().any(|saved| saved.faults.is_empty() && saved.targets.is_empty());
     let has_further_fault = run.faults.iter().any(|fault| {
-        target_names(&fault.targets, run).iter().any(|target| !is_known(known, &fault.kind, target))
+        target_names(&without_unused_links(&fault.targets, run), run)
+            .iter()
+            .any(|target| !is_known(known, &fault.kind, target))
     });
     if needs_no_fault || !has_further_fault {
         return Ok(None);

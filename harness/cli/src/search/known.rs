@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use engine::{Finding, Kind, Outcome, RunRecord, Verdict};
+use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
@@ -13,6 +14,7 @@ use itertools::Itertools as _;
 use super::further_faults::without_known_faults;
 use super::process::Ended;
 use super::recorded::record_of;
+use super::variations::FAULT_NOT_TESTED;
 use crate::case::{self, Case, Identity};
 use crate::conditions;
 use crate::saved_findings::{self, Located};
@@ -55,6 +57,14 @@ impl KnownFindings {
         }
         let mut known = Vec::new();
         for Located { directory, saved } in findings {
+            let is_reduced = saved.rate.is_some_and(|rate| rate.runs > 0);
+            if !is_reduced && saved.targets.values().flatten().count() > 1 {
+                Board::new().line(&format!(
+                    "warning: {} isn't reduced, so it matches any `{}` that its faults cause; `harness reduce` narrows it",
+                    directory.display(),
+                    saved.name
+                ));
+            }
             // A bug report has one finding, but a run can have several.
             let others = RunRecord::read(&directory).into_iter().flat_map(|run| run.findings);
             for name in
@@ -158,8 +168,10 @@ impl KnownFindings {
                 return Ok(Repetition::Failed(Box::new((case, outcome))));
             }
             self.move_out(&matches, 0, &mut outcome);
-            // Further faults that have no effect leave the run inconclusive, and can't have caused the finding.
-            if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
+            // Faults that were injected without any effect can't have caused the finding. Any other doubt means
+            // that the run may have missed a second bug.
+            let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());
+            if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault) {
                 result = Repetition::Passed;
             }
         }
@@ -280,6 +292,7 @@ mod tests {
         assert_eq!(separate(None), (true, true));
         assert_eq!(separate(Some(Kind::History)), (false, false));
         assert_eq!(separate(Some(Kind::Undecided)), (false, true));
+        assert_eq!(separate(Some(Kind::Inconclusive)), (false, true));
     }
 
     #[test]

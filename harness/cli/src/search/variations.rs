@@ -32,7 +32,7 @@ use crate::saved_findings::Located;
 
 const MAX_DELAY_MILLIS: u64 = 1000;
 /// The signature of the doubt that a run has if no fault took effect.
-const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
+pub(super) const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
@@ -162,7 +162,7 @@ impl RunVariations {
 /// Makes a passing run inconclusive unless it had the [conditions] of the finding.
 fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(), Refusal> {
     let Some(run) = record_of(outcome)? else { return Ok(()) };
-    count_power_failures(outcome, &run);
+    count_harmless_faults(outcome, &run);
     if outcome.finding.is_some() {
         return Ok(());
     }
@@ -178,14 +178,16 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
     Ok(())
 }
 
-/// Counts a power failure as effective even if it has lost nothing, because that is what a fix looks like.
-fn count_power_failures(outcome: &mut Outcome, run: &RealRun) {
-    let power = nemesis::Kind::Power.name();
-    let has_lost_power = run.faults.iter().any(|fault| fault.kind == power);
-    if !has_lost_power || outcome.coverage.effective(power) > 0 {
+/// Counts the faults that had no effect as effective, if that is what a fix looks like.
+fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
+    for fault in run.faults.iter().filter(|fault| conditions::needs_no_effect(fault, run)) {
+        if outcome.coverage.effective(&fault.kind) == 0 {
+            outcome.coverage.add_faults(&fault.kind, 1);
+        }
+    }
+    if outcome.coverage == run.coverage {
         return;
     }
-    outcome.coverage.add_faults(power, 1);
     // The recheck sees for itself whether the other faults that it needs took effect.
     let findings: Vec<Finding> =
         outcome.findings().filter(|doubt| doubt.signature != FAULT_NOT_TESTED).cloned().collect();

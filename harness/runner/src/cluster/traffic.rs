@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use nemesis::{CallGraph, Link, LinkTraffic, Nodes};
+use nemesis::{CallGraph, Link, LinkTraffic};
 
 use super::Cluster;
 use crate::error::Error;
@@ -18,8 +18,6 @@ pub(crate) struct Traffic {
     links: BTreeMap<Link, LinkTraffic>,
     /// The links whose sender has called the receiver.
     pub(crate) calls: Vec<Link>,
-    /// The nodes of the roles that have no clients and talk to no other role.
-    pub(crate) bystanders: Nodes,
 }
 
 impl Traffic {
@@ -31,7 +29,7 @@ impl Traffic {
         let bystanders = CallGraph::new(roles, &layout.clients, &calls).bystanders();
         // The heartbeats within a cluster that nobody uses are not part of the application's work.
         links.retain(|link, _| !bystanders.contains(&link.from));
-        Traffic { links, calls, bystanders }
+        Traffic { links, calls }
     }
 
     /// Returns the links that were used within this period before the snapshot.

@@ -110,15 +110,7 @@ pub(super) fn effect(
     healed: &Evidence,
     met: Met,
     symptoms: Symptoms,
-    bystanders: &Nodes,
 ) -> Effect {
-    if let Fault::Kill { nodes } | Fault::Restart { nodes } = fault
-        && nodes.is_subset(bystanders)
-        && !symptoms.effect.is_observed()
-    {
-        return Effect::NotObserved("its nodes have no clients, and never talked to another role".to_owned());
-    }
-
     // A link from the clients to a node that they have not asked may have carried only probes and queries.
     let is_used = |link: &Link| {
         !link.has_clients() || symptoms.asked.contains(&link.from) || symptoms.asked.contains(&link.to)
@@ -144,9 +136,7 @@ pub(super) fn effect(
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{
-        Grudge, LinkCounts, LinkTraffic, NodeId, ProcessExit, ProcessStart, ProcessState, Role, Sever,
-    };
+    use nemesis::{Grudge, LinkCounts, LinkTraffic, NodeId, ProcessState, Role, Sever};
 
     use super::*;
     use crate::settings::layout::{Layout, Ports};
@@ -166,8 +156,7 @@ mod tests {
             let fault = Fault::Partition { grudge: Grudge::Links([link].into()), sever: Sever::Hold };
             let links = [(link, LinkCounts { bytes: 62, ..LinkCounts::default() })].into();
             let healed = Evidence { links, ..Evidence::default() };
-            effect(&fault, &Evidence::default(), &healed, MET, symptoms(has_symptom), &Nodes::new())
-                .is_observed()
+            effect(&fault, &Evidence::default(), &healed, MET, symptoms(has_symptom)).is_observed()
         };
         assert!(!took_effect(NodeId::CLIENTS, 2, false));
         assert!(took_effect(NodeId::CLIENTS, 2, true));
@@ -181,10 +170,10 @@ mod tests {
         let fault = Fault::Pause { nodes: [NodeId(2)].into() };
         let stopped = Evidence { states: states('T'), ..Evidence::default() };
         let healed = Evidence { found: states('T'), states: states('S'), ..Evidence::default() };
-        assert!(effect(&fault, &stopped, &healed, MET, symptoms(true), &Nodes::new()).is_observed());
-        assert!(!effect(&fault, &stopped, &healed, MET, symptoms(false), &Nodes::new()).is_observed());
+        assert!(effect(&fault, &stopped, &healed, MET, symptoms(true)).is_observed());
+        assert!(!effect(&fault, &stopped, &healed, MET, symptoms(false)).is_observed());
         let never_stopped = Evidence::default();
-        assert!(!effect(&fault, &never_stopped, &healed, MET, symptoms(true), &Nodes::new()).is_observed());
+        assert!(!effect(&fault, &never_stopped, &healed, MET, symptoms(true)).is_observed());
     }
 
     #[test]
@@ -213,20 +202,5 @@ mod tests {
         assert!(!counts("n2->n1", 5000, 9), "the node was idle");
         assert!(!counts("n1->n2", 1500, 9), "the traffic arrived before the pause");
         assert!(!counts("clients->n2", 500, 9), "the traffic may be a probe");
-    }
-
-    #[test]
-    fn kill_of_a_bystander_needs_a_symptom() {
-        let node = NodeId(2);
-        let fault = Fault::Kill { nodes: [node].into() };
-        let deaths = vec![ProcessExit { node, pid: 7, status: String::new(), killed: true }];
-        let injected = Evidence { deaths, ..Evidence::default() };
-        let healed = Evidence { births: vec![ProcessStart { node, pid: 8 }], ..Evidence::default() };
-        let counts = |bystander, has_symptom| {
-            effect(&fault, &injected, &healed, MET, symptoms(has_symptom), &[bystander].into()).is_observed()
-        };
-        assert!(!counts(node, false));
-        assert!(counts(node, true));
-        assert!(counts(NodeId(3), false));
     }
 }

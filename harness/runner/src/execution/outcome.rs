@@ -36,6 +36,8 @@ pub(crate) struct Ending {
     pub(crate) sent: Vec<Sent>,
     /// The record of each invariant that is a query, by its name.
     pub(crate) queries: BTreeMap<String, QueryRecord>,
+    /// The links on which one node has called another.
+    pub(crate) calls: Vec<nemesis::Link>,
     /// The faults.
     pub(crate) played: Played,
     /// What the run has tried.

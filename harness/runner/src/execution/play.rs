@@ -425,12 +425,11 @@ impl Player {
             met.ops = ops_since(&active, self.recorder.client_state(&fault.nodes()));
         }
         let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
-        let bystanders = self.cluster.traffic()?.bystanders;
         let mut effect = match self.cluster.breakdown() {
             Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
                 Effect::NotObserved(format!("its effect is unknown: {why}"))
             }
-            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms, &bystanders),
+            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms),
         };
         if let (Fault::Power { .. }, Effect::Observed(because)) = (fault, &mut effect)
             && let Some(files) = self.cluster.mounted.take_damaged_files(&fault.nodes())

@@ -115,6 +115,7 @@ pub(crate) fn conclude(
         leadership,
         leaders: ending.leaders,
         program: ending.program,
+        calls: ending.calls,
         data: keep_data(folder, plan.keep.keeps(verdict == Valid), !findings.is_empty())?,
         left: ending.left,
         has_hit_leader: played.failovers.first_hit.is_some(),

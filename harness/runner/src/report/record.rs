@@ -56,6 +56,7 @@ pub struct Observed {
     // The system, and what remains of the run.
     pub program: Program,
     pub(crate) roles: BTreeMap<String, Nodes>,
+    pub calls: Vec<nemesis::Link>,
     pub data: Option<KeptData>,
     pub left: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -73,7 +73,7 @@ fn service_may_stop_while_it_is_cut_off_from_its_store() {
 #[ignore = "night: real run"]
 fn faults_on_a_bystander_have_no_effect() {
     let Some(folder) = application("") else { return };
-    let faults = "--nemesis pause:idle,kill:idle,partition:idle --interval 1,1";
+    let faults = "--nemesis pause:idle,partition:idle --interval 1,1";
     let run = run(&folder, &format!("--system system.toml {faults} --time-limit 9"));
     assert!(run.reason().contains("none had an effect"), "{run}");
 }

@@ -463,6 +463,7 @@ impl Run {
         if !calls.is_empty() {
             recorder.nemesis(proof::CALLS, json!(calls))?;
         }
+        self.ending.calls = calls;
         match drive.remark_on_pauses() {
             Some(Remark::Doubt(doubt)) => self.ending.doubts.push(Reason::FaultUntested.because(doubt)),
             Some(Remark::Note(note)) => self.ending.coverage_notes.push(note),
