@@ -23,11 +23,12 @@ mod saved;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use engine::{Kind, Outcome, Verdict, run_seeds};
@@ -190,6 +191,7 @@ impl SavedFinding {
         let must_stop = || is_over.load(Ordering::Relaxed) || is_interrupted() || started.elapsed() >= budget;
         let (long, long_fault) = variations.with_long_faults().unzip();
         let needs_long_run = AtomicBool::new(long.is_some());
+        let long_runs = AtomicU64::new(1);
         let choose = |is_long| if is_long { long.unwrap_or(variations) } else { variations };
         let run = |number| -> Result<Option<FinishedRun>, Refusal> {
             if must_stop() {
@@ -202,7 +204,10 @@ impl SavedFinding {
             match run.evidence {
                 // Only the first failure is needed, so ignore the error if one is already stored.
                 Evidence::SameBug | Evidence::OtherBug => drop(first_failure.set(run.clone())),
-                Evidence::Uncounted(_) if is_long => needs_long_run.store(true, Ordering::Relaxed),
+                Evidence::Uncounted(_) if is_long => {
+                    let may_retry = long_runs.fetch_add(1, Ordering::Relaxed) < MAX_UNCOUNTED_LONG_RUNS;
+                    needs_long_run.store(may_retry, Ordering::Relaxed);
+                }
                 _ => {}
             }
             Ok(Some(run))
@@ -212,13 +217,14 @@ impl SavedFinding {
         // the recheck while a slow run was about to fail.
         let board = Board::new();
         let mut recheck = Recheck::new(self, long_fault);
-        let mut last_reason = String::new();
+        let mut printed_reasons = BTreeSet::new();
         let flow = run_seeds(0..u64::MAX, variations.threads(), &run, &mut |number, result| {
             let ending = match result {
                 Ok(Some(run)) => {
-                    if let Some(why) = run.why_uncounted().filter(|why| *why != last_reason) {
+                    if let Some(why) = run.why_uncounted()
+                        && printed_reasons.insert(why.to_owned())
+                    {
                         board.line(&format!("run {} didn't count: {why}", number + 1));
-                        why.clone_into(&mut last_reason);
                     }
                     let ending = recheck.count(run);
                     if recheck.kept.as_ref().is_none_or(|kept| kept.number != number) {
@@ -305,7 +311,7 @@ impl Recheck {
             }
             Evidence::Uncounted(_) => {
                 self.uncounted += 1;
-                self.uncounted_streak += 1;
+                self.uncounted_streak += u64::from(!run.is_long);
                 self.uncounted_long_runs += u64::from(run.is_long);
                 self.kept.get_or_insert(run);
             }
@@ -318,13 +324,24 @@ impl Recheck {
             }
         }
 
+        // A reduced simulation may inject its faults before the first write, where they can't affect a fixed system.
+        // Its other variations also generate new faults of many lengths, so they can decide alone.
+        let long_runs_test_nothing =
+            self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run;
+        if long_runs_test_nothing && self.saved.engine != SavedEngine::Sim {
+            return Some(Ending::NothingTested);
+        }
+        if long_runs_test_nothing {
+            self.awaits_long_run = false;
+            self.long_fault = None;
+        }
+
         // Stop when enough runs have passed, or when more runs are unlikely to give a clear result.
         if self.passed >= self.planned_passes() && !self.awaits_long_run {
             return Some(Ending::Completed);
         }
-        let is_hopeless = self.uncounted_streak >= MAX_UNCOUNTED_STREAK
-            || self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS
-            || self.suspicious >= MAX_SUSPICIOUS_RUNS;
+        let is_hopeless =
+            self.uncounted_streak >= MAX_UNCOUNTED_STREAK || self.suspicious >= MAX_SUSPICIOUS_RUNS;
         is_hopeless.then_some(Ending::NothingTested)
     }
 }

@@ -16,7 +16,7 @@ use crate::formats::TestCase;
 /// The result of rechecking one finding.
 #[derive(Debug)]
 pub struct Recheck {
-    saved: SavedFinding,
+    pub(super) saved: SavedFinding,
     /// The number of variations that must pass. None if no variation has ever failed.
     required: Option<u64>,
     pub(super) ending: Ending,
@@ -29,7 +29,7 @@ pub struct Recheck {
     pub(super) uncounted_streak: u64,
     pub(super) uncounted_long_runs: u64,
     /// The length of the longest fault in a run with long faults, if the finding has such runs.
-    long_fault: Option<Duration>,
+    pub(super) long_fault: Option<Duration>,
     /// True until a run with long faults has counted.
     pub(super) awaits_long_run: bool,
     pub(super) suspicious: u64,
