@@ -7,6 +7,14 @@ pub fn count(number: u64, what: &str) -> String {
     if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
 }
 
+/// Returns the first `max_chars` characters of a string, followed by `…` if there are more.
+pub fn truncate(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
 /// The name of this program, as the user typed it.
 pub fn program() -> &'static str {
     // Cargo sets this for every program that it starts.

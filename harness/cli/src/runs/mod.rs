@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use engine::Folder;
+use engine::words::truncate;
 use frontend::exit::{Exit, Refusal};
 use frontend::flags::count;
 use frontend::past_runs::{self, PastRun, format_size};
@@ -86,10 +87,8 @@ fn table(runs: &[PastRun]) -> String {
     for run in runs {
         table += &row([&run.started_minute(), run.status(), &format_size(run.bytes), &name(run)]);
         if !run.summary.is_empty() {
-            let summary = printable(&run.summary);
-            let shown: String = summary.chars().take(MAX_SUMMARY).collect();
-            let ellipsis = if shown.len() < summary.len() { "…" } else { "" };
-            table.extend(["    ", &shown, ellipsis, "\n"]);
+            let summary = truncate(&printable(&run.summary), MAX_SUMMARY);
+            table.extend(["    ", &summary, "\n"]);
         }
     }
     table

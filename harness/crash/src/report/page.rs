@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 
 use engine::Verdict;
+use engine::words::truncate;
 use frontend::page::{coverage_card, escape, frame};
 use frontend::render::abridged;
 use itertools::Itertools as _;
@@ -59,8 +60,8 @@ impl Report {
             escape(&self.record.commands.repeat)
         );
 
-        let title = format!("Power failures: {}", shortened(&self.program));
-        let headline = capitalized(&shortened(&self.synopsis.headline));
+        let title = format!("Power failures: {}", truncate(&self.program, MAX_HEADLINE));
+        let headline = capitalized(&truncate(&self.synopsis.headline, MAX_HEADLINE));
         frame(&title, self.record.verdict, &headline, include_str!("page.css"), &out)
     }
 
@@ -180,13 +181,6 @@ fn table(rows: &[Row]) -> String {
 
 fn escaped(text: &str) -> String {
     escape(&abridged(text))
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_HEADLINE) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }
 
 fn capitalized(text: &str) -> String {

@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 pub use checker::draw::text::abridged;
 use checker::draw::text::{caption, draw};
 use checker::{By, Verdict, Why, Witness};
+use engine::words::truncate;
 use history::{printable, printable_lines};
 
 use crate::exit::Refusal;
@@ -112,9 +113,8 @@ fn list_ops(out: &mut Lines, witness: &Witness) {
     out.add("");
     for op in &witness.ops {
         let result = op.result.as_ref().map_or_else(String::new, |result| format!(" = {result}"));
-        let shown: String = result.chars().take(RESULT_SHOWN).collect();
-        let more = if shown.len() < result.len() { "…" } else { "" };
-        out.add(format_args!("index {}: {} {}{shown}{more}", op.invoked, op.f, op.value));
+        let shown = truncate(&result, RESULT_SHOWN);
+        out.add(format_args!("index {}: {} {}{shown}", op.invoked, op.f, op.value));
     }
 }
 

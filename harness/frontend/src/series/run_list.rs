@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use engine::words::truncate;
 use engine::{Kind, Outcome, Rule, Totals, Verdict};
 use serde::{Deserialize, Serialize};
 
@@ -81,22 +82,21 @@ impl ListedRun {
         ListedRun {
             seed: outcome.seed,
             status,
-            findings: shortened(findings),
+            findings: truncate(&findings, MAX_FINDING_LENGTH),
             faults: Some(effective.map(|(kind, times)| (kind.to_owned(), times)).collect()),
             folder: outcome.folder.clone(),
         }
     }
 
     fn from_totals(seed: u64, status: Status, findings: &str) -> ListedRun {
-        ListedRun { seed, status, findings: shortened(findings.to_owned()), faults: None, folder: None }
+        ListedRun {
+            seed,
+            status,
+            findings: truncate(findings, MAX_FINDING_LENGTH),
+            faults: None,
+            folder: None,
+        }
     }
-}
-
-fn shortened(mut text: String) -> String {
-    if let Some((end, _)) = text.char_indices().nth(MAX_FINDING_LENGTH) {
-        text.replace_range(end.., "…");
-    }
-    text
 }
 
 /// True if this run belongs in the list of a record.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker::Witness;
+use engine::words::truncate;
 use engine::{Finding, Kind, Synopsis};
 use history::{Attempt, History, Moment, Operation, Outcome};
 use itertools::Itertools as _;
@@ -162,11 +163,7 @@ fn value(value: &Value) -> String {
 
 /// Returns the beginning of a string, on one line.
 fn cut(text: &str) -> String {
-    let text = history::printable(text);
-    match text.char_indices().nth(MAX_VALUE) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.into_owned(),
-    }
+    truncate(&history::printable(text), MAX_VALUE)
 }
 
 fn seconds(nanoseconds: u64) -> String {

@@ -9,6 +9,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use engine::Kind;
+use engine::words::truncate;
 use faulty_disk::model::Sector;
 use frontend::flags::{count, quote};
 use history::printable;
@@ -91,8 +92,7 @@ impl Markdown<'_> {
         for line in lines.iter().flat_map(|lines| lines.lines()) {
             // Cutting comes last, so that it can't leave half of a secret.
             let line = printable(&self.redactions.apply(line).replace('\t', "    ")).into_owned();
-            let ellipsis = if line.chars().count() > MAX_LINE_LENGTH { "…" } else { "" };
-            let _ = writeln!(self.text, "    {line:.MAX_LINE_LENGTH$}{ellipsis}");
+            let _ = writeln!(self.text, "    {}", truncate(&line, MAX_LINE_LENGTH));
         }
     }
 
