@@ -8,7 +8,7 @@ pub mod kurrent;
 pub mod redis;
 mod usage;
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -30,4 +30,8 @@ async fn start(plan: &Plan) -> Result<Cluster, Error> {
 fn order(round: usize, systems: usize) -> Vec<usize> {
     let forth = 0..systems;
     if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }
+}
+
+fn as_seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_f64(duration.as_secs_f64())
 }

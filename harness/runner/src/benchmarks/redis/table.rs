@@ -100,16 +100,12 @@ pub struct Table {
     /// The number of keys.
     pub keys: u32,
     /// The length of a turn.
-    #[serde(rename = "turn_seconds", serialize_with = "seconds")]
+    #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]
     pub turn: Duration,
     /// The number of turns of each system for a row.
     pub rounds: usize,
     /// The rows.
     pub rows: Vec<Row>,
-}
-
-fn seconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_f64(duration.as_secs_f64())
 }
 
 impl fmt::Display for Table {
