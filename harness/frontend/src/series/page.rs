@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf, absolute};
 
 use engine::{Folder, Synopsis, Verdict};
 use itertools::Itertools as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::finding::{GroupedFinding, file_of, runs_of};
 use super::run_list::{self, ListedRun, Status};
@@ -181,17 +182,11 @@ fn link(label: &str, file: &Path, page: &Path) -> Option<String> {
 
 /// The link from a page to a file. It is relative, so that both can be moved together.
 fn address(file: &Path, page: &Path) -> Option<String> {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
     let file = file.canonicalize().ok()?;
     let folder = absolute(page).ok()?.parent()?.canonicalize().ok()?;
     let common = file.iter().zip(&folder).take_while(|(one, other)| one == other).count();
     let way: PathBuf =
         folder.iter().skip(common).map(|_| "..".as_ref()).chain(file.iter().skip(common)).collect();
-    let escaped = |byte: &u8| {
-        if byte.is_ascii_alphanumeric() || b"/.-_".contains(byte) {
-            char::from(*byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    Some(way.as_os_str().as_encoded_bytes().iter().map(escaped).collect())
+    Some(percent_encode(way.as_os_str().as_encoded_bytes(), RESERVED).to_string())
 }
