@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
 use itertools::Itertools as _;
@@ -104,13 +104,9 @@ impl Environment {
 
 fn hash(path: &Path) -> io::Result<u32> {
     let mut reader = BufReader::with_capacity(1 << 18, File::open(path)?);
-    let mut sum = 0;
-    while let bytes @ [_, ..] = reader.fill_buf()? {
-        sum = crc32c::crc32c_append(sum, bytes);
-        let length = bytes.len();
-        reader.consume(length);
-    }
-    Ok(sum)
+    let mut checksum = crc32c::Crc32cWriter::new(io::sink());
+    io::copy(&mut reader, &mut checksum)?;
+    Ok(checksum.crc32c())
 }
 
 #[cfg(test)]
