@@ -8,7 +8,7 @@ mod together;
 mod untimed;
 
 use std::fmt::Display;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
@@ -16,9 +16,9 @@ use checker::draw::html::{RunDetails, RunSummary};
 use checker::{Diagnosis, Leadership, Names};
 use engine::{RecordError, SavedEngine, Verdict};
 use history::{Flaw, Format, History, Opening, Operation, ReadError, Reader, Reading, TimeUnit, printable};
+use runner::folder::RunSetup;
 use runner::{Observed, RealRun};
 use serde::Deserialize;
-use serde_json::Value;
 use workload::registry::{self, Choice, Entry};
 use workload::{Isolation, Name};
 
@@ -373,10 +373,14 @@ const SMALL: &str = "small-history.jsonl";
 /// directory, since a history may also have been copied there.
 fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Refusal> {
     let folder = history.with_file_name("");
-    let run = read_json(&history.with_file_name("run.json"))?.unwrap_or_default();
+    let setup = match RunSetup::read(&folder) {
+        Ok(setup) => Some(setup),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => return Err(refuse(&folder.join(RunSetup::FILE), error)),
+    };
     let empty = |verdict| engine::RunRecord::new(SavedEngine::Run, 0, verdict);
     let stored = match engine::RunRecord::read(&folder) {
-        Err(RecordError::Missing(_)) if run.is_null() || !names_folder => return Ok(None),
+        Err(RecordError::Missing(_)) if setup.is_none() || !names_folder => return Ok(None),
         Err(RecordError::Missing(_)) => {
             let mut record = empty(Verdict::Unknown);
             record.reason = Some("it was interrupted: there is no results.json".to_owned());
@@ -403,32 +407,24 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     // With other limits than the run had, the check may reach a verdict now.
     let gave_up = record.details.checker_gave_up.unwrap_or_else(|| released::gave_up(reason.as_deref()));
 
-    let workload = workload.as_deref().or(run["workload"].as_str());
+    let setup = setup.unwrap_or_default();
+    let workload = workload.as_deref().or(setup.workload.as_deref());
     // Simulated runs don't name their isolation level.
-    let isolation = run["expect"].as_str().and_then(|level| level.parse().ok());
+    let isolation = setup.expect.and_then(|level| level.parse().ok());
     Ok(Some(RunRecord {
         verdict: record.verdict.to_string(),
         reason,
         beyond_history: !has_contradiction && !gave_up,
         workload: workload.map(str::to_owned),
-        workload_flags: Vec::deserialize(&run["workload_flags"]).unwrap_or_default(),
+        workload_flags: setup.workload_flags,
         model: workload.and_then(|name| name.parse().ok()).and_then(model_of),
         isolation: isolation.or((workload == Some("list-append")).then_some(Isolation::StrictSerializable)),
         names_folder,
         summary: runner::report::html_summary(&record),
         folder,
-        clients: run["concurrency"].as_u64().unwrap_or_default(),
+        clients: setup.concurrency,
         record,
     }))
-}
-
-/// Parses a file; `None` if it does not exist.
-fn read_json(path: &Path) -> Result<Option<Value>, Refusal> {
-    match fs::read_to_string(path) {
-        Ok(text) => serde_json::from_str(&text).map(Some).map_err(|error| refuse(path, error)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(refuse(path, error)),
-    }
 }
 
 /// The workloads that are newer than the closed list of [`Model`]. Each is a model of its own.

@@ -11,7 +11,7 @@ use workload::Isolation;
 
 use crate::cluster::{Cluster, Started};
 use crate::error::Error;
-use crate::folder::Folder;
+use crate::folder::{Folder, RunSetup};
 use crate::paths::find_program_of;
 use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
@@ -82,7 +82,7 @@ impl RunInfo {
                 _ => for_each_text(value, &mut |text| *text = layout.secrets.concealed(text)),
             }
         }
-        folder.write_json("run.json", &run)
+        folder.write_json(RunSetup::FILE, &run)
     }
 }
 

@@ -17,6 +17,7 @@
 //! `OUT/latest` links to the newest.
 
 mod redaction;
+mod setup;
 
 use std::fs::{self, File};
 use std::io;
@@ -29,6 +30,7 @@ use nemesis::NodeId;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::redaction::{create_private, redact_output};
+pub use self::setup::RunSetup;
 use crate::error::Error;
 use crate::settings::plan::{Plan, title};
 
@@ -77,7 +79,7 @@ impl Folder {
     /// The folder of an earlier run.
     pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
         let inner = engine::Folder::open(path)?;
-        if !inner.file("run.json").exists() {
+        if !inner.file(RunSetup::FILE).exists() {
             return Err(Error::Plan(format!(
                 "{}: this is not a run directory, because it has no run.json",
                 inner.path().display()

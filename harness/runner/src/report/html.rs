@@ -10,22 +10,13 @@ use checker::{Assessment, Diagnosis, Verdict};
 use engine::{Coverage, Finding, Kind};
 use history::{History, Pairing, Plain, Untyped};
 use itertools::Itertools as _;
-use serde::Deserialize;
 use workload::application::Ruling;
 
 use super::{Observed, RealRun};
 use crate::error::Error;
-use crate::folder::Folder;
+use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
 use crate::settings::Settings;
-
-/// The keys of `run.json` that the title has.
-#[derive(Deserialize)]
-struct StoredSettings {
-    workload: String,
-    nemesis: String,
-    seed: u64,
-}
 
 /// Renders the report of the run in this directory, after its history was checked again. `summary` has the verdict and
 /// the remarks of that check.
@@ -38,11 +29,10 @@ pub fn html_of_stored_run(
     diagnosis: Option<&Diagnosis>,
     summary: RunSummary,
 ) -> Option<String> {
-    let settings = history::read_text(&directory.join("run.json")).ok()?;
-    let StoredSettings { workload, nemesis, seed } = serde_json::from_str(&settings).ok()?;
+    let setup = RunSetup::read(directory).ok()?;
     let mut record = Observed::read(directory).ok()?;
     drop_outdated_findings(&mut record, &summary.verdict, assessment);
-    let title = title(&summary.program, &workload, &nemesis, seed);
+    let title = title(&summary.program, &setup.workload?, &setup.nemesis?, setup.seed?);
     Some(render(&record, &title, directory, history, assessment, diagnosis, summary))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Text from the system and from the user stands in code blocks, or is escaped, so that none of it becomes markup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -15,7 +15,7 @@ use frontend::flags::{count, quote};
 use history::printable;
 use itertools::Itertools as _;
 use runner::Disk;
-use serde::Deserialize;
+use runner::folder::RunSetup;
 
 use super::files::SystemFiles;
 use super::redactions::Redactions;
@@ -40,36 +40,6 @@ pub(super) struct Readme<'a> {
     pub(super) files: &'a SystemFiles,
     pub(super) manifest: &'a ReportFiles,
     pub(super) secrets: &'a Secrets,
-}
-
-/// The keys of `run.json` that say what was started.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Started {
-    nodes: Option<BTreeMap<String, Node>>,
-    binary: Option<Binary>,
-}
-
-#[derive(Deserialize)]
-struct Node {
-    role: Option<String>,
-    program: PathBuf,
-    /// Replaces the file name. A bundled server is the `harness` binary, started under a name such as `raft-node`.
-    program_name: Option<String>,
-    arguments: Vec<String>,
-    container: Option<Container>,
-}
-
-#[derive(Deserialize)]
-struct Container {
-    service: String,
-    image: String,
-    image_id: String,
-}
-
-#[derive(Deserialize)]
-struct Binary {
-    path: PathBuf,
 }
 
 struct Markdown<'a> {
@@ -112,8 +82,7 @@ impl Markdown<'_> {
 impl Readme<'_> {
     pub(super) fn text(&self, redactions: &Redactions<'_>) -> String {
         let BugReport { finding, saved, run, .. } = self.report;
-        let record = history::read_text(&run.join("run.json")).unwrap_or_default();
-        let started: Started = serde_json::from_str(&record).unwrap_or_default();
+        let started = RunSetup::read(run).unwrap_or_default();
         let synopsis = finding.synopsis();
         let mut out = Markdown { text: String::new(), redactions };
 
@@ -143,7 +112,7 @@ impl Readme<'_> {
     }
 
     /// The name and the version of the program under test, such as `valkey-server 9.1.0`.
-    fn program(&self, started: &Started) -> String {
+    fn program(&self, started: &RunSetup) -> String {
         let BugReport { plan, results, .. } = self.report;
         let program = &results.details.program;
         let system = if program.system.is_empty() { &plan.system } else { &program.system };
@@ -259,7 +228,7 @@ impl Readme<'_> {
         }
     }
 
-    fn add_configuration(&self, out: &mut Markdown<'_>, started: &Started) {
+    fn add_configuration(&self, out: &mut Markdown<'_>, started: &RunSetup) {
         let BugReport { plan, settings, run, results, .. } = self.report;
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let unknown =
@@ -286,8 +255,11 @@ impl Readme<'_> {
         out.block("## Configuration", &lines);
 
         let containers = started.nodes.iter().flatten().filter_map(|(name, node)| {
-            let Container { service, image, image_id } = node.container.as_ref()?;
-            Some(format!("{name}: {service}, image {image} ({image_id:.19})"))
+            let container = node.container.as_ref()?;
+            Some(format!(
+                "{name}: {}, image {} ({:.19})",
+                container.service, container.image, container.image_id
+            ))
         });
         out.block("The nodes are these Compose services:", &containers.collect_vec());
 
