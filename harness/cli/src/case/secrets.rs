@@ -6,24 +6,17 @@
 //! | a secret in `--set` | `name=env:SECRET_NAME`, usually already on the command line (see `passwords`) |
 //! | `{env.X}` in a system file | nothing, because the case only names the system file |
 
-use std::collections::BTreeMap;
 use std::env;
 
 use frontend::exit::Refusal;
+use runner::folder::RunSetup;
 use runner::system::{FROM_ENVIRONMENT, System};
 use runner::{Classifier, Password};
-use serde::Deserialize;
 
 use super::Case;
 use crate::args::Setting;
 
 pub(crate) const PASSWORD_VARIABLE: &str = "SECRET_URL_PASSWORD";
-
-/// The part of a run's `run.json` that has its settings.
-#[derive(Deserialize)]
-struct RecordedSettings {
-    settings: BTreeMap<String, String>,
-}
 
 /// Returns the environment variable that supplies the secret setting with this name.
 pub(crate) fn variable_for(setting: &str) -> String {
@@ -83,10 +76,7 @@ impl Case {
                 continue;
             }
             // `run.json` has a trivial or merely suspect value, and any value if an earlier release wrote it.
-            let recorded = || {
-                let text = history::read_text(&file.with_file_name("run.json")).ok()?;
-                serde_json::from_str::<RecordedSettings>(&text).ok()?.settings.remove(name)
-            };
+            let recorded = || RunSetup::read(file.parent()?).ok()?.settings.remove(name);
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(
                     "{}: the value of `{name}` was not saved, because it looks like a secret; set the environment \
