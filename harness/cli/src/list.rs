@@ -223,7 +223,7 @@ fn overview() -> String {
         }
         let _ = writeln!(text, "{line}");
     }
-    text + "\n`harness list TOPIC` describes each entry, and says which systems are installed.\n"
+    text + "`harness list TOPIC` describes each entry, and says which systems are installed.\n"
 }
 
 #[cfg(test)]

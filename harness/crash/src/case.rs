@@ -1,4 +1,6 @@
 //! The case of a run, which the run saves and `harness recheck` loads.
+//!
+//! A new flag needs `#[serde(default)]`, because saved cases lack it.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -9,8 +9,9 @@ use crate::moments::without_digits;
 /// The prefixes of lines that runtimes and shells print after an error.
 const TRAILER_PREFIXES: [&str; 4] = [" ", "\t", "note: ", "Node.js v"];
 /// Whole lines that follow an error, without their digits.
-const TRAILERS: [&str; 10] = [
+const TRAILERS: [&str; 11] = [
     "",
+    "goroutine  [running]:",
     "}",
     "Caused by:",
     "Stack backtrace:",
@@ -24,7 +25,13 @@ const TRAILERS: [&str; 10] = [
 
 /// Returns the title for this output, which is empty if the check printed nothing.
 pub(crate) fn from_output(output: &str) -> String {
-    let lines: Vec<&str> = output.lines().collect();
+    let mut lines: Vec<&str> = output.lines().collect();
+    // Go doesn't indent the function of a frame, so only the location in the next line reveals it.
+    for at in 1..lines.len() {
+        if lines[at].starts_with('\t') && lines[at].contains(".go:") {
+            lines[at - 1] = "";
+        }
+    }
     let Some(last) = lines.iter().rposition(|line| !is_trailer(line)) else {
         return output.lines().last().unwrap_or_default().trim().to_owned();
     };

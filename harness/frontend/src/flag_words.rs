@@ -7,6 +7,8 @@ use itertools::Itertools as _;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use crate::exit::Refusal;
+
 /// Returns the flags that are given, each under its name.
 pub fn given_flags(flags: &impl Serialize) -> Map<String, Value> {
     let Ok(Value::Object(mut flags)) = serde_json::to_value(flags) else {
@@ -32,6 +34,20 @@ pub fn changed_flags<A: Args + Serialize>(args: &A) -> Vec<String> {
         definition.is_some_and(|arg| !arg.get_default_values().iter().any(is_default))
     });
     words(&changed.into())
+}
+
+/// Checks the flags of a loaded case against the limits that the command line enforces.
+pub fn check_values<A: Args + Serialize>(args: &A) -> Result<(), Refusal> {
+    let command = A::augment_args(Command::new("").no_binary_name(true));
+    match command.try_get_matches_from(changed_flags(args)) {
+        Err(error) if error.kind() == clap::error::ErrorKind::ValueValidation => {
+            let message = error.to_string();
+            let why = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            Err(Refusal::wrong(format_args!("the saved case is damaged: {why}")))
+        }
+        // Other errors are about missing arguments or combinations, which a recheck chooses itself.
+        _ => Ok(()),
+    }
 }
 
 /// Returns the arguments for a JSON object of flags.

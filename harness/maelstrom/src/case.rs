@@ -2,12 +2,14 @@
 //!
 //! Flags that can't change a run, such as `--threads` and `--out`, aren't serialized. The operations and
 //! faults of a reduced run are in a separate [`CaseFile`](crate::seeds::CaseFile).
+//!
+//! A new flag needs `#[serde(default)]`, because saved cases lack it.
 
 use std::path::{Path, PathBuf};
 
 use frontend::Output;
 use frontend::exit::Refusal;
-use frontend::flag_words::changed_flags;
+use frontend::flag_words::{changed_flags, check_values};
 use frontend::flags::quote;
 use frontend::recheck::{SavedFinding, Variations};
 use itertools::Itertools as _;
@@ -92,6 +94,9 @@ impl NodeCase {
         common.logging = Logging::default();
         common.output = Output::default();
         common.out = out.into();
+        if let Flags::Test(args) = &self.flags {
+            check_values(&**args)?;
+        }
         seeds::variations(&self, directory, saved)
     }
 
@@ -189,6 +194,16 @@ mod tests {
                      --key-count 2 --max-txn-length 3 --max-writes-per-key 5 --max-messages 99 -- --seed 1";
         let case = case("harness", &format!("--threads 2 --junit a.xml --json --out x {flags}"));
         assert_eq!(saved_and_loaded(&case).series_name(), format!("maelstrom test {flags}"));
+    }
+
+    #[test]
+    fn loaded_case_has_the_limits_of_the_command_line() {
+        let mut stored = serde_json::json!(case("harness", "--bin sh"));
+        stored["key-count"] = 0.into();
+        let saved = SavedFinding::new(engine::SavedEngine::Maelstrom, "", &engine::Coverage::default());
+        let loaded: NodeCase = serde_json::from_value(stored).unwrap();
+        let error = loaded.variations(Path::new("."), Path::new("."), &saved).err().unwrap();
+        assert!(error.why().contains("damaged: invalid value '0' for '--key-count"), "{}", error.why());
     }
 
     #[test]

@@ -183,11 +183,15 @@ mod tests {
     #[test]
     fn failover_counts_only_if_it_happened_during_the_fault() {
         let measured = |leader_change: f64, wait| {
-            let results = json!({
-                "startup_s": 2.04, "recovery_s": 1.0, "leaders": [{ "seconds": leader_change }],
-                "faults": [{ "began": "1s", "heal_requested": "18.25s" }, { "began": "19s", "heal_requested": "19.1s" }],
-            });
-            Calibration::from_run(&serde_json::from_value(results).unwrap(), wait).to_string()
+            let mut run = crate::conditions::tests::run(&[], &[]);
+            let leaders = json!([{ "seconds": leader_change, "leader": "n2" }]);
+            let details = json!({ "startup_s": 2.04, "recovery_s": 1.0, "leaders": leaders });
+            run.details = serde_json::from_value(details).unwrap();
+            for period in [["1s", "18.25s"], ["19s", "19.1s"]] {
+                let [from, until] = period.map(|time| time.parse().unwrap());
+                run.faults.push(engine::RecordedFault::new("kill", from, until, String::new()));
+            }
+            Calibration::from_run(&run, wait).to_string()
         };
         assert_eq!(measured(18.0, Some(MAX_WAIT)), "startup 2.1 s, failover 17.3 s, recovery 1.0 s");
         assert_eq!(measured(19.05, Some(MAX_WAIT)), "startup 2.1 s, no failover within 60 s, recovery 1.0 s");

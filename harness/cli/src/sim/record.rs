@@ -1,7 +1,7 @@
 //! The record of a simulated run that has failed. The other runs of a sweep are only counted.
 
 use engine::{RecordedFault, RunRecord, SavedEngine, Targets, Verdict};
-use nemesis::AppliedFault;
+use nemesis::{AppliedFault, Time};
 use serde_json::{Value, json};
 use sim::{Failure, RunResult};
 use suite::simulated::only;
@@ -21,8 +21,10 @@ pub(super) fn of_failure(
     record.case = case(arguments);
     record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(base.nodes));
     for AppliedFault { at, until, fault } in &result.faults {
+        // A run stops at its failure, before the planned end of an active fault.
+        let until = Time(result.lasted.saturating_sub(result.began)).min(*until).max(*at);
         let recorded =
-            RecordedFault::new(fault.kind().name(), *at, *until, format!("{at} to {until}: {fault}"));
+            RecordedFault::new(fault.kind().name(), *at, until, format!("{at} to {until}: {fault}"));
         record.faults.push_mut(recorded).targets = Targets::from(fault);
     }
     record.add_finding(findings::convert(failure, result));

@@ -89,6 +89,9 @@ pub struct RecordedNode {
     pub role: String,
     /// The node's position in its role, starting at 1.
     pub index: usize,
+    /// The name that the user gave a node program. The history and the findings then use this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
 }
 
 impl RunRecord {
@@ -140,7 +143,7 @@ impl<Details> RunRecord<Details> {
     /// Adds all nodes of a role.
     pub fn add_role(&mut self, role: &str, nodes: impl IntoIterator<Item = NodeId>) {
         for (index, name) in (1..).zip(nodes) {
-            self.nodes.push(RecordedNode { name, role: role.to_owned(), index });
+            self.nodes.push(RecordedNode { name, role: role.to_owned(), index, label: None });
         }
     }
 

@@ -41,7 +41,7 @@ fn saved_record_is_read_back_unchanged() {
 
     let read = RunRecord::read(folder.path()).unwrap();
     assert_eq!(format!("{read:?}"), format!("{written:?}"));
-    assert_eq!(read.nodes[2], RecordedNode { name: NodeId(3), role: "db".to_owned(), index: 2 });
+    assert_eq!(read.nodes[2], RecordedNode { name: NodeId(3), role: "db".to_owned(), index: 2, label: None });
 }
 
 #[test]
@@ -66,7 +66,10 @@ fn earlier_release_gets_nodes_and_targets() {
     // An editor on Windows may have added a byte order mark.
     let record = read(&format!("\u{feff}{results}")).unwrap();
 
-    assert_eq!(record.nodes[1], RecordedNode { name: NodeId(2), role: "db".to_owned(), index: 1 });
+    assert_eq!(
+        record.nodes[1],
+        RecordedNode { name: NodeId(2), role: "db".to_owned(), index: 1, label: None }
+    );
     let [partition, custom] = &record.faults[..] else { panic!("{record:?}") };
     assert!(partition.targets.links.contains(&Link::new(NodeId(2), NodeId(1))));
     assert_eq!((partition.effective, partition.took_effect), (Time::seconds(2), Some(true)));

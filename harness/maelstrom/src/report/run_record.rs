@@ -23,6 +23,9 @@ pub(super) fn new(
     // JSON can't hold a path that isn't UTF-8. `recheck` then uses the saved command.
     record.case = serde_json::to_value(test.saved_case()).unwrap_or_default();
     record.add_role(RunRecord::DEFAULT_ROLE, test.settings.nodes.iter().map(|node| NodeId(node.0)));
+    for (recorded, node) in record.nodes.iter_mut().zip(&test.settings.nodes) {
+        recorded.label = Some(node.to_string()).filter(|label| *label != recorded.name.to_string());
+    }
     record.faults = run.script.faults.iter().map(|played| convert(played, run.began)).collect();
     record.coverage = coverage;
     record.folder = Some(folder.path().to_owned());

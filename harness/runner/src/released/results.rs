@@ -7,10 +7,11 @@ use std::sync::Arc;
 use checker::{Diagnosis, Leadership, Writes};
 use engine::{Coverage, Finding, RecordedFault};
 use futures_util::future::BoxFuture;
+use itertools::Itertools as _;
 use nemesis::Nodes;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use workload::application;
 
@@ -240,7 +241,16 @@ impl Results {
 
     /// Returns a line for each built-in or custom fault, in the order of injection.
     pub fn fault_lines(&self) -> Vec<String> {
-        self.record.faults.iter().map(|fault| fault.text.clone()).collect()
+        self.faults().map(|(line, _)| line).collect()
+    }
+
+    fn faults(&self) -> impl Iterator<Item = (String, Value)> {
+        let built_in = self.report.faults.iter().map(|fault| (fault.began, fault.to_string(), json!(fault)));
+        let own = self.own_faults.iter().map(|fault| (fault.began, fault.to_string(), json!(fault)));
+        built_in.chain(own).sorted_by_key(|(began, ..)| *began).map(|(_, line, mut keys)| {
+            keys["text"] = json!(line);
+            (line, keys)
+        })
     }
 }
 
@@ -256,9 +266,12 @@ impl Serialize for Results {
         record.doubts.clone_from(&self.doubts);
         let mut all = json!(record);
         let report = serde_json::to_value(&self.report).map_err(serde::ser::Error::custom)?;
-        for (key, value) in report.as_object().into_iter().flatten().filter(|(key, _)| *key != "faults") {
+        for (key, value) in report.as_object().into_iter().flatten() {
             all[key] = value.clone();
         }
+        all["faults"] = self.faults().map(|(_, keys)| keys).collect();
+        // Without the newer keys of the faults, this is the format of the release.
+        all.as_object_mut().and_then(|all| all.shift_remove("format"));
         all["writes"] = json!(self.writes);
         all["invariants"] = json!(self.invariants);
         all["left"] = json!(self.left);
