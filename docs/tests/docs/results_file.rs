@@ -19,7 +19,9 @@ fn collect_users(path: &Path, users: &mut Vec<PathBuf>) {
         return;
     }
     if path.is_dir() {
-        fs::read_dir(path).unwrap().for_each(|entry| collect_users(&entry.unwrap().path(), users));
+        for entry in fs::read_dir(path).unwrap() {
+            collect_users(&entry.unwrap().path(), users);
+        }
     } else if path.extension() == Some("rs".as_ref()) && names_the_file(&fs::read_to_string(path).unwrap()) {
         users.push(path.to_owned());
     }

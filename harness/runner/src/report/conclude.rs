@@ -34,12 +34,7 @@ pub(crate) fn conclude(
     let Outcome { recorder, mut ending, checked } = outcome;
     let Settings { plan, layout, .. } = settings;
     let mut history = checked.history.untyped();
-    // The checkers have seen the real errors, but the report must not quote them.
-    for attempt in &mut history.attempts {
-        if let history::Outcome::Fail(why) | history::Outcome::Info(why) = &mut attempt.outcome {
-            *why = layout.secrets.concealed(why);
-        }
-    }
+    redact_errors(&mut history, layout);
     let logs =
         write_logs(folder, output, recorder.instant(Time::default()), &history, &ending.played, layout)?;
     let leadership = observed(&ending.leadership, layout);
@@ -141,6 +136,15 @@ pub(crate) fn conclude(
     html::write(&record, &history, &shown, settings, folder)?;
     record.save(&engine::Folder::open(folder.path())?)?;
     Ok(record)
+}
+
+/// Removes secrets from the errors of operations. The checkers have seen them, but the report must not.
+fn redact_errors<Op, Ret>(history: &mut History<Op, Ret>, layout: &Layout) {
+    for attempt in &mut history.attempts {
+        if let history::Outcome::Fail(why) | history::Outcome::Info(why) = &mut attempt.outcome {
+            *why = layout.secrets.concealed(why);
+        }
+    }
 }
 
 /// Returns the assessment that the HTML report draws: the first one with a contradiction, if there is one.
