@@ -20,18 +20,14 @@ pub(crate) fn instruction(
     observed: Option<(Time, Time)>,
     decimals: usize,
 ) -> String {
-    let (inject, heal) = match step.aim.spec() {
-        Some(spec) => {
-            (spec.instruction(&target_of_step(step, roles)), spec.heal_instruction(hits_one_node(step)))
-        }
-        None => {
-            let inject = if roles.as_slice().len() > 1 {
-                format!("inject the fault `{}` into {}", step.aim.name(), target_of_step(step, roles))
-            } else {
-                format!("inject the fault `{}`", step.aim)
-            };
-            (inject, Some("Heal it".to_owned()))
-        }
+    let inject = match step.aim.spec() {
+        Some(spec) => spec.instruction(&target_of_step(step, roles)),
+        None if roles.as_slice().len() == 1 => format!("inject the fault `{}`", step.aim),
+        None => format!("inject the fault `{}` into {}", step.aim.name(), target_of_step(step, roles)),
+    };
+    let heal = match step.aim.spec() {
+        Some(spec) => spec.heal_instruction(hits_one_node(step)),
+        None => Some("Heal it".to_owned()),
     };
     let mut text = match (stated_start(step, observed), step.start_cue, step.start) {
         (Some(at), ..) | (None, None, Start::At(at)) => format!("At {:.decimals$} s", seconds(at)),

@@ -59,6 +59,7 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     }
     let (bin, mut overrides) = overrides(&args)?;
     overrides.script.clone_from(&case.ops);
+    overrides.catch_up_time = Duration::from_secs(case.catch_up_s.unwrap_or_default().into());
     let place = Capabilities::of(&overrides);
     let system = find_system(args.common.system(), &overrides)?;
     let mut settings = BTreeMap::new();

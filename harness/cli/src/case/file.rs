@@ -36,6 +36,8 @@ struct CaseFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    catch_up_s: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     checksum: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     environment: Option<Environment>,
@@ -73,6 +75,7 @@ impl Case {
             password_variable: case.password_variable,
             schedule: case.schedule,
             ops: case.ops,
+            catch_up_s: case.catch_up_s,
             checksum: case.checksum,
             environment: case.environment,
         };
@@ -128,8 +131,8 @@ impl Case {
         }
         case.chosen.check_limits()?;
         case.generated.check_limits()?;
-        let CaseFile { password_variable, schedule, ops, checksum, environment, .. } = file;
-        Ok(Case { schedule, ops, checksum, environment, password_variable, ..case })
+        let CaseFile { password_variable, schedule, ops, catch_up_s, checksum, environment, .. } = file;
+        Ok(Case { schedule, ops, catch_up_s, checksum, environment, password_variable, ..case })
     }
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct Case {
     pub(crate) schedule: Option<String>,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
+    /// The extra seconds that invariants with `eventually` get, because a recheck has lengthened the faults.
+    pub(crate) catch_up_s: Option<u16>,
     /// The checksum of the run that saved the case, if that run repeats exactly.
     pub(crate) checksum: Option<String>,
     /// The environment of that run.

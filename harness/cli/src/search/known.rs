@@ -127,8 +127,11 @@ impl KnownFindings {
             match self.repeat(rest, run)? {
                 Repetition::Passed => {}
                 Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
+                    let tested = outcome.coverage.clone();
                     (*case, *outcome) = *failed;
                     matches = self.matches(case, outcome)?;
+                    // The search has still tested the faults of the original run.
+                    outcome.coverage.merge(&tested);
                     break;
                 }
                 Repetition::Interrupted if !has_new_bug(outcome, &matches) => {
@@ -287,6 +290,7 @@ mod tests {
                 Ok(Ended::Outcome(Box::new(outcome)))
             };
             known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
+            assert_eq!(outcome.coverage.effective("kill"), 1);
             (outcome.has_only_known_findings(), case.schedule.unwrap().contains("kill"))
         };
         assert_eq!(separate(None), (true, true));

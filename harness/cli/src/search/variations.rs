@@ -124,6 +124,8 @@ impl RunVariations {
         let mut case = self.case.clone();
         case.schedule = Some(long.schedule.to_toml_by_role(self.settings.layout.roles()));
         case.chosen.common.time_limit = Some((self.time_limit + long.extra_time).as_secs_f64());
+        // A longer outage leaves a longer backlog, which a correct system can't clear within the usual deadline.
+        case.catch_up_s = Some(long.extra_time.as_secs().try_into().unwrap_or(u16::MAX));
         let mut variations = RunVariations::new(case, self.finding.clone(), self.launcher.clone(), 0)?;
         variations.admission = Arc::clone(&self.admission);
         Ok(Some((Box::new(variations), long.longest)))
@@ -271,6 +273,12 @@ mod tests {
         let finding = conditions::finding_of("", &conditions::tests::run(&[], &[]));
         let variations = RunVariations::new(case, finding, Launcher::new(None), 0).unwrap();
         assert!(variations.variation(0).ops.is_some());
+
+        // The run with long faults gets as much time to catch up as its faults have grown, also in a replay.
+        let (long, _) = variations.lengthened().unwrap().unwrap();
+        let catch_up = long.settings.overrides.catch_up_time;
+        assert_eq!(catch_up.as_secs() + 3, long.time_limit.as_secs());
+        assert!(long.variation(2).to_json().contains("catch_up_s"));
 
         let cases = (1..6).map(|number| variations.variation(number)).collect_vec();
         assert_eq!(cases[2], variations.variation(3), "a number decides its variation");

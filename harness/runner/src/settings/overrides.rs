@@ -53,6 +53,8 @@ pub struct Overrides {
     pub images: BTreeMap<String, String>,
     /// The only ops that clients invoke, in place of those that the workload draws.
     pub script: Option<Vec<ScriptedOp>>,
+    /// The time to add to the deadline of each invariant that has `eventually`.
+    pub catch_up_time: std::time::Duration,
     /// Whether a crash, a failed restart or a cluster that doesn't recover makes the run *invalid* instead of *unknown*.
     pub fails_on_crash: bool,
     /// The content of `case.json`, which the run saves in its directory before it starts any node.

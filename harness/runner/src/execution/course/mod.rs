@@ -182,7 +182,10 @@ impl Run {
     /// The steps between the start of the nodes and the first op. After an error, the nodes are stopped.
     async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunInfo) -> Result<(), Error> {
         let layout = &self.settings.layout;
-        let invariants = std::mem::take(&mut cluster.invariants);
+        let mut invariants = std::mem::take(&mut cluster.invariants);
+        for deadline in invariants.iter_mut().filter_map(|invariant| invariant.eventually.as_mut()) {
+            *deadline = deadline.saturating_add(self.settings.overrides.catch_up_time);
+        }
         self.invariants = Evaluation::new(invariants, layout, self.folder.file("history.jsonl"));
         record.nodes = table(cluster);
         record.write(&self.settings, &self.folder)?;
