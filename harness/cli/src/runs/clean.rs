@@ -24,7 +24,7 @@ use super::{OutputDirectory, name, to_json, totals};
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 a run could not be deleted.
 Example:   harness clean --all --older-than 7d --dry-run")]
 pub(crate) struct CleanArgs {
-    /// Also delete invalid, unknown and interrupted runs
+    /// Also delete invalid, unknown, interrupted and damaged runs
     #[arg(long)]
     all: bool,
 

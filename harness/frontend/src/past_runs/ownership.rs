@@ -18,9 +18,11 @@ use crate::recheck::SavedFinding;
 /// The files that the engines write. A temporary copy has the suffix `.new`.
 const FILES: &str = "case.json certificate.json finding.json history.edn history.jsonl hosts life.json messages.jsonl nodes.log \
     ops.txt replay.json report.html results.edn results.json run.json schedule.toml script.txt small-history.jsonl \
-    small-schedule.toml small-trace.txt stderr stdout system.toml trace.txt traffic.pcapng latest .gitignore";
+    small-schedule.toml small-trace.txt stderr stdout system.toml trace.txt traffic.pcapng latest .gitignore \
+    agree heal setup version";
 /// The directories whose contents are written by nodes or user programs.
-const FOREIGN_CONTENT: &str = "agree data heal node-files node-logs nodes setup systems tries version";
+const FOREIGN_CONTENT: &str =
+    "agree data heal node-files node-logs nodes one-shot setup systems tries version";
 /// The output of an interrupted run's nodes can be this much newer than its last own file.
 const INTERRUPTION_SLACK: Duration = Duration::from_mins(1);
 
@@ -177,7 +179,9 @@ fn is_own_file(name: &str, parent: &str) -> bool {
 fn is_own_directory(path: &Path, parent: &str) -> bool {
     let name = file_name(path);
     // Searches and second runs contain whole output directories, in which a group can have any name.
-    let is_group = is_numbered(parent, "seed-") || is_numbered(parent, "try-") || parent == "second-run";
+    let is_group = is_numbered(parent, "seed-")
+        || is_numbered(parent, "try-")
+        || matches!(parent, "second-run" | "without-known-faults");
     contains(FOREIGN_CONTENT, name)
         || matches!(name, "series" | "second-run")
         || is_bug_report(name.strip_suffix("-runs").unwrap_or(name))

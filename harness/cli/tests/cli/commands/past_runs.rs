@@ -32,6 +32,10 @@ impl Project {
         let results = json!({ "verdict": "valid", "runs": 9, "search": {}, "failures": {} });
         project.write(&format!("{summary}/report.html"), "");
         project.write(&format!("{summary}/results.json"), &results.to_string());
+        project.write(
+            &format!("{SEARCH}/seed-1/without-known-faults/raft-set-kill/20260104T100100-1/run.json"),
+            "",
+        );
         symlink(VALID, project.path("latest")).unwrap();
         symlink(SEARCH, project.path("latest-search")).unwrap();
         project
@@ -48,7 +52,9 @@ impl Project {
     }
 
     fn add_run(&self, name: &str, results: Option<Value>) {
-        for file in ["nodes/n1/data/any name", "nodes/n1/stderr", "history.jsonl"] {
+        for file in
+            ["nodes/n1/data/any name", "nodes/n1/stderr", "setup", "one-shot/migrate/stdout", "history.jsonl"]
+        {
             self.write(&format!("{name}/{file}"), "");
         }
         self.write(&format!("{name}/run.json"), "{}");
