@@ -56,6 +56,12 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     let output = &args.output;
     output.reports.check()?;
     let budget = seconds("--for", args.budget, LONGEST)?;
+    if Folder::results_metadata(&args.folder).is_none() {
+        let path = args.folder.display();
+        return Err(Refusal::wrong(format_args!(
+            "{path}: expected the directory of a run that has finished"
+        )));
+    }
     let recorded = Observed::read(&args.folder)?;
     if recorded.verdict == Verdict::Valid {
         let folder = args.folder.display();

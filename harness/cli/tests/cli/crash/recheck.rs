@@ -40,7 +40,10 @@ fn saved_command_is_used_only_if_the_run_has_no_case() {
     edit(&place, "results.json", |results| results["case"]["program"] = json!([]));
     assert_contains(&recheck(&place, &[]), "`program` is empty");
 
-    edit(&place, "results.json", |results| drop(results.as_object_mut().unwrap().remove("case")));
+    // Release 0.1.5 wrote neither of these keys.
+    for key in ["case", "format"] {
+        edit(&place, "results.json", |results| drop(results.as_object_mut().unwrap().remove(key)));
+    }
     let from_command = recheck(&place, &[]);
     assert_eq!(from_command["status"], "still-fails", "{from_command}");
     assert_contains(&from_command["repeat"], "--max-states 9");
