@@ -4,6 +4,7 @@
 //! everywhere, such as in a log. A missed secret is a leak. A wrong guess makes a log harder to read, and a bug report
 //! harder to reproduce. So the vaguer a name is, the more its value must look like a credential.
 
+mod lists;
 mod rules;
 mod syntax;
 #[cfg(test)]
@@ -88,6 +89,14 @@ impl Classifier {
     /// Scans a configuration file, a script or a file of credentials.
     pub fn scan_file(&mut self, path: &Path, text: &str) {
         self.scan_text(text, if is_code(path, text) { Syntax::Code } else { Syntax::Configuration });
+        // In a list, a flag and its value may be unquoted or on separate lines.
+        if path.extension().is_some_and(|ending| ["yaml", "yml", "json"].iter().any(|known| ending == *known))
+        {
+            for mut words in lists::in_yaml(text) {
+                words.iter_mut().filter(|word| rules::is_reference(word, false)).for_each(String::clear);
+                self.scan_command(&words);
+            }
+        }
         // The file may have nothing but a password. Base64 can end in `=`.
         if let Ok(word) = text.split_whitespace().exactly_one()
             && !word.trim_end_matches('=').contains('=')

@@ -35,6 +35,21 @@ fn literal_after_a_secret_name_is_found() {
 }
 
 #[test]
+fn password_in_a_yaml_list_is_found() {
+    for (text, expected) in [
+        ("command: [server, --admin-password, sesame]", &["sesame"][..]),
+        ("command:\n  - redis-server\n  - --requirepass\n  - 'se,same'\n", &["se,same"]),
+        ("test: [CMD, redis-cli, -a, sesame, ping]", &["sesame"]),
+        ("command: [server, --password, '${PASS}', serve]\nenvironment: ['DB_PASSWORD=${PASS}']", &[]),
+        ("command:\n  - --password\nimage: sesame\nbroken: [", &[]),
+    ] {
+        let mut classifier = Classifier::default();
+        classifier.scan_file(Path::new("compose.yaml"), text);
+        assert_eq!(values(&classifier), expected, "{text}");
+    }
+}
+
+#[test]
 fn prose_and_code_are_no_secrets() {
     for (line, is_code) in [
         (r#"assert "--db-password" in sys.argv and ok"#, true),

@@ -51,14 +51,15 @@ while True:
 "#;
 
 /// Every read returns an element that nobody added, so the final read makes the history invalid at any speed.
+/// No write succeeds, or the finding's name would depend on whether a write came before the first read.
 const CLIENT: &str = r#"
 import json, sys
 print(sys.argv[1], file=sys.stderr, flush=True)
-for number, line in enumerate(sys.stdin):
+for line in sys.stdin:
     if json.loads(line)["f"] == "read":
         outcome = {"type": "ok", "value": [999999]}
     else:
-        outcome = {"type": "ok"} if number % 2 else {"type": "fail", "error": sys.argv[1]}
+        outcome = {"type": "fail", "error": sys.argv[1]}
     print(json.dumps(outcome), flush=True)
 "#;
 
@@ -67,7 +68,7 @@ const REDIS: &str = r#"
 import socketserver, sys
 replies = {
     b"INFO": b"$11\r\nrole:master",
-    b"SADD": b":1",
+    b"SADD": b"-OOM no room",
     b"EXEC": b"*2\r\n*1\r\n$6\r\nmaster\r\n*1\r\n$6\r\n999999",  # A read is ROLE and SMEMBERS.
     b"SCAN": b"*2\r\n$1\r\n0\r\n*0",
 }
