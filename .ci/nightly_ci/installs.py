@@ -12,6 +12,7 @@ from .ledger import short_hash
 from .shell import quote
 
 DEBIAN_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+DEBIAN_MIRROR = "http://deb.debian.org/debian/"
 
 
 def debian(context: Context, packages: str) -> None:
@@ -45,25 +46,31 @@ def recent_etcd(context: Context) -> Path:
     """Returns etcd 3.5.30 or later. Debian's stable release and conda-forge only have older versions."""
     if given := os.environ.get("RECENT_ETCD"):
         return Path(shutil.which(given) or given).absolute()
+    return debian_release(context, "sid", "etcd-server") / "usr/bin/etcd"
 
-    def unpack_from_debian_unstable(directory: Path) -> None:
+
+def debian_release(context: Context, release: str, package: str) -> Path:
+    """Unpacks a package from any Debian release, without its dependencies, and returns the root of its files."""
+
+    def unpack(directory: Path) -> None:
+        # Ubuntu has neither Debian's keys nor a Debian mirror by default.
+        if not Path(DEBIAN_KEYRING).exists():
+            debian(context, "debian-archive-keyring")
         mirrors = context.shell.run("apt-get indextargets --no-release-info --format $(REPO_URI)").stdout.split()
-        mirror = next((uri for uri in mirrors if urlsplit(uri).path == "/debian/"), None)
-        if not mirror:
-            raise SetupError("apt has no Debian mirror; set RECENT_ETCD to the path of etcd 3.5.30 or later")
+        mirror = next((uri for uri in mirrors if urlsplit(uri).path == "/debian/"), DEBIAN_MIRROR)
 
         # apt gets its own sources, lists and cache, so the machine's packages stay as they are.
         (directory / "lists/partial").mkdir(parents=True)
         sources = directory / "sources.list"
-        sources.write_text(f"deb [signed-by={DEBIAN_KEYRING} target=Packages] {mirror} sid main\n")
+        sources.write_text(f"deb [signed-by={DEBIAN_KEYRING} target=Packages] {mirror} {release} main\n")
         apt = f"apt-get -o Dir::Etc::SourceList={quote(sources)} -o Dir::Etc::SourceParts=-"
         apt += f" -o Dir::State::Lists={quote(directory / 'lists')} -o Dir::Cache={quote(directory)}"
         context.shell.require(f"{apt} update")
-        context.shell.require(f"{apt} download etcd-server/sid", directory)
-        [package] = directory.glob("*.deb")
-        context.shell.require(f"dpkg-deb --extract {quote(package)} {quote(directory)}")
+        context.shell.require(f"{apt} download {package}/{release}", directory)
+        [archive] = directory.glob("*.deb")
+        context.shell.require(f"dpkg-deb --extract {quote(archive)} {quote(directory)}")
 
-    return install_once(context, "debian-unstable etcd-server", unpack_from_debian_unstable) / "usr/bin/etcd"
+    return install_once(context, f"debian {release} {package}", unpack)
 
 
 def install_once(context: Context, request: str, install: Callable[[Path], None]) -> Path:

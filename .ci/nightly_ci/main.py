@@ -38,11 +38,7 @@ def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Pa
     checkout = checkout_revision(root)
     ledger = Ledger(target / "nightly/results.jsonl", checkout + _variant(arguments.long))
     if not arguments.status:
-        out = target / "nightly" / f"{time.strftime('%Y%m%dT%H%M%S')}-{os.getpid()}"
-        out.mkdir(parents=True)
-        print(f"logs: {out}", flush=True)
-        context = Context(root, target, out, Shell(root, out), arguments.long)
-        _stop_on_signals(context.shell)
+        context = start_context(root, target, arguments.long)
         runner = Runner(context, ledger, checkout, arguments.retry_failed, arguments.only)
         try:
             _exclude_outside_inputs(context)
@@ -57,6 +53,16 @@ def main(all_parts: Sequence[Part], prepare: Callable[[Context], None], root: Pa
             print(f"error: {error}", file=sys.stderr)
             return RED
     return print_table(ledger, names, is_whole=len(names) == len(parts))
+
+
+def start_context(root: Path, target: Path, is_long: bool) -> Context:
+    """Creates the directory for this invocation's logs, and a shell that stops on Ctrl-C."""
+    out = target / "nightly" / f"{time.strftime('%Y%m%dT%H%M%S')}-{os.getpid()}"
+    out.mkdir(parents=True)
+    print(f"logs: {out}", flush=True)
+    context = Context(root, target, out, Shell(root, out), is_long)
+    _stop_on_signals(context.shell)
+    return context
 
 
 def _exclude_outside_inputs(context: Context) -> None:

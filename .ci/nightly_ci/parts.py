@@ -12,6 +12,8 @@ from . import demonstrations, ideas, installs, rust_tests
 from .checks import DEFAULT_ATTEMPTS, Check, Result, Status
 from .context import Context, Part
 from .demonstrations import Demonstration
+from .historical import bugs
+from .historical.benchmark import Benchmark
 from .outcomes import judge_command, judge_suite
 from .rust_tests import Group, ordinary_tests, single_tests
 from .shell import path_with, quote
@@ -26,6 +28,13 @@ DEMONSTRATION_PROGRAMS = {
     "mongod": "mongodb",
     "valkey-server": "valkey-server=9.1.0",
     "valkey-cli": "valkey-server=9.1.0",
+}
+# The conda-forge package of each directory that a demonstration names in `--bin`.
+DEMONSTRATION_RELEASES = {
+    "etcd-3.4.7": "etcd=3.4.7",
+    "etcd-3.4.16": "etcd=3.4.16",
+    "postgres-12.3": "postgresql=12.3",
+    "redis-7.0.0": "redis-server=7.0.0",
 }
 
 
@@ -232,7 +241,8 @@ def readme(context: Context) -> Iterator[Check]:
 
     installs.debian(context, "zookeeper rabbitmq-server nats-server")
     python = installs.pypi(context, DEMONSTRATION_PACKAGES)
-    (directory / "etcd-3.4.16").symlink_to(installs.conda_forge(context, "etcd=3.4.16").parent)
+    for name, package in DEMONSTRATION_RELEASES.items():
+        (directory / name).symlink_to(installs.conda_forge(context, package).parent)
     # Only these programs get on PATH, because the other programs of their packages would hide Debian's.
     links = directory / "bin"
     links.mkdir()
@@ -242,6 +252,14 @@ def readme(context: Context) -> Iterator[Check]:
     path = path_with(optimized_harness(context).parent, python, links)
     for demonstration in listed:
         yield demonstration.check(context.shell, directory, path)
+
+
+def historical(context: Context) -> Iterator[Check]:
+    """searches without hints find the bugs of old database releases, and don't report them in fixed releases"""
+    harness = optimized_harness(context)
+    for system in bugs.load(context.root).values():
+        for release in [system.affected, system.fixed]:
+            yield Benchmark(context, harness, system, release).check()
 
 
 def interop(context: Context) -> Iterator[Check]:
@@ -318,6 +336,7 @@ PARTS = [
     Part(seeds, threads=3),
     Part(ring),
     Part(soak),
+    Part(historical),
     Part(builds),
     Part(packages),
 ]
