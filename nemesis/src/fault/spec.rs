@@ -71,7 +71,8 @@ pub struct KindSpec {
     /// The instruction to heal it. The words `{them}` and `{nodes}` are put in the singular if necessary.
     pub(crate) heal: Option<&'static str>,
     /// The template for a diagnosis. The checker fills in `{target}`, `{were}`, the times `{began}` and
-    /// `{confirmed}`, `{span}` ("from 2 s to 7 s") and `{restart}` (" and restarted at 7 s").
+    /// `{confirmed}`, `{when}` ("at 2 s", or "between 2 s and 3 s" for a slow injection),
+    /// `{span}` ("from 2 s to 7 s") and `{restart}` (" and restarted at 7 s").
     pub diagnosis: Option<&'static str>,
 }
 

@@ -57,7 +57,7 @@ pub(super) static TABLE: &[KindSpec] = &[
         evidence: effect::kill,
         noun: ["kill", "kills"],
         inject: ["kill {target}", "killed {target}"],
-        diagnosis: Some("{target} {were} killed at {began}{restart}"),
+        diagnosis: Some("{target} {were} killed {when}{restart}"),
         ..RESTARTS
     },
     KindSpec {
@@ -167,7 +167,7 @@ pub(super) static TABLE: &[KindSpec] = &[
         noun: ["flipped bit", "flipped bits"],
         inject: ["flip a bit on the disk of {target}", "flipped a bit on the disk of {target}"],
         heal: Some("Restart the {nodes}"),
-        diagnosis: Some("{target} {were} killed at {began}{restart} with a flipped bit on disk"),
+        diagnosis: Some("{target} {were} killed {when}{restart} with a flipped bit on disk"),
         ..RESTARTS
     },
     KindSpec {
@@ -181,7 +181,7 @@ pub(super) static TABLE: &[KindSpec] = &[
         noun: ["wiped disk", "wiped disks"],
         inject: ["wipe the disk of {target}", "wiped the disk of {target}"],
         heal: Some("Restart the {nodes}"),
-        diagnosis: Some("{target} {were} killed and wiped at {began}{restart}"),
+        diagnosis: Some("{target} {were} killed and wiped {when}{restart}"),
         ..RESTARTS
     },
     KindSpec {
@@ -192,7 +192,7 @@ pub(super) static TABLE: &[KindSpec] = &[
         evidence: effect::restart,
         noun: ["orderly restart", "orderly restarts"],
         inject: ["stop {target} cleanly", "stopped {target} cleanly"],
-        diagnosis: Some("{target} {were} shut down at {began}{restart}"),
+        diagnosis: Some("{target} {were} shut down {when}{restart}"),
         ..RESTARTS
     },
     KindSpec {

@@ -7,6 +7,7 @@ use itertools::Itertools as _;
 use super::Roles;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
+use crate::{Aim, AnyStep, Who};
 
 impl Roles {
     /// Returns a label such as `api (n1 n2), db (n3)`, or `n1 n2 n3` if the cluster has only one role.
@@ -17,6 +18,25 @@ impl Roles {
         let by_role = self.all.iter().map(|role| (&role.nodes & nodes, &role.name));
         let present = by_role.filter(|(nodes, _)| !nodes.is_empty()).sorted();
         present.map(|(nodes, role)| format!("{role} ({})", list(&nodes))).join(", ")
+    }
+
+    /// Describes a step whose nodes may not be chosen yet, such as `kill one in the role worker`.
+    pub(crate) fn describe_step(&self, step: &AnyStep) -> String {
+        let aim = &step.aim;
+        let (role, _) = step.target_in(self);
+        match (aim.built_in(), aim.who()) {
+            _ if self.all.len() == 1 => aim.to_string(),
+            (Some(Aim::Exactly(fault)), _) => self.describe(fault),
+            (
+                Some(Aim::Harm { who: Who::These(nodes), .. } | Aim::Membership { who: Who::These(nodes) }),
+                _,
+            )
+            | (_, Some(Who::These(nodes))) => {
+                format!("{} {}", aim.name(), self.label(nodes))
+            }
+            _ if self.get(&role).is_some() => format!("{aim} in the role {role}"),
+            _ => aim.to_string(),
+        }
     }
 
     /// Describes a fault with the [labels](Roles::label) of its nodes, such as `kill worker (n4)`.

@@ -350,6 +350,16 @@ impl Nemesis {
         self.waiting_steps().map(|step| (self.steps[step].step.start, self.aim_of_step(step)))
     }
 
+    /// Describes each of the [waiting aims](Nemesis::waiting_aims) with its role.
+    pub fn describe_waiting(&self) -> Vec<String> {
+        self.waiting_steps().map(|index| self.roles.describe_step(&self.steps[index].step)).collect()
+    }
+
+    /// Describes the aim of the step that began or was skipped last, with its role.
+    pub fn describe_latest(&self) -> Option<String> {
+        self.latest().map(|(index, _)| self.roles.describe_step(&self.steps[index].step))
+    }
+
     pub(crate) fn waiting_steps(&self) -> impl Iterator<Item = usize> {
         let timed = self.timed.iter().map(|(_, index)| *index);
         let unmet = timed.chain(self.watched.iter().copied()).filter(|index| !self.steps[*index].started);

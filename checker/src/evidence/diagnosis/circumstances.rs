@@ -45,6 +45,16 @@ impl Circumstances {
         self.describe_period(Period { from: nanoseconds(from), to: nanoseconds(to) })
     }
 
+    /// Describes the fault of this kind that began at this time, for example `n1 was paused from 2.00 s to 7.00 s`.
+    pub fn describe_fault(&self, kind: &str, began: Duration) -> Option<String> {
+        let mut matching = self
+            .faults
+            .iter()
+            .filter(|fault| fault.kind == kind && Duration::from_nanos(fault.began) == began);
+        let fault = matching.next()?;
+        matching.next().is_none().then(|| self.clause(fault))
+    }
+
     pub(super) fn with_clock(self, clock: Clock) -> Circumstances {
         Circumstances { clock, ..self }
     }
@@ -84,7 +94,9 @@ impl Circumstances {
             Some(end) => format!("from {began} to {}", self.clock.time(end)),
             None => format!("from {began} on"),
         };
-        let restart = fault.healing.map(|time| format!(" and restarted at {}", self.clock.time(time)));
+        let restart = fault
+            .healing
+            .map(|time| format!(" and restarted {}", self.when(time, fault.ended.unwrap_or(time))));
         let restart = restart.unwrap_or_default();
 
         let ids = if fault.on.is_array() { &fault.on } else { &fault.on["nodes"] };
@@ -93,7 +105,7 @@ impl Circumstances {
         let were = if is_one { "was" } else { "were" };
         let spec = KindSpec::find(&fault.kind);
         let is_on_links = spec.is_some_and(|spec| spec.needs.contains(&Capability::Links));
-        let target = if is_on_links { links(&fault.on["links"]) } else { nodes.clone() };
+        let target = if is_on_links { links(&fault.on["links"], &self.names) } else { nodes.clone() };
         match (fault.kind.as_str(), spec.and_then(|spec| spec.diagnosis)) {
             ("partition", _) if !self.list(&fault.on["blocks"][1]).is_empty() => {
                 format!("{span}, {}", self.split(&fault.on["blocks"]))
@@ -102,6 +114,7 @@ impl Circumstances {
             // The target comes last, because a node's name may contain braces.
             (_, Some(template)) if !target.is_empty() => template
                 .replace("{were}", were)
+                .replace("{when}", &self.when(fault.began, fault.confirmed))
                 .replace("{began}", &began)
                 .replace("{confirmed}", &self.clock.time(fault.confirmed))
                 .replace("{restart}", &restart)
@@ -110,6 +123,14 @@ impl Circumstances {
             _ if nodes.is_empty() => format!("the fault `{}` was active {span}", fault.label),
             (kind, _) => format!("the fault `{kind}` was active on {nodes} {span}"),
         }
+    }
+
+    /// Dates an action that takes time. For example, a process may serve requests until its kill is complete.
+    fn when(&self, requested: u64, completed: u64) -> String {
+        if Duration::from_nanos(completed.saturating_sub(requested)) < INSTANT {
+            return format!("at {}", self.clock.time(completed));
+        }
+        format!("between {} and {}", self.clock.time(requested), self.clock.time(completed))
     }
 
     fn split(&self, blocks: &Value) -> String {
@@ -133,12 +154,19 @@ impl Circumstances {
     }
 }
 
+/// A faster action is dated by its completion alone.
+const INSTANT: Duration = Duration::from_millis(100);
+
 /// More links than this are only counted.
 const MAX_LINKS: usize = 4;
 
-fn links(links: &Value) -> String {
+fn links(links: &Value, nodes: &Names) -> String {
+    let with_roles = |link: &str| match link.split_once('→') {
+        Some((from, to)) => format!("{}→{}", nodes.node(from), nodes.node(to)),
+        None => link.to_owned(),
+    };
     let names = links.as_array().into_iter().flatten().filter_map(Value::as_str);
-    let names: Vec<String> = names.map(str::to_owned).collect();
+    let names: Vec<String> = names.map(with_roles).collect();
     match names.len() {
         0 => String::new(),
         1 => format!("the link {}", names[0]),

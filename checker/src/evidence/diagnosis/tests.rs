@@ -329,3 +329,23 @@ fn circumstances_name_only_the_faults_and_leaders_of_the_period() {
          The leader changed 2 times; n3 had replaced n2 as leader by 40.00 s."
     );
 }
+
+#[test]
+fn fault_is_described_with_its_roles_and_its_real_times() {
+    let mut steps = script("write 1");
+    let node = serde_json::json!({ "nodes": ["n1"], "evidence": {} });
+    for (time, f) in [(2, "kill"), (3, "kill"), (5, "heal-kill"), (7, "heal-kill")] {
+        steps.nemesis(time, f, &node);
+    }
+    steps.nemesis(8, "partition", &serde_json::json!({ "links": ["n1→n2"] }));
+    let names =
+        Names::new(1, [("n1", "api"), ("n2", "db")].map(|(id, role)| (id.to_owned(), role.to_owned())));
+    let all = Circumstances::new(&steps.history::<register::Op>(), Some(&Leadership::default()), &names);
+    assert_eq!(
+        all.describe(Duration::ZERO, Duration::from_secs(9)),
+        [
+            "api (n1) was killed between 2.00 s and 3.00 s and restarted between 5.00 s and 7.00 s.",
+            "From 8.00 s on, a partition cut the link api (n1)→db (n2)."
+        ]
+    );
+}

@@ -283,7 +283,8 @@ impl Player {
                 }
                 Turn::Skip(aim, why) => {
                     let why = moments.take_given_up(&self.nemesis).unwrap_or(why);
-                    let line = format!("{aim}: not injected, {why}");
+                    let step = self.nemesis.describe_latest().unwrap_or_else(|| aim.to_string());
+                    let line = format!("{step}: not injected, {why}");
                     self.report(&line);
                     played.skip(&aim, line);
                 }
@@ -316,8 +317,8 @@ impl Player {
             }
         }
         played.missed_moments.extend(moments.missed());
-        for (start, aim) in self.nemesis.waiting_aims() {
-            played.skip(&aim, format!("{aim} {start}: not injected, the run had ended"));
+        for ((start, aim), step) in self.nemesis.waiting_aims().zip(self.nemesis.describe_waiting()) {
+            played.skip(&aim, format!("{step} {start}: not injected, the run had ended"));
         }
         let (late, at_once): (Vec<AnyFault>, Vec<AnyFault>) =
             self.nemesis.finish(self.recorder.schedule_time()).into_iter().partition(heals_last);
