@@ -45,6 +45,7 @@ pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::isolation::{Dependency, DependencyKind, IsolationAnomaly};
 pub use evidence::names::Names;
 pub use evidence::shrink::Contradiction;
+pub use evidence::story::{Story, StoryEvent};
 pub use evidence::synopsis::Synopsis;
 pub use evidence::writes::Writes;
 pub use evidence::{draw, proof};

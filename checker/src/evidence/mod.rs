@@ -9,5 +9,6 @@ pub(crate) mod isolation;
 pub(crate) mod names;
 pub mod proof;
 pub(crate) mod shrink;
+pub(crate) mod story;
 pub(crate) mod synopsis;
 pub(crate) mod writes;

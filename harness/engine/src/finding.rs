@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::path::PathBuf;
 
-use checker::Synopsis;
+use checker::{Story, Synopsis};
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,9 @@ pub struct Finding {
     /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
+    /// The events of an ID that violates an invariant. Its choice of faults is a guess, so nothing may depend on it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub story: Option<Box<Story>>,
 }
 
 /// The category of a [`Finding`], which determines its verdict.
@@ -90,6 +93,7 @@ impl Finding {
             fault_ids: Vec::new(),
             is_timeout: kind == Kind::Liveness,
             synopsis: None,
+            story: None,
         }
     }
 

@@ -12,12 +12,14 @@ pub struct Screen {
     board: Board,
     limit: Duration,
     overtime: Mutex<Duration>,
+    /// The current step, unless the run is in its main phase. The time limit only applies to that phase.
+    activity: Mutex<Option<String>>,
 }
 
 impl Screen {
     /// `limit` is the time limit of the run.
     pub fn new(limit: Duration) -> Screen {
-        Screen { board: Board::new(), limit, overtime: Mutex::default() }
+        Screen { board: Board::new(), limit, overtime: Mutex::default(), activity: Mutex::default() }
     }
 
     /// Removes the status line.
@@ -30,10 +32,13 @@ impl Screen {
         let leader = live.leader.map_or_else(String::new, |leader| format!("{leader} leads  "));
         let faults = if live.faults.is_empty() { "no fault".to_owned() } else { live.faults.join(", ") };
         let overtime = *self.overtime.lock().unwrap_or_else(PoisonError::into_inner);
+        let (limit, state) = match self.activity.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+            Some(activity) => (String::new(), activity),
+            None => (format!("/{:.0}", (self.limit + overtime).as_secs_f64()), faults),
+        };
         format!(
-            "{:5.1}/{:.0} s  ok {}  fail {}  info {}  {leader}{faults}",
+            "{:5.1}{limit} s  ok {}  fail {}  info {}  {leader}{state}",
             live.time.as_secs_f64(),
-            (self.limit + overtime).as_secs_f64(),
             live.counts.ok,
             live.counts.fail,
             live.counts.info,
@@ -49,7 +54,13 @@ impl Progress for Screen {
     }
 
     fn phase(&self, phase: Phase) {
+        let activity = (phase != Phase::Running).then(|| phase.name().to_owned());
+        *self.activity.lock().unwrap_or_else(PoisonError::into_inner) = activity;
         self.board.phase(phase.name());
+    }
+
+    fn activity(&self, line: &str) {
+        *self.activity.lock().unwrap_or_else(PoisonError::into_inner) = Some(line.to_owned());
     }
 
     fn fault(&self, time: Duration, line: &str) {

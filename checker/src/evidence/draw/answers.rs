@@ -78,6 +78,7 @@ impl<'a> Answers<'a> {
         let mut faults = faults(&history.nemesis);
         for fault in &mut faults {
             fault.label = with_role_names(&fault.label, names);
+            fault.name = with_role_names(&fault.name, names);
         }
 
         let totals = assessment.totals.as_deref();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::evidence::diagnosis::Leadership;
+use crate::evidence::story::Story;
 use crate::evidence::synopsis::Synopsis;
 
 /// Details of a run. A report that has them uses the clock of the history, like all other output of the run.
@@ -49,12 +50,14 @@ pub struct ReportedFinding {
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.
     pub nodes: Vec<String>,
+    /// The events of an offending ID, which the report shows before any figure.
+    pub story: Option<Box<Story>>,
 }
 
 impl ReportedFinding {
     /// Creates a finding without a time and without nodes.
     pub fn new(kind: FindingKind, synopsis: Synopsis) -> ReportedFinding {
-        ReportedFinding { kind, synopsis, at: None, nodes: Vec::new() }
+        ReportedFinding { kind, synopsis, at: None, nodes: Vec::new(), story: None }
     }
 }
 
@@ -85,6 +88,9 @@ pub struct LogLine {
 }
 
 impl LogLine {
+    /// The text of the mark after which output is about the shutdown, and not about the test.
+    pub const SHUTDOWN: &str = "the history ends, and the nodes are stopped";
+
     /// A line of this node at this time.
     pub fn new(seconds: f64, node: Option<String>, kind: LogKind, text: String) -> LogLine {
         LogLine { seconds, node, kind, text }

@@ -21,6 +21,7 @@ use crate::evidence::draw::text::abridged;
 use crate::evidence::draw::words::{details, escaped, facts, footer, sentence};
 use crate::evidence::draw::{contradiction, cycle, locks, timeline};
 use crate::evidence::names::Names;
+use crate::evidence::proof::INVARIANTS;
 use crate::released;
 use crate::verdict::Verdict;
 
@@ -120,6 +121,7 @@ pub fn report<O: Operation>(
         "locks": locks::figure(&answers.holds, witness, answers.names),
         "charts": charts(history, &answers),
         "timeline": timeline::figure(history, verdict, witness, &drawn, &answers, start),
+        "isApplication": history.nemesis.iter().any(|line| line.f == INVARIANTS),
         "logs": logs(more, answers.names),
     });
     make_printable(&mut scene);
@@ -197,7 +199,8 @@ fn logs(more: Option<&RunDetails>, names: &Names) -> Value {
     let lines = more.map_or(&[][..], |more| &more.logs);
     let nodes = lines.iter().filter_map(|line| line.node.as_ref());
     let names: BTreeMap<_, _> = nodes.map(|node| (node, names.node(node))).collect();
-    json!({ "lines": lines, "names": names })
+    let shutdown = lines.iter().find(|line| line.node.is_none() && line.text == LogLine::SHUTDOWN);
+    json!({ "lines": lines, "names": names, "shutdown": shutdown.map(|line| line.seconds) })
 }
 
 /// Returns the sentences that say what was and wasn't tested.

@@ -12,6 +12,7 @@ use crate::evidence::diagnosis::Diagnosis;
 use crate::evidence::draw::details::{FindingKind, ReportedFinding};
 use crate::evidence::draw::text::abridged;
 use crate::evidence::draw::words::{capitalized, counted, escaped, sentence};
+use crate::evidence::story::Story;
 use crate::evidence::synopsis::Synopsis;
 use crate::verdict::{By, Verdict, Why};
 
@@ -59,9 +60,9 @@ impl Opening {
         sentences(&self.main.synopsis)
     }
 
-    /// Returns the preformatted figure of the main finding as HTML, or an empty string.
+    /// Returns the story and the preformatted figure of the main finding as HTML, or an empty string.
     pub(super) fn text_figure(&self) -> String {
-        text_figure(&self.main.synopsis)
+        story_table(self.main.story.as_deref()) + &text_figure(&self.main.synopsis)
     }
 
     /// Returns a section with the remaining findings, or an empty string.
@@ -70,9 +71,9 @@ impl Opening {
             return String::new();
         }
         let mut html = "<h2 id=\"other-findings\">Other findings</h2>\n".to_owned();
-        for ReportedFinding { synopsis, .. } in &self.others {
+        for ReportedFinding { synopsis, story, .. } in &self.others {
             let headline = escaped(&capitalized(&abridged(&synopsis.headline)));
-            let body = sentences(synopsis) + &text_figure(synopsis);
+            let body = sentences(synopsis) + &story_table(story.as_deref()) + &text_figure(synopsis);
             let _ = writeln!(html, "<section class=\"card finding\"><h3>{headline}</h3>\n{body}</section>");
         }
         html
@@ -130,6 +131,34 @@ fn sentences(synopsis: &Synopsis) -> String {
         let _ = writeln!(html, "<p class=\"hint\"><b>Hint:</b> {}</p>", escaped(&abridged(hint)));
     }
     html
+}
+
+fn story_table(story: Option<&Story>) -> String {
+    let Some(story) = story else { return String::new() };
+    let mut html = format!("<section class=\"card events story\"><h3>{}</h3>\n", escaped(&story.heading()));
+    for event in &story.events {
+        let class = match event.fault_id {
+            Some(id) if story.fault_ids.first() == Some(&id) => "mark suspect",
+            Some(id) if story.fault_ids.contains(&id) => "mark",
+            Some(_) => "minor",
+            None if event.op.is_some() => "op",
+            None => "output",
+        };
+        let op = event.op.map(|index| format!(" data-op=\"{index}\"")).unwrap_or_default();
+        let _ = writeln!(
+            html,
+            "<div class=\"row {class}\" data-ms=\"{}\"{op}><span class=\"time\">{}</span>\
+             <span class=\"source\">{}</span><span class=\"text\">{}</span></div>",
+            event.at_ms,
+            event.time(),
+            escaped(&event.source),
+            escaped(&event.text)
+        );
+    }
+    for note in &story.notes {
+        let _ = writeln!(html, "<p>{}</p>", escaped(note));
+    }
+    html + "</section>\n"
 }
 
 fn text_figure(synopsis: &Synopsis) -> String {

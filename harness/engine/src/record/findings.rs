@@ -24,6 +24,8 @@ struct Keys {
     #[serde(default)]
     fault_ids: Vec<usize>,
     synopsis: Option<Synopsis>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    story: Option<Box<checker::Story>>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     evidence: String,
     #[serde(rename = "former_names", default, skip_serializing_if = "Vec::is_empty")]

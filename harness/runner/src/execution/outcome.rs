@@ -34,7 +34,7 @@ pub(crate) struct Ending {
     pub(crate) coverage_notes: Vec<String>,
     /// What clients sent for the ops that contradict each other.
     pub(crate) sent: Vec<Sent>,
-    /// The record of each invariant that is a query, by its name.
+    /// The record of each invariant, by its name.
     pub(crate) queries: BTreeMap<String, QueryRecord>,
     /// The links on which one node has called another.
     pub(crate) calls: Vec<nemesis::Link>,

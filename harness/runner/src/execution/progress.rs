@@ -53,6 +53,8 @@ pub trait Progress: Send + Sync {
     fn begun(&self, _seed: u64, _folder: &Path) {}
     /// The next phase began.
     fn phase(&self, _phase: Phase) {}
+    /// Describes the current step of a phase, such as the wait for an invariant.
+    fn activity(&self, _line: &str) {}
     /// A fault was injected, healed or not possible, as a line for users.
     fn fault(&self, _time: Duration, _line: &str) {}
     /// What the run is about to change outside its own processes.

@@ -10,8 +10,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use checker::Diagnosis;
 use checker::draw::html::{LogKind, LogLine};
+use checker::{Diagnosis, StoryEvent};
 
 use super::FILE;
 use super::format::{parse, shown};
@@ -69,16 +69,29 @@ impl Focus {
 }
 
 /// Returns the lines for the report of a run, in the order of time. There are none if the directory has no logs.
-pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>) -> Vec<LogLine> {
+pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent]) -> Vec<LogLine> {
     let path = folder.join(FILE);
     match focus {
-        Some(Focus { cause, evidence }) => choose(&path, &(cause - MARGIN..=evidence[1] + MARGIN), &evidence),
-        None => choose(&path, &(f64::MIN..=f64::MAX), &[]),
+        Some(Focus { cause, evidence }) => {
+            // The events of a story matter more than the time at which an invariant was evaluated.
+            let mut moments: Vec<f64> =
+                story.iter().map(|event| Duration::from_millis(event.at_ms).as_secs_f64()).collect();
+            if moments.is_empty() {
+                moments.extend(evidence);
+            }
+            choose(&path, &(cause - MARGIN..=evidence[1] + MARGIN), &moments, story)
+        }
+        None => choose(&path, &(f64::MIN..=f64::MAX), &[], story),
     }
 }
 
 /// The lines of the window that are nearest to these moments, to marks and to reported lines.
-pub(super) fn choose(path: &Path, window: &RangeInclusive<f64>, moments: &[f64]) -> Vec<LogLine> {
+pub(super) fn choose(
+    path: &Path,
+    window: &RangeInclusive<f64>,
+    moments: &[f64],
+    story: &[StoryEvent],
+) -> Vec<LogLine> {
     // Find the nodes, and the moments that matter. The start of a run matters least.
     let mut columns: BTreeMap<Option<String>, Column> = BTreeMap::new();
     let mut anchors = Vec::new();
@@ -104,6 +117,7 @@ pub(super) fn choose(path: &Path, window: &RangeInclusive<f64>, moments: &[f64])
         let distance = match kind {
             LogKind::Mark => to_moment,
             LogKind::Reported if place_in_burst == 0 => 0.0,
+            _ if to_moment < BURST_PENALTY && story.iter().any(|event| line.ends_with(&event.text)) => 0.0,
             _ => distance(&anchors, seconds).min(to_moment / 2.0) + BURST_PENALTY * f64::from(place_in_burst),
         };
         let distance_us =

@@ -39,7 +39,7 @@ impl Growth {
     }
 
     /// Notes the file's length. It has grown within `interval` before `now`, if at all.
-    pub(super) fn look(&mut self, now: Instant, interval: Duration) {
+    pub(crate) fn look(&mut self, now: Instant, interval: Duration) {
         let Ok(file) = fs::metadata(&self.path) else { return };
         // The time of the last write is more precise, most of all if a busy machine has delayed this look.
         let age = file.modified().ok().and_then(|written| SystemTime::now().duration_since(written).ok());

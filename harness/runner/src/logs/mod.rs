@@ -17,13 +17,17 @@
 mod excerpt;
 mod follower;
 mod format;
+mod id_matcher;
 mod levels;
+mod mentions;
 mod merge;
 pub(crate) mod quotes;
 mod reported;
 
 pub(crate) use self::excerpt::{Focus, excerpt};
 pub(crate) use self::follower::{Follower, Growth};
+pub(crate) use self::id_matcher::{IdMatcher, is_distinctive, noun};
+pub(crate) use self::mentions::{Mention, Mentions, Output};
 pub(crate) use self::merge::{Mark, Merge};
 pub use self::reported::{LogReport, ReportedLine};
 

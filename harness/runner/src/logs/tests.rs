@@ -72,7 +72,7 @@ fn lines_get_the_time_of_the_run_and_stay_text() {
         report.lines(),
         ["n1 logged at 3.000 s: CRITICAL:\tentry 7 diverged (the first of 2 such lines)"]
     );
-    let shown = excerpt(nodes.folder.path(), None);
+    let shown = excerpt(nodes.folder.path(), None, &[]);
     assert_eq!((shown.len(), shown[5].kind, &*shown[5].text), (9, LogKind::Mark, "kill n1 begins"));
 }
 
@@ -103,7 +103,7 @@ fn excerpt_is_bounded_and_keeps_the_lines_near_the_contradiction() {
     nodes.print(2000, 2, "early\n");
     nodes.print(4000, 2, "quiet\n");
     nodes.merge(1 << 20, 1 << 20);
-    let shown = excerpt::choose(&nodes.folder.path().join(FILE), &(1.5..=7.5), &[6.0]);
+    let shown = excerpt::choose(&nodes.folder.path().join(FILE), &(1.5..=7.5), &[6.0], &[]);
     let has = |text: &str| shown.iter().any(|line| line.text == text);
     assert!(shown.len() < 500 && shown.is_sorted_by(|one, next| one.seconds <= next.seconds));
     assert_eq!(

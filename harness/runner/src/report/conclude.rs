@@ -47,6 +47,7 @@ pub(crate) fn conclude(
         recorder: &recorder,
         tally: &tally,
         logs: &logs,
+        output,
         leadership: &leadership,
     };
     let Judgment {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use checker::draw::html::RunDetails;
+use checker::draw::html::{LogLine, RunDetails};
 use checker::{Diagnosis, Leadership};
 use engine::Coverage;
 use history::{History, NemesisOp};
@@ -27,7 +27,7 @@ pub fn page_details(
     diagnosis: Option<&Diagnosis>,
 ) -> RunDetails {
     let details = RunDetails::new(coverage.lines(), leadership.clone());
-    details.with_logs(logs::excerpt(folder, diagnosis.and_then(Focus::of_contradiction)), logs.lines())
+    details.with_logs(logs::excerpt(folder, diagnosis.and_then(Focus::of_contradiction), &[]), logs.lines())
 }
 
 /// Writes `nodes.log`, unless the run has started no node. `zero` is the time 0 of the history.
@@ -47,11 +47,7 @@ pub(super) fn write_logs<Op, Ret>(
     let mut marks = marks_of_faults(played);
     marks.extend(marks_of_processes(&history.nemesis));
     marks.extend(played.repairs.iter().map(|repair| mark_of_repair(repair, zero)));
-    marks.push(Mark {
-        seconds: stopped,
-        node: None,
-        text: "the history ends, and the nodes are stopped".to_owned(),
-    });
+    marks.push(Mark { seconds: stopped, node: None, text: LogLine::SHUTDOWN.to_owned() });
 
     let conceal = |line: &str| layout.secrets.concealed_log(line);
     let merge = Merge { files, zero, marks, stopped, patterns: &layout.output_patterns, conceal: &conceal };

@@ -39,7 +39,7 @@ impl Timeline<'_> {
     }
 
     /// Sets the time and the faults of a finding, which scripts read.
-    fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
+    pub(super) fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
         let period = Time::default().after(from)..=Time::default().after(to);
         let faults = super::faults::recorded(self.played).into_iter().enumerate();
         let active = faults.filter(|(_, (_, fault))| {

@@ -141,8 +141,10 @@ fn render(
     let remarks = summary.remarks.iter().filter(|remark| !observed.notes.contains(remark));
     let notes = remarks.chain(&observed.notes).cloned().chain(observed.logs.lines());
     summary.remarks = notes.unique().filter(|note| !repeats_finding(record, note)).collect();
+    let story = record.problems().next().and_then(|main| main.story.as_ref());
+    let events = story.map_or(&[][..], |story| &story.events);
     let details = RunDetails::new(coverage_lines(&record.coverage), observed.leadership.clone())
-        .with_logs(logs::excerpt(directory, focus), Vec::new())
+        .with_logs(logs::excerpt(directory, focus, events), Vec::new())
         .with_findings(findings);
     html::report(title, history, assessment, &summary, Some(&details))
 }
@@ -164,6 +166,7 @@ fn reported(finding: &Finding, has_witness: bool) -> ReportedFinding {
     let mut reported = ReportedFinding::new(kind, finding.synopsis());
     reported.at = finding.at_millis.map(Duration::from_millis);
     reported.nodes.clone_from(&finding.nodes);
+    reported.story.clone_from(&finding.story);
     reported
 }
 

@@ -9,18 +9,23 @@ use std::time::Duration;
 use checker::Witness;
 use engine::words::truncate;
 use engine::{Finding, Kind, Synopsis};
-use history::{Attempt, History, Moment, Operation, Outcome};
+use history::{Attempt, History, Moment, Operation};
 use itertools::Itertools as _;
 use serde_json::Value;
 use workload::application::{self, Ruling};
 
 use crate::execution::invariants::{FinalState, QueryRecord};
+use crate::logs::{Growth, Output};
 use crate::report::findings::{CheckFinding, Timeline};
+use crate::report::story::{Explanation, Sources, outcome_and_result};
+use crate::settings::layout::Layout;
 
 /// A summary has room for this many operations.
 const MAX_OPS: usize = 5;
 /// Arguments, results and errors are cut after this many characters.
 const MAX_VALUE: usize = 44;
+/// A summary cuts the rows of a figure after this many characters.
+const MAX_ROW: usize = 98;
 
 /// The results of all invariants of a run.
 pub(super) struct Invariants<'a> {
@@ -30,6 +35,8 @@ pub(super) struct Invariants<'a> {
     /// The index of the check that has read the results, and its witness. That shows only the first violation.
     pub(super) check: usize,
     pub(super) witness: &'a Witness,
+    pub(super) layout: &'a Layout,
+    pub(super) output: &'a [Growth],
 }
 
 impl Timeline<'_> {
@@ -70,22 +77,74 @@ impl Timeline<'_> {
                 application::Finding::recorded_in(line).iter().any(|one| one.name == *name)
             };
             if let Some(line) = history.nemesis.iter().find(is_its_line) {
-                let query = invariants.queries.get(name);
                 let at = Moment { index: line.index, time: line.time };
-                let mut synopsis = explain(violation, at, query);
-                let is_watched = query.is_some_and(|query| query.final_state.is_some());
-                if !named.is_empty() {
-                    synopsis.figure = self.table("Operations involved:", &named);
-                } else if is_watched {
-                    synopsis.figure =
-                        self.table("The last writes before the violation:", &last_writes(history, at));
-                }
-                finding.synopsis = Some(synopsis);
-                finding = self.placed_at(finding, Duration::from_nanos(line.time));
+                self.explain_violation(&mut finding, violation, at, invariants, history);
             }
             findings.push((finding, is_first.then_some(invariants.check)));
         }
         findings
+    }
+
+    /// Adds the time, the faults, the story and the synopsis to the finding of a violation.
+    fn explain_violation<O: Operation>(
+        &self,
+        finding: &mut Finding,
+        violation: &application::Finding,
+        at: Moment,
+        invariants: &Invariants<'_>,
+        history: &History<O, O::Ret>,
+    ) {
+        let time = Duration::from_nanos(at.time);
+        let query = invariants.queries.get(&violation.name);
+        let mut synopsis = explain(violation, at, query);
+        self.list_faults(finding, Duration::ZERO, time);
+
+        // The history doesn't have the offending rows.
+        let with_rows =
+            query.and_then(|query| query.violations.iter().find(|one| one.anomaly == violation.anomaly));
+        let explanation = self.follow_ids(with_rows.unwrap_or(violation), at, invariants, history);
+        if explanation.is_none() || finding.faults.is_empty() {
+            synopsis.sentences.extend(self.circumstances.describe(Duration::ZERO, time));
+        }
+        let mut involved = finding.ops.clone();
+        if let Some(Explanation { story, sentences, ops }) = explanation {
+            synopsis.sentences.extend(sentences);
+            // The story already says when things went wrong.
+            synopsis.hint = None;
+            finding.story = Some(Box::new(story));
+            if involved.is_empty() {
+                involved.extend(ops.into_iter().take(MAX_OPS));
+            }
+        }
+        self.damage(finding, Duration::ZERO, time).iter().for_each(|message| synopsis.add_sentence(message));
+
+        if !involved.is_empty() {
+            let ops = history.attempts.iter().filter(|op| involved.contains(&op.invoked.index));
+            synopsis.figure = self.table("Operations involved:", &ops.collect_vec());
+        } else if query.is_some_and(|query| query.final_state.is_some()) {
+            synopsis.figure = self.table("The last writes before the violation:", &last_writes(history, at));
+        }
+        finding.ops = involved;
+        finding.synopsis = Some(synopsis);
+    }
+
+    fn follow_ids<O: Operation>(
+        &self,
+        violation: &application::Finding,
+        at: Moment,
+        Invariants { layout, output, .. }: &Invariants<'_>,
+        history: &History<O, O::Ret>,
+    ) -> Option<Explanation> {
+        let conceal = |line: &str| layout.secrets.concealed_log(line);
+        let sources = Sources {
+            specs: &layout.ops,
+            roles: &layout.roles,
+            names: &self.names,
+            circumstances: &self.circumstances,
+            faults: super::faults::recorded(self.played).into_iter().map(|(_, fault)| fault).collect(),
+            output: Output { files: output, zero: self.origin, conceal: &conceal },
+        };
+        sources.explain(violation, at, history)
     }
 
     /// Lists the last few of these operations below a heading. Returns an empty string if there are none.
@@ -97,13 +156,14 @@ impl Timeline<'_> {
             let at = op.node.map(|node| format!(" at {}", self.names.node(node)));
             self.names.client(op.process) + &at.unwrap_or_default()
         };
-        let rows = ops.iter().tail(MAX_OPS).map(|op| (seconds(op.invoked.time), client(op), describe(op)));
+        let rows = ops.iter().tail(MAX_OPS).map(|op| (seconds(op.invoked.time), client(op), *op));
         let rows = rows.collect_vec();
         let time_width = rows.iter().map(|(time, ..)| time.len()).max().unwrap_or_default();
         let client_width = rows.iter().map(|(_, client, _)| client.chars().count()).max().unwrap_or_default();
-        let mut rows = rows
-            .iter()
-            .map(|(time, client, op)| format!("{time:>time_width$}  {client:client_width$}  {op}"));
+        let width = MAX_ROW.saturating_sub(time_width + client_width + 4);
+        let mut rows = rows.iter().map(|(time, client, op)| {
+            format!("{time:>time_width$}  {client:client_width$}  {}", describe(op, width))
+        });
         format!("{heading}\n{}", rows.join("\n"))
     }
 }
@@ -115,6 +175,7 @@ fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRec
     let time = seconds(at.time);
     let Some(QueryRecord { last_held, final_state: Some(final_state), .. }) = query else {
         synopsis.add_sentence(&format!("it failed at the end of the run ({time}): {reason}"));
+        synopsis.sentences.extend(query.and_then(|query| query.trend.as_ref()?.describe()));
         if query.is_some_and(|query| query.could_be_watched) {
             let hint = "to see when it first fails, add `every = \"200ms\"` to the invariant";
             synopsis.hint = Some(hint.to_owned());
@@ -138,19 +199,14 @@ fn last_writes<O: Operation>(history: &History<O, O::Ret>, before: Moment) -> Ve
     earlier.filter(|op| op.op.is_write() && !op.failed()).tail(MAX_OPS).collect()
 }
 
-/// Returns, for example, `book {"seat":7} → ok {"id":3}`.
-fn describe<O: Operation>(op: &Attempt<O, O::Ret>) -> String {
+/// Returns, for example, `book {"seat":7} → ok {"id":3}`. Shortens the request so that the outcome fits into `width`.
+fn describe<O: Operation>(op: &Attempt<O, O::Ret>, width: usize) -> String {
     let asked = op.op.ask();
-    let outcome = match &op.outcome {
-        Outcome::Ok(ret) => {
-            let answered = op.op.answer(ret);
-            let result = answered.result.or((answered.value != asked.value).then_some(answered.value));
-            format!("ok{}", value(&result.unwrap_or_default()))
-        }
-        Outcome::Fail(why) => format!("failed: {}", cut(why)),
-        Outcome::Info(why) => format!("outcome unknown: {}", cut(why)),
-    };
-    format!("{}{} → {outcome}", asked.f, value(&asked.value))
+    let (outcome, result) = outcome_and_result(op);
+    let shortest = if op.is_open() { "… → outcome unknown: …" } else { "… → failed: …" };
+    let room = width.saturating_sub(shortest.chars().count()).max(asked.f.len());
+    let request = truncate(&format!("{}{}", asked.f, value(&asked.value)), room);
+    format!("{request} → {}{}", cut(&outcome), value(&result))
 }
 
 /// Returns a value after a space, or nothing if it is empty.

@@ -22,7 +22,7 @@ use crate::execution::findings::{Check, Untested};
 use crate::execution::outcome::Ending;
 use crate::execution::play::{untested, without_effect};
 use crate::execution::recorder::{Recorder, Tally};
-use crate::logs::LogReport;
+use crate::logs::{Growth, LogReport};
 use crate::settings::Settings;
 use crate::settings::layout::Layout;
 
@@ -38,6 +38,7 @@ pub(super) struct Facts<'a> {
     pub(super) recorder: &'a Recorder,
     pub(super) tally: &'a Tally,
     pub(super) logs: &'a LogReport,
+    pub(super) output: &'a [Growth],
     pub(super) leadership: &'a Leadership,
 }
 
@@ -178,7 +179,14 @@ impl Facts<'_> {
             let diagnosis = diagnosis.expect("the check is invalid");
             if check.name == application::NAME {
                 let queries = &self.ending.queries;
-                let invariants = Invariants { results: invariants, queries, check: index, witness };
+                let invariants = Invariants {
+                    results: invariants,
+                    queries,
+                    check: index,
+                    witness,
+                    layout: &self.settings.layout,
+                    output: self.output,
+                };
                 findings.extend(timeline.of_invariants(&invariants, history));
             } else {
                 let of_check = timeline.of_contradiction(check, witness, &diagnosis);

@@ -12,6 +12,7 @@ mod invariants;
 mod judgment;
 mod record;
 mod startup;
+mod story;
 mod suspects;
 
 use std::cmp::Reverse;

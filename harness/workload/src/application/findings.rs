@@ -89,6 +89,9 @@ pub struct Finding {
     /// The fate of the writes, if a durability rule was evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Survival>,
+    /// The offending rows, as pairs of a column and a value. They aren't stored, because they may hold secrets.
+    #[serde(skip)]
+    pub rows: Vec<Vec<(String, String)>>,
 }
 
 impl Finding {
@@ -102,6 +105,7 @@ impl Finding {
             arguments: Vec::new(),
             anomaly: None,
             writes: None,
+            rows: Vec::new(),
         }
     }
 

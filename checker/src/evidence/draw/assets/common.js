@@ -93,6 +93,16 @@ const isOutput = line => line.kind === "output" || line.kind === "reported";
 const isWarning = line => WARNING.test(line.text.slice(0, 80));
 const toneOf = line => line.kind === "output" && isWarning(line) ? "warning" : line.kind;
 
+// Words such as "primary" mean something else in an application without a leader.
+const hasElections = !scene.isApplication || scene.leaders.length > 0;
+
+// Makes a click on an operation filter the logs to its time span. `ended` is null if it never completed.
+function makeSelectable(element, { label, began, ended }) {
+  if (!scene.logs.lines.some(isOutput)) return;
+  element.classList.add("selectable");
+  element.addEventListener("click", () => dispatchEvent(new CustomEvent("select-op", { detail: { label, began, ended } })));
+}
+
 // --- tooltips ---
 
 function showTip(event, text) {

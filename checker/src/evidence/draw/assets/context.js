@@ -1,5 +1,6 @@
 // The faults, leader changes and log lines that led up to the main finding, in the order of time.
-if (scene.finding && (isTimed || scene.logs.lines.length > 0)) {
+// A story replaces them, because an invariant may be evaluated long after its cause.
+if (scene.finding && !document.querySelector("main > .story") && (isTimed || scene.logs.lines.length > 0)) {
   const [MAX_FAULTS, MAX_LEADERS, MAX_PROCESSES, MAX_ROWS] = [2, 2, 2, 10];
   // The harness sees a line a little after the node printed it. Both are in nanoseconds.
   const [LOG_DELAY, LOOKBACK] = [1.5e7, 3e9];
@@ -17,10 +18,13 @@ if (scene.finding && (isTimed || scene.logs.lines.length > 0)) {
     events.push({ time, source: node, text: "is seen as the leader", kind: "leader" });
   }
 
+  // Output from the shutdown only matters if that node failed during it.
+  const shutdown = (scene.logs.shutdown ?? Infinity) * 1e9;
+  const isNoise = line => line.kind === "output" && line.time > shutdown && !(end > shutdown + LOG_DELAY && nodes.includes(line.node));
   const lines = scene.logs.lines
     .filter(line => line.node !== null)
     .map(line => ({ ...line, time: line.seconds * 1e9, source: scene.logs.names[line.node] }))
-    .filter(line => isInPeriod(line) && (line.seconds >= 0 || end === 0));
+    .filter(line => isInPeriod(line) && !isNoise(line) && (line.seconds >= 0 || end === 0));
   events.push(...lines.filter(line => line.kind === "mark").slice(-MAX_PROCESSES));
 
   // The rest of the room goes to the most telling output, and then to the latest. A line that repeats is shown once,
@@ -29,7 +33,7 @@ if (scene.finding && (isTimed || scene.logs.lines.length > 0)) {
   const output = lines.filter(line => isOutput(line) && !quoted.includes(line.text.trim()));
   const distinct = new Map(output.map(line => [`${line.node} ${line.text.replace(/\d+/g, "")}`, line]));
   const weight = line =>
-    4 * (line.kind === "reported") + 2 * (isWarning(line) || ELECTION.test(line.text)) + nodes.includes(line.node);
+    4 * (line.kind === "reported") + 2 * (isWarning(line) || (hasElections && ELECTION.test(line.text))) + nodes.includes(line.node);
   const best = new Set([...distinct.values()]
     .sort((one, two) => weight(one) - weight(two) || one.time - two.time)
     .slice(-Math.max(MAX_ROWS - 1 - events.length, 3)));

@@ -15,7 +15,7 @@ if (byId("contradiction")) {
     const isOpen = to === null;
     const time = isOpen ? `from ${when(from, 3)}, outcome unknown` : `${when(from, 3)} to ${when(to, 3)}${failed ? ", failed" : ""}`;
     const text = name === null ? label : `${name}: ${label}`;
-    return { from, to, text, time, tip, paint: culprit ? "culprit" : "needed", isOpen };
+    return { from, to, text, time, tip, paint: culprit ? "culprit" : "needed", isOpen, isOp: true };
   }
 
   function faultBar(fault) {
@@ -61,7 +61,7 @@ if (byId("contradiction")) {
   for (const { name, bars } of rows) {
     const row = addHtml(grid, "div", "lane");
     addHtml(row, "span", "name", name);
-    for (const { from, to, text, time, tip, paint, isOpen } of bars) {
+    for (const { from, to, text, time, tip, paint, isOpen, isOp } of bars) {
       const bar = addHtml(row, "div", `bar ${paint}`);
       bar.classList.toggle("open", isOpen === true);
       bar.classList.toggle("endless", !columns.includes(to));
@@ -69,6 +69,7 @@ if (byId("contradiction")) {
       addHtml(bar, "b", "", text);
       addHtml(bar, "small", "", time);
       if (tip) addTip(bar, tip);
+      if (isOp) makeSelectable(bar, { label: text, began: from.time, ended: to?.time ?? null });
     }
   }
   const sentences = ["Time runs from left to right, and is not to scale."];

@@ -23,10 +23,14 @@
   const filter = byId("log-filter");
   box.style.setProperty("--nodes", nodes.length);
   let topic = null;
+  // The selected operation's time span in seconds. The times of log lines are imprecise, so it has a margin.
+  const MARGIN = 0.02;
+  let span = null;
 
   function addRow(table, seconds, className) {
     const row = addHtml(table, "div", `row ${className}`);
     addHtml(row, "span", "time", `${seconds.toFixed(3)} s`);
+    row.dataset.seconds = seconds;
     return row;
   }
 
@@ -44,6 +48,7 @@
     for (const line of all) {
       total += isOutput(line);
       if ((isOutput(line) && !isWanted(line)) || (isStartup(line) && !startup.checked)) continue;
+      if (span !== null && (line.seconds < span.from - MARGIN || line.seconds > span.to + MARGIN)) continue;
       shown += isOutput(line);
       if (line.node === null) {
         addHtml(addRow(table, line.seconds, `across ${line.kind}`), "span", "", line.text);
@@ -63,13 +68,26 @@
       addHtml(cell, "p", toneOf(line), line.text.replace(TIMESTAMP, "")).title = line.text;
     }
     byId("log-count").textContent = shown === total ? counted(total, "line") : `${shown} of ${counted(total, "line")}`;
+    if (span !== null) {
+      const omits = lines.some(line => line.kind === "gap");
+      if (omits || shown === 0) addHtml(table, "p", "gap", "This is an excerpt. nodes.log may have more lines from this time span.");
+      box.scrollTop = 0;
+      return;
+    }
 
+    const story = document.querySelector("main > .story .op");
+    if (story) {
+      const first = [...table.children].find(row => row.dataset.seconds >= story.dataset.ms / 1e3 - MARGIN);
+      if (first) box.scrollTop += first.getBoundingClientRect().top - head.getBoundingClientRect().bottom;
+      return;
+    }
     // The cause comes before the finding, so the finding is shown near the bottom.
     const focus = box.querySelector(".culprit") ?? box.querySelector(".reported");
     if (focus) box.scrollTop += focus.getBoundingClientRect().top - box.getBoundingClientRect().top - box.clientHeight * 0.8;
   }
 
   for (const [label, pattern] of [["All", null], ["Elections", ELECTION], ["Warnings", WARNING]]) {
+    if (pattern === ELECTION && !hasElections) continue;
     const button = addHtml(byId("log-topics"), "button", "", label);
     button.setAttribute("aria-pressed", pattern === topic);
     button.addEventListener("click", () => {
@@ -77,6 +95,25 @@
       for (const other of byId("log-topics").children) other.setAttribute("aria-pressed", other === button);
       draw();
     });
+  }
+
+  addEventListener("select-op", ({ detail: { label, began, ended } }) => {
+    span = { from: began / 1e9, to: (ended ?? Infinity) / 1e9 };
+    const end = ended === null ? "the end" : seconds(ended, 3);
+    byId("log-span").textContent = `${seconds(began, 3)} to ${end}: ${fitted(label, 260)} ×`;
+    byId("log-span").hidden = false;
+    draw();
+    byId("logs").scrollIntoView();
+  });
+  byId("log-span").addEventListener("click", () => {
+    span = null;
+    byId("log-span").hidden = true;
+    draw();
+  });
+  for (const row of document.querySelectorAll(".story .op")) {
+    const [request, response] = row.parentElement.querySelectorAll(`[data-op="${row.dataset.op}"]`);
+    const label = request.querySelector(".text").textContent;
+    makeSelectable(row, { label, began: request.dataset.ms * 1e6, ended: response ? response.dataset.ms * 1e6 : null });
   }
   filter.addEventListener("input", draw);
   startup.addEventListener("change", draw);

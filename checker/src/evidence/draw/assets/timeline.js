@@ -1,4 +1,4 @@
-// The ops one by one: a lane for each process, and a place for each line on which a visible op begins or ends.
+// The ops one by one: a lane for each client, and a place for each line on which a visible op begins or ends.
 // Labels stay inside their bars, so none covers another. The bars of the contradiction are made wide enough for theirs.
 if (scene.timeline.ops.length > 0) {
   const container = byId("timeline");
@@ -19,6 +19,22 @@ if (scene.timeline.ops.length > 0) {
   const decisive = evidence.find(op => op.culprit) ?? evidence.at(-1);
   const namesWidth = Math.min(Math.max(...["index", ...laneNames].map(textWidth)) + 20, container.clientWidth > 700 ? 240 : 140);
   const viewWidth = () => container.clientWidth - namesWidth;
+
+  // A client gets a new process after each unknown outcome. Its processes share a lane, so such an op is drawn only up
+  // to the client's next one. It keeps a lane of its own if it may matter that it took effect later.
+  const latestInLane = new Map();
+  for (const op of allOps) {
+    const staysOpen = isOpen(op) && !scene.isApplication && (isEvidence(op) || op.order !== null);
+    const lane = laneNames.indexOf(laneNames[op.lane]);
+    const previous = latestInLane.get(lane);
+    if (staysOpen && laneNames.lastIndexOf(laneNames[lane]) > op.lane) {
+      op.lane = laneNames.push(laneNames[lane]) - 1;
+      continue;
+    }
+    if (previous) previous.next = op.from;
+    op.lane = lane;
+    latestInLane.set(lane, op);
+  }
 
   // Which ops can be shown, the fewest first. A scope that adds no op is not offered.
   const scopes = [
@@ -190,7 +206,8 @@ if (scene.timeline.ops.length > 0) {
 
   function addOp(svg, op, { width: fullWidth, place }, middle, moment) {
     const left = place(op.from);
-    const width = Math.max((isOpen(op) ? fullWidth + 8 : place(op.to)) - left, 3);
+    const openEnd = op.next === undefined ? fullWidth + 8 : place(op.next) - 2;
+    const width = Math.max((isOpen(op) ? openEnd : place(op.to)) - left, 3);
     const paint = paintOf(op);
     const group = addSvg(svg, "g", { class: isEvidence(op) ? "evidence" : needs ? "dim" : "", "data-line": op.from });
     addSvg(group, "rect", {
@@ -210,6 +227,7 @@ if (scene.timeline.ops.length > 0) {
       addSvg(group, "circle", { cx: moment, cy: middle + BAR / 2, r: 3.4, fill: colour("ink"), stroke: colour("card") });
     }
     addTip(group, op.tip);
+    makeSelectable(group, op);
   }
 
   // Joins two ops of which one had ended before the other began.

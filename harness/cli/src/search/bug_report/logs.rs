@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::io::BufRead;
 
+use checker::draw::html::LogLine;
+
 const MAX_LINES: usize = 40;
 /// How far back from the end of a crashed node's output its cause is looked for. Redis prints hundreds of lines after it.
 const MAX_CRASH_LINES: usize = 2000;
@@ -19,6 +21,9 @@ pub(super) fn excerpt(log: impl BufRead, end: f64, crashed: Option<&str>) -> Vec
     for line in log.lines().map_while(Result::ok) {
         let mut columns = line.split_whitespace();
         if columns.next().and_then(|time| time.parse::<f64>().ok()).is_some_and(|time| time > end) {
+            break;
+        }
+        if crashed.is_none() && line.ends_with(LogLine::SHUTDOWN) {
             break;
         }
         if crashed.is_some() && columns.next() != crashed {
@@ -48,6 +53,12 @@ pub(super) fn excerpt(log: impl BufRead, end: f64, crashed: Option<&str>) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shutdown_is_not_quoted() {
+        let log = format!("1.0 n1 | stored\n2.0 - * {}\n2.0 n1 | stopping\n", LogLine::SHUTDOWN);
+        assert_eq!(excerpt(log.as_bytes(), 2.1, None), ["1.0 n1 | stored"]);
+    }
 
     #[test]
     fn crash_is_quoted_from_the_line_that_names_the_signal() {

@@ -98,6 +98,10 @@ impl Readme<'_> {
         out.text = format!("# {}\n", out.escaped(&title));
         out.paragraph(&format!("An automated test with concurrent clients found this. {}", self.frequency()));
 
+        out.block(
+            "## The offending ID",
+            &finding.story.as_ref().map(|story| story.lines()).unwrap_or_default(),
+        );
         out.block("## Expected", &[self.expectation()]);
         // The figure of the synopsis shows the same operations as its sentences.
         let evidence = if synopsis.figure.is_empty() { &finding.evidence } else { &synopsis.figure };
@@ -301,6 +305,10 @@ impl Readme<'_> {
 
     fn logs(&self) -> Vec<String> {
         let BugReport { finding, run, .. } = self.report;
+        // The story has the relevant lines. An invariant may be evaluated long after them.
+        if finding.story.is_some() {
+            return Vec::new();
+        }
         let Ok(log) = File::open(run.join(LOG)) else { return Vec::new() };
         let has_exited = matches!(finding.kind, Kind::Crash | Kind::Restart);
         let crashed = finding.nodes.first().filter(|_| has_exited);

@@ -254,3 +254,47 @@ fn idle_worker_is_invalid() {
     project.edit("worker.py", "celery.Worker(", "celery.Worker(queues=[\"unused\"], ");
     assert_only_violates(&project.harness(RUN_WITH_ALL_FAULTS), UNPAID);
 }
+
+/// Surrounds the schedule of a mistake with seven other faults. The report must put the `responsible` one first.
+#[track_caller]
+fn assert_story_names(mistake: Mistake, responsible: &str) {
+    let project = Project::correct();
+    project.introduce(mistake);
+    let own = project
+        .read(mistake.schedule)
+        .replace("at = \"1s", "at = \"13s")
+        .replace("at = \"2.5s", "at = \"14.5s");
+    fs::write(project.path("noisy.toml"), own + include_str!("unrelated_faults.toml")).unwrap();
+
+    let run = project.harness("run --system system.toml --schedule noisy.toml --time-limit 28");
+    run.assert_invalid_with_luck();
+    assert_only_violates(&run, mistake.invariant);
+    let faults = run.report["faults"].as_array().unwrap().len();
+    assert!(faults > 7, "{run}");
+    assert_eq!(
+        run.report["findings"][0]["fault_ids"].as_array().unwrap().len(),
+        faults,
+        "a story rules out no fault"
+    );
+    let html = project.read("histories/runs/latest/report.html");
+    assert!(html.contains(&format!("the best match by timing: {responsible}")), "{run}");
+    assert!(html.contains("What happened to order_id"), "{run}");
+}
+
+#[test]
+#[ignore = "night: a long run"]
+fn story_of_a_double_charge_names_the_paused_provider() {
+    assert_story_names(NO_IDEMPOTENCY_KEY, "provider (n5) was paused");
+}
+
+#[test]
+#[ignore = "night: a long run"]
+fn story_of_an_unpublished_job_names_the_killed_api() {
+    assert_story_names(NO_OUTBOX, "api (n1) was killed");
+}
+
+#[test]
+#[ignore = "night: a long run"]
+fn story_of_an_unfinished_job_names_the_killed_worker() {
+    assert_story_names(DONE_BEFORE_WORK, "worker (n4) was killed");
+}

@@ -102,7 +102,7 @@ impl Run {
             self.await_reads(drive, recorder).await?;
         }
         self.ending.agreed_from = agree.then(|| recorder.next_index());
-        self.cancel.run_until_cancelled(self.invariants.await_background_work()).await;
+        self.cancel.run_until_cancelled(self.invariants.await_background_work(&*self.progress)).await;
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl Run {
         if self.ending.misses_final_reads {
             return Ok(());
         }
-        match self.cancel.run_until_cancelled(self.invariants.conclude(recorder)).await {
+        match self.cancel.run_until_cancelled(self.invariants.conclude(recorder, &*self.progress)).await {
             Some(concluded) => concluded,
             None => Ok(()),
         }

@@ -7,6 +7,7 @@ mod durability;
 pub(super) mod model;
 mod programs;
 mod queries;
+mod trend;
 mod unredacted;
 
 use std::collections::BTreeMap;
@@ -22,12 +23,14 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use workload::application::{Finding, Ruling};
 
+pub(crate) use self::durability::value::Id;
 use self::programs::{check_model, run_program};
 use self::queries::Watched;
 pub(crate) use self::queries::{FinalState, QueryRecord};
 use self::unredacted::Unredacted;
 use crate::cluster::interface::invariant::{Invariant, Source, Subject};
 use crate::error::Error;
+use crate::execution::progress::Progress;
 use crate::execution::recorder::Recorder;
 use crate::settings::layout::Layout;
 
@@ -90,11 +93,9 @@ impl Evaluation {
         (!self.invariants.is_empty()).then(|| during_run.sum::<u64>() + self.final_checks)
     }
 
-    /// Returns the record of each query, by the name of its invariant.
+    /// Returns the record of each invariant, by its name.
     pub(crate) fn query_records(&self) -> BTreeMap<String, QueryRecord> {
-        let records =
-            self.invariants.iter().map(|watched| Some((watched.invariant.name.clone(), watched.record()?)));
-        records.flatten().collect()
+        self.invariants.iter().map(|watched| (watched.invariant.name.clone(), watched.record())).collect()
     }
 
     /// Stops the repeated queries.
@@ -107,23 +108,34 @@ impl Evaluation {
     }
 
     /// Waits for the queries with `eventually`, so that the final ops see what the work in the background has done.
-    pub(crate) async fn await_background_work(&mut self) {
+    pub(crate) async fn await_background_work(&mut self, progress: &dyn Progress) {
         let idle_since = *self.idle_since.insert(Instant::now());
         for watched in &self.invariants {
             let Invariant { subject, eventually: Some(allowed), .. } = &watched.invariant else { continue };
+            announce_wait(&watched.invariant, progress);
             loop {
-                let is_done = match subject {
-                    Subject::Query { .. } => {
-                        holds(&watched.ask_at_end(self.limit).await.map(|one| vec![one]))
-                    }
+                let results = match subject {
+                    Subject::Query { .. } => Some(watched.ask_at_end(self.limit).await.map(|one| vec![one])),
                     Subject::Durability { source: Source::Query(_), .. } => {
-                        holds(&durability::check(watched, &self.history, self.limit).await)
+                        Some(durability::check(watched, &self.history, self.limit).await)
                     }
                     // A final op runs only once, so it has to wait for the whole time.
-                    Subject::Durability { source: Source::FinalOp { .. }, .. } => false,
-                    Subject::Program(_) | Subject::Model { .. } => true,
+                    Subject::Durability { source: Source::FinalOp { .. }, .. } => None,
+                    Subject::Program(_) | Subject::Model { .. } => break,
                 };
-                if is_done || idle_since.elapsed() >= *allowed {
+                if results.as_ref().is_some_and(holds) {
+                    // This trend says nothing about a violation that appears later.
+                    watched.update_record(|record| record.trend = None);
+                    break;
+                }
+                let waited = idle_since.elapsed();
+                // After final writes, there is a second wait with different rows.
+                if let Some(Ok(findings)) = &results
+                    && !self.has_final_writes
+                {
+                    watched.observe(findings, waited);
+                }
+                if waited >= *allowed {
                     break;
                 }
                 sleep(RETRY_INTERVAL).await;
@@ -132,7 +144,11 @@ impl Evaluation {
     }
 
     /// Evaluates all invariants after the last op.
-    pub(crate) async fn conclude(&mut self, recorder: &Recorder) -> Result<(), Error> {
+    pub(crate) async fn conclude(
+        &mut self,
+        recorder: &Recorder,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
         let mut open: Vec<_> = self.invariants.iter().cloned().enumerate().collect();
         open.sort_by_key(|(_, watched)| watched.invariant.eventually.unwrap_or(Duration::MAX));
         if self.has_final_writes {
@@ -149,11 +165,15 @@ impl Evaluation {
                 watched.check_again(self.limit).await;
                 continue;
             }
+            announce_wait(&watched.invariant, progress);
             let results = self.evaluate_in_time(&watched, recorder).await;
             self.final_checks += u64::from(results.is_ok());
             let undecided = |why| vec![Finding::new(&watched.invariant.name, Ruling::Unknown, why)];
             for mut finding in results.unwrap_or_else(undecided) {
                 finding.reason = watched.secrets.concealed(&finding.reason);
+                if finding.verdict == Ruling::Invalid {
+                    watched.update_record(|record| record.violations.push(finding.clone()));
+                }
                 findings.push((position, finding));
             }
         }
@@ -217,6 +237,13 @@ impl Evaluation {
         };
         finding.map(|finding| vec![finding])
     }
+}
+
+fn announce_wait(Invariant { name, eventually, .. }: &Invariant, progress: &dyn Progress) {
+    progress.activity(&match eventually {
+        Some(allowed) => format!("waiting for \"{name}\" (eventually = {allowed:?})"),
+        None => format!("checking \"{name}\""),
+    });
 }
 
 fn holds(results: &Results) -> bool {

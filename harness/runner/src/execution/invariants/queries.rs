@@ -18,6 +18,7 @@ use serde_json::json;
 use tokio::time::sleep;
 use workload::application::{Argument, Finding, Ruling};
 
+use super::trend::Trend;
 use crate::cluster::interface::invariant::{Invariant, MAX_ROWS, QueryError, Row, Source, Subject};
 use crate::error::Error;
 use crate::execution::recorder::Recorder;
@@ -38,6 +39,9 @@ pub(crate) struct QueryRecord {
     pub(crate) last_held: Option<Time>,
     /// `None` unless the invariant was violated while the clients ran.
     pub(crate) final_state: Option<FinalState>,
+    /// The violations that the history records, but with their rows.
+    pub(crate) violations: Vec<Finding>,
+    pub(crate) trend: Option<Trend>,
 }
 
 /// The state of a violated invariant at the end of the run.
@@ -140,6 +144,7 @@ impl Watched {
                 if !self.is_violated.swap(true, Ordering::Relaxed) {
                     self.update_record(|record| {
                         record.last_held = last_held;
+                        record.violations.push(violation.clone());
                         record.final_state = Some(FinalState::NotChecked);
                     });
                     recorder.nemesis(proof::INVARIANTS, json!([violation]))?;
@@ -163,14 +168,25 @@ impl Watched {
         self.update_record(|record| record.final_state = Some(state));
     }
 
-    /// Returns `None` unless the invariant is a query.
-    pub(super) fn record(&self) -> Option<QueryRecord> {
-        let Subject::Query { every, .. } = &self.invariant.subject else { return None };
-        let could_be_watched = every.is_none() && self.invariant.eventually.is_none();
-        Some(QueryRecord { could_be_watched, ..self.update_record(|record| record.clone()) })
+    /// Records the findings of an evaluation during the wait for background work.
+    pub(super) fn observe(&self, findings: &[Finding], waited: Duration) {
+        let rows = findings.iter().map(|finding| finding.rows.len()).sum();
+        let limit = match self.invariant.subject {
+            Subject::Query { .. } => MAX_ROWS.saturating_sub(self.old_rows().len()),
+            _ => usize::MAX,
+        };
+        self.update_record(|record| {
+            record.trend.get_or_insert(Trend::new(rows, waited, limit)).observe(rows, waited)
+        });
     }
 
-    fn update_record<T>(&self, update: impl FnOnce(&mut QueryRecord) -> T) -> T {
+    pub(super) fn record(&self) -> QueryRecord {
+        let could_be_watched = matches!(self.invariant.subject, Subject::Query { every: None, .. })
+            && self.invariant.eventually.is_none();
+        QueryRecord { could_be_watched, ..self.update_record(|record| record.clone()) }
+    }
+
+    pub(super) fn update_record<T>(&self, update: impl FnOnce(&mut QueryRecord) -> T) -> T {
         update(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -213,8 +229,11 @@ impl Watched {
             return None;
         }
         let others = if new_rows.len() < rows.len() { ", besides rows from before the run" } else { "" };
-        let reason =
-            format!("its query found {} on {}{others}", self.quoted(&new_rows), self.names.node(node));
+        let reason = format!(
+            "its query found {} on {}{others}",
+            self.quoted(&new_rows, rows.len()),
+            self.names.node(node)
+        );
 
         let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
         // PostgreSQL folds the names of columns to lower case.
@@ -222,17 +241,21 @@ impl Watched {
         let cells = new_rows.iter().take(QUOTED_ROWS).flatten();
         let named = cells.filter_map(|(column, text)| Some((argument(column)?.clone(), text.clone()?)));
         finding.arguments = named.unique().collect();
+        let without_nulls =
+            |row: Row| row.into_iter().filter_map(|(column, text)| Some((column, text?))).collect();
+        finding.rows = new_rows.into_iter().map(without_nulls).collect();
         Some(finding)
     }
 
     fn describe_old(&self, rows: &[Row]) -> String {
         format!(
             "it was violated before the run began, by {}; repair such rows, or exclude them from the query",
-            self.quoted(rows)
+            self.quoted(rows, rows.len())
         )
     }
 
-    fn quoted(&self, rows: &[Row]) -> String {
+    /// Quotes some of the rows of a query that has `returned` this many.
+    fn quoted(&self, rows: &[Row], returned: usize) -> String {
         let cell = |(column, text): &(String, Option<String>)| {
             let text = match text {
                 Some(text) if self.secrets.is_named(column) => self.secrets.stand_in(&text.as_str().into()),
@@ -246,6 +269,12 @@ impl Watched {
             .take(QUOTED_ROWS)
             .map(|row| format!("({})", row.iter().map(cell).join(", ")))
             .join(", ");
-        if rows.len() > QUOTED_ROWS { shown + " and more" } else { shown }
+        // The count comes first, because a summary may cut the sentence.
+        let at_least = if returned >= MAX_ROWS { "at least " } else { "" };
+        if rows.len() > QUOTED_ROWS {
+            format!("{at_least}{} rows, such as {shown}", rows.len())
+        } else {
+            shown
+        }
     }
 }

@@ -384,9 +384,9 @@ fn violate_invariant(run: &mut Scenario, query: QueryRecord) {
 fn violated_invariant_says_when_it_failed_and_whether_it_lasted() {
     let synopsis = |query| results_after(|run| violate_invariant(run, query)).findings[0].synopsis();
     let watched = |state| QueryRecord {
-        could_be_watched: false,
         last_held: Some(Time::seconds(2)),
         final_state: Some(state),
+        ..QueryRecord::default()
     };
 
     let lasting = synopsis(watched(FinalState::Violated));

@@ -254,6 +254,9 @@ impl Comparison<'_> {
         finding.anomaly = Some(anomaly);
         let evidence = writes.iter().map(|write| write.invoked).dedup().take(MAX_EVIDENCE);
         finding.ops = evidence.chain(listing.final_op).collect();
+        let is_name = |step: &&String| *step != "*" && step.parse::<usize>().is_err();
+        let name = self.rule.acknowledged.path.iter().rfind(is_name).map_or("id", String::as_str);
+        finding.rows = writes.iter().map(|write| vec![(name.to_owned(), write.text.clone())]).collect();
         finding
     }
 

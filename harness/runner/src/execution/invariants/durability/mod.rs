@@ -7,7 +7,7 @@ mod compare;
 mod listing;
 #[cfg(test)]
 mod tests;
-mod value;
+pub(super) mod value;
 mod writes;
 
 use std::path::Path;

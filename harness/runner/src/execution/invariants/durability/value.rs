@@ -8,11 +8,11 @@ use crate::settings::secrets::Secrets;
 ///
 /// For example, SQL returns the number 7 as the string `7` or `7.00`, and may store a UUID without its hyphens.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Id(String);
+pub(crate) struct Id(String);
 
 impl Id {
     /// Returns `None` unless the value is a string or a number.
-    pub(super) fn from_json(value: &Value) -> Option<Id> {
+    pub(crate) fn from_json(value: &Value) -> Option<Id> {
         match value {
             Value::String(text) => Some(Id::from_text(text)),
             Value::Number(number) if number.is_f64() => Some(Id::from_text(&number.as_f64()?.to_string())),
@@ -21,7 +21,7 @@ impl Id {
         }
     }
 
-    pub(super) fn from_text(text: &str) -> Id {
+    pub(crate) fn from_text(text: &str) -> Id {
         // A column of the type `CHAR` pads its values.
         let text = text.trim_end_matches(' ');
         if let Some((whole, fraction)) = text.split_once('.')

@@ -1,0 +1,66 @@
+//! The story of an ID that violates an invariant: its operations, its log lines, and the faults around them.
+
+use serde::{Deserialize, Serialize};
+
+/// The events of one offending ID. All strings are plain text, and may come from the system under test.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Story {
+    /// The argument or result field that holds the ID, such as `order_id`.
+    pub name: String,
+    /// The ID.
+    pub value: String,
+    /// The number of offending IDs that were followed, including this one.
+    pub ids: usize,
+    /// The faults whose timing best matches those IDs, best first, as indexes into the faults of the run.
+    pub fault_ids: Vec<usize>,
+    /// The events in chronological order.
+    pub events: Vec<StoryEvent>,
+    /// Sentences that say what is missing from the events.
+    pub notes: Vec<String>,
+}
+
+/// A request, a response, a log line, or the beginning or end of a fault.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StoryEvent {
+    /// The time on the history's clock, in milliseconds.
+    pub at_ms: u64,
+    /// The client, the node with its role, or `fault`.
+    pub source: String,
+    /// A single line.
+    pub text: String,
+    /// For a request or a response, the history index of the invocation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub op: Option<u64>,
+    /// For a fault, its index into the faults of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault_id: Option<usize>,
+}
+
+impl Story {
+    /// Returns a heading, a line for each event, and the notes.
+    pub fn lines(&self) -> Vec<String> {
+        let width = self.events.iter().map(|event| event.source.chars().count()).max().unwrap_or_default();
+        let mut lines = vec![format!("{}:", self.heading())];
+        for event in &self.events {
+            lines.push(format!("{:>9}  {:width$}  {}", event.time(), event.source, event.text));
+        }
+        lines.extend(self.notes.iter().cloned());
+        lines
+    }
+
+    pub(super) fn heading(&self) -> String {
+        let Story { name, value, ids, .. } = self;
+        let among = if *ids > 1 { format!(", one of {ids} IDs that were followed") } else { String::new() };
+        format!("What happened to {name} {value}{among}")
+    }
+}
+
+impl StoryEvent {
+    pub(super) fn time(&self) -> String {
+        format!("{}.{:03} s", self.at_ms / 1000, self.at_ms % 1000)
+    }
+}

@@ -1,0 +1,70 @@
+//! Tracks the number of offending rows while an invariant with `eventually` waits, to tell lost work from a backlog.
+
+use std::time::Duration;
+
+/// The first and the latest number of rows. Times count from the start of the wait.
+#[derive(Clone, Debug)]
+pub(crate) struct Trend {
+    first: usize,
+    latest: usize,
+    changed: Duration,
+    checked: Duration,
+    /// The query returns at most this many rows.
+    limit: usize,
+}
+
+impl Trend {
+    pub(super) fn new(rows: usize, at: Duration, limit: usize) -> Trend {
+        Trend { first: rows, latest: rows, changed: at, checked: at, limit }
+    }
+
+    pub(super) fn observe(&mut self, rows: usize, at: Duration) {
+        if rows != self.latest {
+            self.changed = at;
+        }
+        self.latest = rows;
+        self.checked = at;
+    }
+
+    /// Returns `None` if the trend is unknown.
+    pub(crate) fn describe(&self) -> Option<String> {
+        let Trend { first, latest, limit, .. } = *self;
+        let stable = self.checked.saturating_sub(self.changed);
+        if latest >= limit || (first == latest && stable.is_zero()) {
+            return None;
+        }
+        let seconds = stable.as_secs_f64();
+        if first == latest {
+            return Some(format!(
+                "The number of offending rows stayed at {latest} for the last {seconds:.1} s of the wait."
+            ));
+        }
+        let at_least = if first >= limit { "at least " } else { "" };
+        Some(format!(
+            "The number of offending rows went from {at_least}{first} to {latest}, and last changed {seconds:.1} s before the wait ended."
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn describe(rows: &[usize]) -> Option<String> {
+        let mut trend = Trend::new(rows[0], Duration::ZERO, 200);
+        for (second, rows) in (0..).zip(rows) {
+            trend.observe(*rows, Duration::from_secs(second));
+        }
+        trend.describe()
+    }
+
+    #[test]
+    fn backlog_is_told_from_lost_work() {
+        assert!(describe(&[3, 3, 3]).unwrap().contains("stayed at 3 for the last 2.0 s"));
+        assert!(describe(&[9, 3, 3, 3]).unwrap().contains("from 9 to 3, and last changed 2.0 s"));
+        assert!(
+            describe(&[200, 90, 40]).unwrap().contains("from at least 200 to 40, and last changed 0.0 s")
+        );
+        assert_eq!((describe(&[200, 200]), describe(&[3])), (None, None));
+    }
+}

@@ -1,0 +1,130 @@
+//! Finds the lines of the nodes' output that mention certain IDs.
+//!
+//! This reads the original files, because `nodes.log` omits most of a flood. Memory stays bounded because only a few
+//! lines of each *shape* are kept. Lines have the same shape if they differ only in their IDs and numbers.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use itertools::Itertools as _;
+use nemesis::NodeId;
+
+use super::follower::Growth;
+use super::format::{read_line, shortened, without_escapes};
+use super::id_matcher::IdMatcher;
+
+/// The limits for one ID in one file. Any further shapes are treated as a single one.
+const MAX_SHAPES: usize = 24;
+const MAX_LINES_PER_SHAPE: usize = 3;
+/// The number of bytes that are kept of a line.
+const MAX_TEXT: usize = 300;
+
+/// A line that mentions an ID.
+pub(crate) struct Mention {
+    pub(crate) at: Duration,
+    pub(crate) node: NodeId,
+    /// The redacted line.
+    pub(crate) text: String,
+    /// Only for comparisons: it isn't redacted.
+    pub(crate) shape: String,
+}
+
+/// The first and last lines of each shape in chronological order, and the number of all lines.
+#[derive(Default)]
+pub(crate) struct Mentions {
+    pub(crate) lines: Vec<Mention>,
+    pub(crate) total: usize,
+    /// True if there were too many shapes to keep a line of each.
+    pub(crate) has_dropped_shapes: bool,
+}
+
+/// The output files of a run.
+pub(crate) struct Output<'a> {
+    pub(crate) files: &'a [Growth],
+    /// The time 0 of the history.
+    pub(crate) zero: Instant,
+    pub(crate) conceal: &'a dyn Fn(&str) -> String,
+}
+
+impl Output<'_> {
+    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was readable.
+    pub(crate) fn search(&self, matcher: &IdMatcher, periods: &[Range<Duration>]) -> (Vec<Mentions>, bool) {
+        let mut found = periods.iter().map(|_| Mentions::default()).collect_vec();
+        let mut is_complete = true;
+        for file in self.files.iter().filter(|file| file.exists()) {
+            is_complete &= self.search_file(file, matcher, periods, &mut found).is_ok() && file.removed == 0;
+        }
+        for mentions in &mut found {
+            mentions.lines.sort_by_key(|line| line.at);
+        }
+        (found, is_complete)
+    }
+
+    fn search_file(
+        &self,
+        file: &Growth,
+        matcher: &IdMatcher,
+        periods: &[Range<Duration>],
+        found: &mut [Mentions],
+    ) -> io::Result<()> {
+        let mut reader = BufReader::with_capacity(64 << 10, File::open(&file.path)?);
+        // For each ID and shape, the lines with their positions in the file.
+        let mut kept: BTreeMap<usize, BTreeMap<String, Vec<(u64, Mention)>>> = BTreeMap::new();
+        let mut position = 0;
+        let mut bytes = Vec::new();
+        for (seen, end) in &file.samples {
+            let at = seen.checked_duration_since(self.zero);
+            while position < *end {
+                match read_line(&mut reader, &mut bytes)? {
+                    0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    length => position += length,
+                }
+                let Some(at) = at else { continue };
+                let line = String::from_utf8_lossy(&bytes);
+                let line = without_escapes(&line);
+                for (id, place) in
+                    matcher.find(&line).into_iter().filter(|(id, _)| periods[*id].contains(&at))
+                {
+                    found[id].total += 1;
+                    let shape = shape(&line, &place);
+                    let shapes = kept.entry(id).or_default();
+                    let has_room = shapes.len() < MAX_SHAPES || shapes.contains_key(&shape);
+                    found[id].has_dropped_shapes |= !has_room;
+                    let similar =
+                        shapes.entry(if has_room { shape.clone() } else { String::new() }).or_default();
+                    similar.truncate(MAX_LINES_PER_SHAPE - 1);
+                    let text = self.quote(&line, &line[place]);
+                    similar.push((position, Mention { at, node: file.node, text, shape }));
+                }
+            }
+        }
+        for (id, shapes) in kept {
+            let lines = shapes.into_values().flatten().sorted_by_key(|(position, _)| *position);
+            found[id].lines.extend(lines.map(|(_, line)| line));
+        }
+        Ok(())
+    }
+
+    /// Returns the part of a line around the ID. Cutting comes last, so that it can't leave half of a secret.
+    fn quote(&self, line: &str, id: &str) -> String {
+        let line = (self.conceal)(line.trim_end()).replace('\t', "    ");
+        let line = history::printable(&line);
+        match line.find(id) {
+            Some(start) if start + id.len() > MAX_TEXT => {
+                let start = line.floor_char_boundary(start.saturating_sub(MAX_TEXT / 2));
+                format!("…{}", shortened(&line[start..], MAX_TEXT))
+            }
+            _ => shortened(&line, MAX_TEXT),
+        }
+    }
+}
+
+fn shape(line: &str, id: &Range<usize>) -> String {
+    let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '-';
+    let words = line[..id.start].split(is_separator).chain(line[id.end..].split(is_separator));
+    let mut words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
+    shortened(&words.join(" "), MAX_TEXT)
+}

@@ -1,0 +1,286 @@
+//! Finds the IDs that operations generated or received, and decides which of them a violation refers to.
+//!
+//! A distinctive value such as a UUID identifies itself. A short one also needs a matching name, because order 6 has
+//! nothing to do with user 6 or a quantity of 6. If the names leave a choice, the value isn't followed.
+
+use std::collections::{BTreeSet, HashMap};
+
+use itertools::Itertools as _;
+use serde_json::Value;
+use workload::application::{Argument, Finding, OpSpec, text_of};
+
+use super::Op;
+use crate::execution::invariants::Id;
+use crate::logs::{IdMatcher, is_distinctive, noun};
+
+/// Longer strings are content, not IDs.
+const MAX_LENGTH: usize = 200;
+/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant.
+const MAX_REPEATS: usize = 4;
+
+/// A string or number in the arguments or the result of an operation.
+pub(super) struct Field {
+    /// The keys that lead to the value, without list indexes.
+    path: Vec<String>,
+    pub(super) text: String,
+    id: Id,
+}
+
+/// A value at the operation that introduced it.
+pub(super) struct Origin<'a> {
+    pub(super) op: &'a Op<'a>,
+    pub(super) field: Field,
+    is_generated: bool,
+    /// False for a value such as a price, which only counts if a durability rule names it.
+    is_id: bool,
+    /// The number of later writes that returned the same value in the same field.
+    repeats: usize,
+}
+
+/// The origins of a history, in the order of their operations.
+pub(super) struct Ids<'a> {
+    pub(super) origins: Vec<Origin<'a>>,
+    by_value: HashMap<Id, Vec<usize>>,
+    /// The names of result fields that hold several kinds of ID, such as the `id` of both users and orders.
+    ambiguous: BTreeSet<String>,
+}
+
+/// The evidence that a column holds a certain ID, weakest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    /// The column is named like `order_id`, and a result has the same value in `id`, or the reverse.
+    Assumed,
+    Name,
+    Value,
+}
+
+/// An origin that a violation refers to.
+pub(super) struct Offender {
+    pub(super) origin: usize,
+    pub(super) column: Option<(String, Fit)>,
+}
+
+impl Field {
+    pub(super) fn name(&self) -> &str {
+        self.path.last().map_or("id", String::as_str)
+    }
+}
+
+impl Origin<'_> {
+    /// Origins of the same kind come from the same field of the same type of operation.
+    pub(super) fn kind(&self) -> (&str, &[String], bool) {
+        (&self.op.f, &self.field.path, self.is_generated)
+    }
+
+    /// Returns `order` for an `id` inside of `order`, or in the result of `create_order`.
+    fn owners(&self) -> Vec<String> {
+        if noun(self.field.name()) != "id" {
+            return Vec::new();
+        }
+        let parent = self.field.path.iter().rev().nth(1).map(String::as_str);
+        // An envelope says nothing about its content.
+        let parent = parent.filter(|name| !["data", "result"].contains(name));
+        let owner = parent.or_else(|| self.op.f.rsplit(['_', '-']).next()).unwrap_or_default();
+        [owner, owner.trim_end_matches('s')].into_iter().filter(|name| !name.is_empty()).map(noun).collect()
+    }
+
+    fn fit(&self, column: &str) -> Option<Fit> {
+        let name = noun(self.field.name());
+        let wanted = noun(column);
+        if is_distinctive(&self.field.text) {
+            Some(Fit::Value)
+        } else if wanted == name || self.owners().contains(&wanted) {
+            Some(Fit::Name)
+        } else {
+            let is_plausible = wanted == "id" || (name == "id" && is_id_name(column));
+            is_plausible.then_some(Fit::Assumed)
+        }
+    }
+}
+
+impl<'a> Ids<'a> {
+    pub(super) fn new(ops: &'a [Op<'a>]) -> Ids<'a> {
+        let mut origins: Vec<Origin<'_>> = Vec::new();
+        let mut by_value: HashMap<Id, Vec<usize>> = HashMap::new();
+        for origin in ops.iter().flat_map(origins_in) {
+            let equal = by_value.entry(origin.field.id.clone()).or_default();
+            if let Some(first) = equal.iter().find(|index| origins[**index].kind() == origin.kind()) {
+                origins[*first].repeats += usize::from(origin.op.is_write);
+            } else if equal.is_empty() || !is_distinctive(&origin.field.text) {
+                equal.push(origins.len());
+                origins.push(origin);
+            }
+        }
+
+        // A field that other operations take as an argument is an ID, whatever its name.
+        let specs = ops.iter().unique_by(|op| &op.f).filter_map(|op| op.spec);
+        let sources = specs.flat_map(OpSpec::sources).collect_vec();
+        for origin in &mut origins {
+            origin.is_id |= sources.iter().any(|source| is_source(origin, *source));
+            origin.is_id &= origin.repeats <= MAX_REPEATS;
+        }
+        let received = origins.iter().filter(|origin| !origin.is_generated).unique_by(|origin| origin.kind());
+        let ambiguous = received.map(|origin| noun(origin.field.name())).duplicates().collect();
+        Ids { origins, by_value, ambiguous }
+    }
+
+    /// Returns the IDs that a violation refers to. `named` are the operations that it lists.
+    pub(super) fn offenders(&self, violation: &Finding, named: &[&Op<'_>]) -> Vec<Offender> {
+        if !violation.rows.is_empty() {
+            // The first operation that a durability rule names is one of its writes.
+            let write = violation.anomaly.and(named.first());
+            let is_eligible =
+                |origin: &Origin<'_>| write.map_or(origin.is_id, |write| write.f == origin.op.f);
+            let offenders = violation.rows.iter().filter_map(|row| self.find_in_row(row, &is_eligible));
+            return offenders.unique_by(|offender| offender.origin).collect();
+        }
+
+        // A program or a model has only its own words, and the operations that it names.
+        let mut matcher = IdMatcher::default();
+        for (index, origin) in self.origins.iter().enumerate() {
+            if origin.is_id && violation.reason.contains(&origin.field.text) {
+                matcher.add(index, &origin.field.text, &self.labels(origin));
+            }
+        }
+        let mut found = matcher.find(&violation.reason).into_iter().map(|(index, _)| index).collect_vec();
+        for op in named {
+            // The newest ID is the most specific one: an order, and not its customer.
+            let used = self.used_by(op, op.is_write).into_iter().filter(|index| self.origins[*index].is_id);
+            found.extend(used.rev().max_by_key(|index| self.origins[*index].op.invoked.index));
+        }
+        let found = found.into_iter().unique_by(|index| self.origins[*index].op.invoked.index);
+        found.map(|origin| Offender { origin, column: None }).collect()
+    }
+
+    fn find_in_row(
+        &self,
+        row: &[(String, String)],
+        is_eligible: &dyn Fn(&Origin<'_>) -> bool,
+    ) -> Option<Offender> {
+        let cells = row.iter().filter_map(|(column, text)| {
+            let equal = self.by_value.get(&Id::from_text(text))?.iter().copied();
+            let eligible = equal.filter(|index| is_eligible(&self.origins[*index]));
+            let fits = eligible.filter_map(|index| Some((self.origins[index].fit(column)?, index)));
+            let best = fits.max_set_by_key(|(fit, _)| *fit);
+            let (fit, origin) = *best.first()?;
+            let is_clear = best.iter().map(|(_, index)| self.origins[*index].kind()).all_equal();
+            is_clear.then_some((fit, origin, column))
+        });
+        // A row may also refer to its owner, such as a customer. The row's own ID is the newer one.
+        let (fit, origin, column) = cells.max_by_key(|(fit, origin, _)| {
+            (*fit != Fit::Assumed, self.origins[*origin].op.invoked.index, *fit)
+        })?;
+        Some(Offender { origin, column: Some((column.clone(), fit)) })
+    }
+
+    /// Returns the origins of an operation's arguments, and optionally of its result.
+    pub(super) fn used_by(&self, op: &Op<'_>, includes_result: bool) -> Vec<usize> {
+        let result = if includes_result { fields(&op.result) } else { Vec::new() };
+        let mut used: Vec<usize> = Vec::new();
+        for field in fields(&op.arguments).into_iter().chain(result) {
+            let source = argument(op, &field).and_then(Argument::source);
+            let name = noun(field.name());
+            let is_same = |origin: &Origin<'_>| {
+                is_distinctive(&field.text)
+                    || (origin.op.f == op.f && origin.field.path == field.path)
+                    || source.is_some_and(|source| is_source(origin, source))
+                    || self.labels(origin).contains(&name)
+            };
+            let equal = self.by_value.get(&field.id).into_iter().flatten();
+            used.extend(equal.filter(|index| is_same(&self.origins[**index])));
+        }
+        used
+    }
+
+    /// Returns the words that identify a short ID when they precede it.
+    pub(super) fn labels(&self, origin: &Origin<'_>) -> Vec<String> {
+        let name = noun(origin.field.name());
+        let mut labels = origin.owners();
+        if name != "id" || !self.ambiguous.contains(&name) {
+            labels.push(name);
+        }
+        labels
+    }
+
+    /// Returns an origin and the other IDs of the same thing. For example, a client may choose a reference for its
+    /// order, while the logs only have the number that the service returned.
+    pub(super) fn with_aliases(&self, index: usize) -> Vec<usize> {
+        let invoked = self.origins[index].op.invoked.index;
+        let start = self.origins.partition_point(|origin| origin.op.invoked.index < invoked);
+        let end = self.origins.partition_point(|origin| origin.op.invoked.index <= invoked);
+        let is_batch = !self.origins[start..end].iter().map(Origin::kind).all_unique();
+        let is_alias = |other: &usize| {
+            let origin = &self.origins[*other];
+            !is_batch && origin.is_id && origin.repeats == 0
+        };
+        (start..end).filter(|other| *other == index || is_alias(other)).collect()
+    }
+}
+
+fn origins_in<'a>(op: &'a Op<'a>) -> Vec<Origin<'a>> {
+    let arguments = fields(&op.arguments);
+    let is_echo = |field: &Field| {
+        let mut equal = arguments.iter().filter(|sent| sent.id == field.id);
+        equal.any(|sent| {
+            sent.name() == field.name() || argument(op, sent).and_then(Argument::source).is_some()
+        })
+    };
+    let mut received =
+        if op.spec.is_some_and(|spec| spec.is_final) { Vec::new() } else { fields(&op.result) };
+    // A read returns the IDs of earlier writes, and a short one can't be told from a new ID.
+    received.retain(|field| !is_echo(field) && (op.is_write || is_distinctive(&field.text)));
+
+    let generated =
+        arguments.into_iter().filter(|field| op.spec.is_some_and(|spec| is_generated(spec, field.name())));
+    let generated = generated.map(|field| Origin { op, field, is_generated: true, is_id: true, repeats: 0 });
+    let received = received.into_iter().map(|field| {
+        let is_token = is_distinctive(&field.text) && field.text.contains(char::is_alphabetic);
+        Origin { op, is_id: is_token || is_id_name(field.name()), field, is_generated: false, repeats: 0 }
+    });
+    generated.chain(received).collect()
+}
+
+fn argument<'a>(op: &Op<'a>, field: &Field) -> Option<&'a Argument> {
+    op.spec?.arguments.get(field.path.first()?)
+}
+
+fn is_generated(spec: &OpSpec, name: &str) -> bool {
+    let is_unique = |argument: &Argument| matches!(argument, Argument::Unique | Argument::Uuid);
+    match spec.arguments.get(name) {
+        Some(Argument::Text(text)) => {
+            spec.arguments.iter().any(|(name, part)| is_unique(part) && text.contains(&format!("{{{name}}}")))
+        }
+        argument => argument.is_some_and(is_unique),
+    }
+}
+
+fn is_source(origin: &Origin<'_>, (f, path): (&str, &[String])) -> bool {
+    origin.op.f == f && path.iter().filter(|step| step.parse::<usize>().is_err()).eq(&origin.field.path)
+}
+
+fn is_id_name(name: &str) -> bool {
+    let last = name.rsplit(['_', '-']).next().unwrap_or_default().to_lowercase();
+    ["id", "ids", "key", "number", "pk", "ref"].contains(&last.as_str())
+        || name.ends_with("Id")
+        || name.ends_with("ID")
+}
+
+fn fields(value: &Value) -> Vec<Field> {
+    match value {
+        Value::Array(elements) => elements.iter().flat_map(fields).collect(),
+        Value::Object(entries) => {
+            let mut all = Vec::new();
+            for (key, part) in entries {
+                for mut field in fields(part) {
+                    field.path.insert(0, key.clone());
+                    all.push(field);
+                }
+            }
+            all
+        }
+        _ => {
+            let field = Id::from_json(value).map(|id| Field { path: Vec::new(), text: text_of(value), id });
+            field.into_iter().filter(|field| (1..=MAX_LENGTH).contains(&field.text.len())).collect()
+        }
+    }
+}

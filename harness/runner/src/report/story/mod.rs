@@ -1,0 +1,283 @@
+//! Follows the IDs that violate an invariant through the history, the nodes' output and the faults.
+//!
+//! Most invariants are evaluated at the end of a run, so the time of a violation says nothing about its cause. But the
+//! offending ID does. `ids` finds that ID's operations, this module adds its log lines to form a [`Trace`], `ranking`
+//! compares the traces with the faults, and `narration` puts the result into words.
+//!
+//! A story is only an explanation. It changes neither the time nor the faults of its finding, so a wrong guess can't
+//! affect the coverage, the reducer, `recheck` or `--known`.
+
+mod ids;
+mod narration;
+mod ranking;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use checker::{Circumstances, Names, Story};
+use engine::RecordedFault;
+use history::{Attempt, History, Moment, Operation};
+use itertools::Itertools as _;
+use nemesis::{Fault, NodeId, Roles, Time};
+use serde_json::Value;
+use workload::application::{self, OpSpec, Ops};
+
+use self::ids::{Ids, Offender, Origin};
+use self::narration::Narrator;
+use self::ranking::{Baseline, FaultSpan, Impact};
+use crate::logs::{IdMatcher, Mention, Mentions, Output};
+
+/// The number of offending IDs that are followed, and of other IDs that they are compared with.
+const MAX_OFFENDERS: usize = 200;
+const MAX_OTHERS: usize = 100;
+/// The time of a log line can be off by about this much.
+const LOG_PRECISION: Duration = Duration::from_millis(50);
+
+/// The parts of a run that stories are made from, besides its history.
+pub(super) struct Sources<'a> {
+    pub(super) specs: &'a Ops,
+    pub(super) roles: &'a Roles,
+    pub(super) names: &'a Names,
+    pub(super) circumstances: &'a Circumstances,
+    pub(super) faults: Vec<RecordedFault>,
+    pub(super) output: Output<'a>,
+}
+
+/// A story, and its contribution to the summary.
+pub(super) struct Explanation {
+    pub(super) story: Story,
+    pub(super) sentences: Vec<String>,
+    /// The index of the operation that introduced each offending ID.
+    pub(super) ops: Vec<u64>,
+}
+
+/// An operation of the history, with its arguments and its result as JSON.
+struct Op<'a> {
+    f: String,
+    spec: Option<&'a OpSpec>,
+    arguments: Value,
+    result: Value,
+    /// For example, `ok` or `failed: status 409`.
+    outcome: String,
+    is_ok: bool,
+    is_write: bool,
+    process: history::Process,
+    node: Option<NodeId>,
+    invoked: Moment,
+    completed: Option<Moment>,
+}
+
+/// The operations and log lines of one ID.
+struct Trace<'a> {
+    origin: &'a Origin<'a>,
+    ops: Vec<&'a Op<'a>>,
+    log: Mentions,
+    /// For each line, true if a read of the ID explains it.
+    is_from_read: Vec<bool>,
+}
+
+impl Sources<'_> {
+    /// Explains a violation that was recorded `at` this line. Returns `None` if it refers to no ID of an operation.
+    pub(super) fn explain<O: Operation>(
+        &self,
+        violation: &application::Finding,
+        at: Moment,
+        history: &History<O, O::Ret>,
+    ) -> Option<Explanation> {
+        let earlier = history.attempts.iter().filter(|attempt| attempt.invoked.index < at.index);
+        let ops = earlier.map(|attempt| Op::new(attempt, self.specs)).collect_vec();
+        let is_named = |op: &&Op<'_>| {
+            op.completed.iter().chain([&op.invoked]).any(|line| violation.ops.contains(&line.index))
+        };
+        let ids = Ids::new(&ops);
+        let offenders = ids.offenders(violation, &ops.iter().filter(is_named).collect_vec());
+        let first = offenders.first()?;
+
+        // Acknowledged IDs of the same kind show what normally happens.
+        let offending: BTreeSet<u64> =
+            offenders.iter().map(|one| ids.origins[one.origin].op.invoked.index).collect();
+        let kind = ids.origins[first.origin].kind();
+        let others = ids.origins.iter().positions(|origin| {
+            origin.kind() == kind && origin.op.is_ok && !offending.contains(&origin.op.invoked.index)
+        });
+        let others = others.map(|origin| Offender { origin, column: first.column.clone() }).collect_vec();
+        let followed = sample(&offenders, MAX_OFFENDERS);
+        let all = [followed.clone(), sample(&others, MAX_OTHERS)].concat();
+
+        let end = Duration::from_nanos(at.time);
+        let (traces, is_complete) = self.traces(&all, &ids, &ops, end);
+        let (traces, others) = traces.split_at(followed.len());
+        let faults = self.faults.iter().map(|fault| self.span(fault));
+        let faults = faults.take_while(|fault| fault.began <= end).collect_vec();
+        let baseline = Baseline::new(others);
+        let suspects = baseline.suspects(traces, &faults);
+
+        // Show the ID that best represents the suspects.
+        let is_spared = |trace: &usize| suspects.iter().map(|one| !one.traces.contains(trace)).collect_vec();
+        let shown = (0..traces.len()).min_by_key(is_spared)?;
+        let narrator = Narrator {
+            sources: self,
+            trace: &traces[shown],
+            offender: followed[shown],
+            followed: traces.len(),
+            others: others.len(),
+            baseline: &baseline,
+            faults: &faults,
+            suspects: &suspects,
+            is_complete,
+        };
+        Some(Explanation {
+            story: narrator.story(),
+            sentences: narrator.sentences(),
+            ops: offending.into_iter().collect(),
+        })
+    }
+
+    /// Returns the trace of each ID up to the time `end`, and whether all output was readable.
+    fn traces<'a>(
+        &self,
+        wanted: &[&Offender],
+        ids: &'a Ids<'a>,
+        ops: &'a [Op<'a>],
+        end: Duration,
+    ) -> (Vec<Trace<'a>>, bool) {
+        let mut matcher = IdMatcher::default();
+        let mut trace_by_origin = BTreeMap::new();
+        for (trace, offender) in wanted.iter().enumerate() {
+            for index in ids.with_aliases(offender.origin) {
+                let mut labels = ids.labels(&ids.origins[index]);
+                if index == offender.origin {
+                    labels.extend(
+                        offender.column.iter().map(|(name, _)| name.clone()).filter(|name| name != "id"),
+                    );
+                }
+                matcher.add(trace, &ids.origins[index].field.text, &labels);
+                trace_by_origin.entry(index).or_insert(trace);
+            }
+        }
+        let mut ops_by_trace = vec![Vec::new(); wanted.len()];
+        for op in ops {
+            for trace in ids.used_by(op, true).iter().filter_map(|index| trace_by_origin.get(index)).unique()
+            {
+                ops_by_trace[*trace].push(op);
+            }
+        }
+
+        // A line can't be about an ID that didn't exist yet. An ID that a read has found may be of any age.
+        let origins = wanted.iter().map(|offender| &ids.origins[offender.origin]).collect_vec();
+        let created =
+            |op: &Op<'_>| if op.is_write { op.start().saturating_sub(LOG_PRECISION) } else { Duration::ZERO };
+        let periods = origins.iter().map(|origin| created(origin.op)..end).collect_vec();
+        let (logs, is_complete) = self.output.search(&matcher, &periods);
+        let traces = itertools::izip!(origins, ops_by_trace, logs)
+            .map(|(origin, ops, log)| Trace::new(origin, ops, log));
+        (traces.collect(), is_complete)
+    }
+
+    fn span(&self, fault: &RecordedFault) -> FaultSpan {
+        let built_in = fault.built_in();
+        let nodes = built_in.as_ref().map_or_else(|| fault.targets.nodes.clone(), Fault::nodes);
+        let label = match &built_in {
+            Some(built_in) => self.roles.describe(built_in),
+            None => format!("{} {}", fault.kind, self.roles.label(&nodes)),
+        };
+        let impact = match built_in {
+            // A custom fault may be a kill too.
+            _ if built_in.as_ref().is_none_or(Fault::restarts_nodes) => Impact::Destroys,
+            Some(Fault::Clock { .. }) => Impact::Unclear,
+            _ if fault.took_effect == Some(false) => Impact::Unclear,
+            _ => Impact::Delays,
+        };
+        let [began, effective, heal_requested, healed] =
+            [fault.began, fault.effective, fault.heal_requested, fault.heal_effective]
+                .map(|time| time.since(Time::default()));
+        FaultSpan { kind: fault.kind.clone(), label, nodes, began, effective, heal_requested, healed, impact }
+    }
+}
+
+/// Returns at most `max` evenly spaced items.
+fn sample<T>(items: &[T], max: usize) -> Vec<&T> {
+    let count = items.len().min(max);
+    (0..count).map(|index| &items[index * items.len() / count]).collect()
+}
+
+impl<'a> Op<'a> {
+    fn new<O: Operation>(attempt: &Attempt<O, O::Ret>, specs: &'a Ops) -> Op<'a> {
+        let asked = attempt.op.ask();
+        let spec = specs.get(&asked.f);
+        let (outcome, result) = outcome_and_result(attempt);
+        Op {
+            f: asked.f,
+            spec,
+            arguments: asked.value,
+            result,
+            outcome,
+            is_ok: attempt.ret().is_some(),
+            is_write: spec.is_some_and(|spec| !spec.only_reads && !spec.is_final),
+            process: attempt.process,
+            node: attempt.node.map(|node| NodeId(node.0)),
+            invoked: attempt.invoked,
+            completed: attempt.completed,
+        }
+    }
+
+    fn start(&self) -> Duration {
+        Duration::from_nanos(self.invoked.time)
+    }
+
+    fn end(&self) -> Duration {
+        Duration::from_nanos(self.completed.unwrap_or(self.invoked).time)
+    }
+}
+
+/// Returns the outcome of an operation in words, and its result or null.
+pub(super) fn outcome_and_result<O: Operation>(attempt: &Attempt<O, O::Ret>) -> (String, Value) {
+    match &attempt.outcome {
+        history::Outcome::Ok(ret) => {
+            let answered = attempt.op.answer(ret);
+            let changed = (answered.value != attempt.op.ask().value).then_some(answered.value);
+            ("ok".to_owned(), answered.result.or(changed).unwrap_or_default())
+        }
+        history::Outcome::Fail(why) => (format!("failed: {why}"), Value::Null),
+        history::Outcome::Info(why) => (format!("outcome unknown: {why}"), Value::Null),
+    }
+}
+
+impl<'a> Trace<'a> {
+    fn new(origin: &'a Origin<'a>, ops: Vec<&'a Op<'a>>, log: Mentions) -> Trace<'a> {
+        let is_from_read = |line: &Mention| {
+            let is_active = |op: &&&Op<'_>| {
+                op.node == Some(line.node)
+                    && op.start() <= line.at + LOG_PRECISION
+                    && line.at <= op.end() + LOG_PRECISION
+            };
+            ops.iter()
+                .filter(is_active)
+                .map(|op| op.is_write)
+                .all_equal_value()
+                .is_ok_and(|is_write| !is_write)
+        };
+        let is_from_read = log.lines.iter().map(is_from_read).collect();
+        Trace { origin, ops, log, is_from_read }
+    }
+
+    fn writes(&self) -> impl Iterator<Item = &Op<'a>> {
+        self.ops.iter().copied().filter(|op| op.is_write)
+    }
+
+    /// Returns the lines that show work on the ID. A client that merely polls it must not prolong the trace.
+    fn work(&self) -> impl Iterator<Item = &Mention> {
+        self.log.lines.iter().zip(&self.is_from_read).filter(|(_, is_read)| !**is_read).map(|(line, _)| line)
+    }
+
+    fn start(&self) -> Duration {
+        self.work().map(|line| line.at).fold(self.origin.op.start(), Duration::min)
+    }
+
+    fn end(&self) -> Duration {
+        let times = self.writes().map(Op::end).chain(self.work().map(|line| line.at));
+        times.fold(self.origin.op.end(), Duration::max)
+    }
+}

@@ -1,0 +1,215 @@
+//! Puts a trace and its faults into words. The sentences state timing, and never claim a cause.
+
+use std::time::Duration;
+
+use checker::{Story, StoryEvent};
+use engine::words::{count, truncate};
+use itertools::Itertools as _;
+use serde_json::Value;
+
+use super::ids::{Fit, Offender};
+use super::ranking::{Baseline, FaultSpan, Relation, Suspect};
+use super::{MAX_OFFENDERS, Sources, Trace};
+use crate::logs::is_distinctive;
+
+/// A longer story keeps its beginning and its end.
+const MAX_OPS: usize = 6;
+const MAX_LINES: usize = 40;
+/// The limit for faults that overlap the story, but aren't suspects.
+const MAX_OTHER_FAULTS: usize = 4;
+const MAX_MISSING_LINES: usize = 3;
+/// A slower injection gets a second event for its completion.
+const SLOW_INJECTION: Duration = Duration::from_millis(10);
+/// Requests and responses are cut after this many characters.
+const MAX_TEXT: usize = 200;
+
+pub(super) struct Narrator<'a> {
+    pub(super) sources: &'a Sources<'a>,
+    /// The ID that the story is about.
+    pub(super) trace: &'a Trace<'a>,
+    pub(super) offender: &'a Offender,
+    /// The numbers of offending IDs and of other IDs that were traced.
+    pub(super) followed: usize,
+    pub(super) others: usize,
+    pub(super) baseline: &'a Baseline<'a>,
+    pub(super) faults: &'a [FaultSpan],
+    pub(super) suspects: &'a [Suspect],
+    /// False if some output couldn't be read.
+    pub(super) is_complete: bool,
+}
+
+impl Narrator<'_> {
+    /// Returns the sentences for the summary.
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for suspect in self.suspects {
+            let opening = match (sentences.is_empty(), self.faults.len()) {
+                (true, 1) => "The only fault so far".to_owned(),
+                (true, all) => format!("Of {all} faults, the best match by timing"),
+                (false, _) => "The next best match".to_owned(),
+            };
+            sentences.push(format!("{opening}: {}.", self.cite(suspect)));
+        }
+        if sentences.is_empty() && !self.faults.is_empty() {
+            sentences.push(format!(
+                "No fault was active during the recorded work on {}.",
+                self.ids(self.followed)
+            ));
+        }
+        let unusual = self.trace.work().filter(|line| !self.baseline.is_usual(line)).last();
+        if let Some(line) = unusual.or_else(|| self.trace.work().last()) {
+            let node = self.sources.names.node(line.node);
+            sentences.push(format!("At {:.2} s, {node} logged: {}", line.at.as_secs_f64(), line.text));
+        }
+        sentences
+    }
+
+    fn cite(&self, suspect: &Suspect) -> String {
+        let fault = &self.faults[suspect.fault];
+        let clause = self.sources.circumstances.describe_fault(&fault.kind, fault.began);
+        let clause = clause.unwrap_or_else(|| fault.label.clone());
+        let relation = match suspect.relation {
+            Relation::InFlight => "It hit a request in flight for",
+            Relation::Logged => "It hit a node that had logged",
+            Relation::During => "It overlaps the work on",
+            Relation::After => "It followed the last recorded work on",
+            Relation::Before => "It ended just before the work on",
+        };
+        format!("{clause}. {relation} {}", self.ids(suspect.traces.len()))
+    }
+
+    fn ids(&self, number: usize) -> String {
+        match self.followed {
+            1 => "the offending ID".to_owned(),
+            MAX_OFFENDERS => format!("{number} of {MAX_OFFENDERS} sampled offending IDs"),
+            all => format!("{number} of {all} offending IDs"),
+        }
+    }
+
+    pub(super) fn story(&self) -> Story {
+        let mut story = Story::default();
+        self.trace.origin.field.name().clone_into(&mut story.name);
+        story.value = history::printable(&self.trace.origin.field.text).into_owned();
+        story.ids = self.followed;
+        story.fault_ids = self.suspects.iter().map(|suspect| suspect.fault).collect();
+
+        let overlapping =
+            self.faults.iter().positions(|fault| fault.overlaps(self.trace.start(), self.trace.end()));
+        let other_faults = overlapping.filter(|id| !story.fault_ids.contains(id)).collect_vec();
+        for id in story.fault_ids.iter().chain(ends(&other_faults, MAX_OTHER_FAULTS)) {
+            story.events.extend(self.fault_events(*id));
+        }
+        let (requests, responses) = self.op_events();
+        story.events.extend(requests);
+        let origin = self.trace.origin.op;
+        for line in ends(&self.trace.log.lines, MAX_LINES) {
+            // A file's timestamp is coarse, and can put a line before the request that caused it.
+            let at = if origin.is_write { line.at.max(origin.start()) } else { line.at };
+            story.events.push(event(at, self.sources.names.node(line.node), line.text.clone()));
+        }
+        story.events.extend(responses);
+        story.events.sort_by_key(|event| event.at_ms);
+        story.notes = self.notes(other_faults.len());
+        story
+    }
+
+    fn fault_events(&self, id: usize) -> Vec<StoryEvent> {
+        let FaultSpan { label, began, effective, heal_requested, .. } = &self.faults[id];
+        // A node can resume its work before the heal is confirmed.
+        let mut stages = vec![(*began, ""), (*heal_requested, "heal: ")];
+        // On a busy machine, a process can keep working for a while after its kill has begun.
+        if *effective > *began + SLOW_INJECTION {
+            stages.insert(1, (*effective, "in effect: "));
+        }
+        let events =
+            stages.into_iter().map(|(at, stage)| event(at, "fault".to_owned(), format!("{stage}{label}")));
+        events.update(|event| event.fault_id = Some(id)).collect()
+    }
+
+    /// Returns the requests and the responses.
+    fn op_events(&self) -> (Vec<StoryEvent>, Vec<StoryEvent>) {
+        let names = self.sources.names;
+        let json = |value: &Value| if value.is_null() { String::new() } else { format!(" {value}") };
+        let mut requests = Vec::new();
+        let mut responses = Vec::new();
+        for op in self.shown_ops() {
+            let stage = |at, text: String| {
+                let mut event =
+                    event(at, names.client(op.process), truncate(&history::printable(&text), MAX_TEXT));
+                event.op = Some(op.invoked.index);
+                event
+            };
+            let to = op.node.map(|node| format!(" to {}", names.node(node))).unwrap_or_default();
+            requests.push(stage(op.start(), format!("request{to}: {}{}", op.f, json(&op.arguments))));
+            if op.completed.is_some() {
+                responses.push(stage(op.end(), format!("{} → {}{}", op.f, op.outcome, json(&op.result))));
+            }
+        }
+        (requests, responses)
+    }
+
+    /// Returns the writes, and the first and last reads.
+    fn shown_ops(&self) -> Vec<&super::Op<'_>> {
+        let (writes, reads): (Vec<_>, Vec<_>) = self.trace.ops.iter().copied().partition(|op| op.is_write);
+        ends(&writes, MAX_OPS).chain(ends(&reads, 2)).copied().collect()
+    }
+
+    fn notes(&self, other_faults: usize) -> Vec<String> {
+        let Trace { origin, ops, log, .. } = self.trace;
+        let name = origin.field.name();
+        let mut notes = Vec::new();
+        if let Some((column, Fit::Assumed)) = &self.offender.column {
+            notes.push(format!(
+                "This assumes that the column `{column}` holds the `{name}` of `{}`.",
+                origin.op.f
+            ));
+        }
+        if !self.is_complete {
+            notes.push("Some output of the nodes could not be searched.".to_owned());
+        } else if !log.has_dropped_shapes {
+            for (line, ids) in self.baseline.missing(self.trace, Duration::MAX).iter().take(MAX_MISSING_LINES)
+            {
+                notes.push(format!(
+                    "Missing here, but logged for {ids} of {} other IDs: a line like \"{}\" from {}.",
+                    self.others,
+                    line.text,
+                    self.sources.names.node(line.node)
+                ));
+            }
+        }
+        if log.total == 0 {
+            notes.push("No log line with this ID was found.".to_owned());
+        }
+        if !is_distinctive(&origin.field.text) {
+            notes.push(
+                "This ID is short, so it only matches log lines in which it follows its name.".to_owned(),
+            );
+        }
+        let omitted = [
+            (ops.len() - self.shown_ops().len(), "more operation"),
+            (log.total - log.lines.len().min(MAX_LINES), "more log line"),
+            (other_faults.saturating_sub(MAX_OTHER_FAULTS), "more overlapping fault"),
+        ];
+        let omitted = omitted.iter().filter(|(number, _)| *number > 0);
+        let omitted = omitted.map(|(number, what)| count(*number as u64, what)).join(", ");
+        if !omitted.is_empty() {
+            notes.push(format!("Not shown: {omitted}."));
+        }
+        notes
+    }
+}
+
+fn event(at: Duration, source: String, text: String) -> StoryEvent {
+    let mut event = StoryEvent::default();
+    // Round to the nearest millisecond, as `nodes.log` does.
+    event.at_ms = (at + Duration::from_micros(500)).as_millis().try_into().unwrap_or(u64::MAX);
+    event.source = source;
+    event.text = text;
+    event
+}
+
+/// Returns at most `max` items, half from each end.
+fn ends<T>(items: &[T], max: usize) -> impl Iterator<Item = &T> {
+    let (head, rest) = items.split_at(items.len().min(max / 2));
+    head.iter().chain(rest.iter().tail(max / 2))
+}

@@ -1,0 +1,265 @@
+//! Ranks the faults of a run by how well their timing matches the offending IDs.
+//!
+//! Overlap alone isn't enough. A job that dies with its worker logs nothing afterward, so the kill comes after its last
+//! event. A retry can come a minute later, so many harmless faults lie between two events. The other IDs of the run
+//! resolve both cases: they show which log lines are usual, and so where a trace stops early or takes a detour.
+//! They also discount a fault that overlaps everything, such as a wrong clock.
+//!
+//! This is a heuristic. It only decides which faults a report names, and each [`Relation`] is an observed fact.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use nemesis::{NodeId, Nodes};
+
+use super::{LOG_PRECISION, Trace};
+use crate::logs::Mention;
+
+/// Work on an ID may go on for this long without a log line, in addition to the usual length of a trace.
+const GRACE: Duration = Duration::from_secs(1);
+/// A log line is usual if this share of the other IDs have it, and if there are enough of those.
+const USUAL_PERCENT: usize = 80;
+const MIN_OTHERS: usize = 3;
+/// A fault is named if it reaches this share of the best score.
+const CITED_PERCENT: usize = 45;
+const MAX_CITED: usize = 3;
+
+// The weights of the evidence that links a fault to one ID.
+const INTERRUPTED: usize = 16;
+const DURING_UNUSUAL_EVENT: usize = 10;
+const KILLED_SOON_AFTER: usize = 8;
+const DURING_EVENT: usize = 4;
+const ON_SAME_NODE: usize = 2;
+const NEARBY: usize = 1;
+
+/// A fault that began before the violation was seen.
+pub(super) struct FaultSpan {
+    pub(super) kind: String,
+    /// A description with roles, such as `kill worker (n2)`.
+    pub(super) label: String,
+    pub(super) nodes: Nodes,
+    pub(super) began: Duration,
+    pub(super) effective: Duration,
+    pub(super) heal_requested: Duration,
+    pub(super) healed: Duration,
+    pub(super) impact: Impact,
+}
+
+/// The effect that a fault can have on unfinished work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Impact {
+    Destroys,
+    Delays,
+    /// A wrong clock, or a fault without an observed effect.
+    Unclear,
+}
+
+/// The timing of a fault relative to the events of an ID.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Relation {
+    Before,
+    After,
+    During,
+    /// The fault stopped a node that had logged the ID.
+    Logged,
+    /// The fault stopped a node that had a request for the ID, and never acknowledged it.
+    InFlight,
+}
+
+/// The relation of each fault to one trace, and its weight.
+type Links = Vec<Option<(Relation, usize)>>;
+
+/// A fault that a report names.
+pub(super) struct Suspect {
+    pub(super) fault: usize,
+    pub(super) relation: Relation,
+    /// The indexes of the offending traces that have this relation.
+    pub(super) traces: Vec<usize>,
+}
+
+/// The behavior of the IDs that the violation doesn't name.
+pub(super) struct Baseline<'a> {
+    others: &'a [Trace<'a>],
+    /// An example of each usual line, and the number of other IDs that have such a line.
+    usual: Vec<(&'a Mention, usize)>,
+    /// The time after its last event during which an ID may still be in progress.
+    reach: Duration,
+}
+
+impl FaultSpan {
+    pub(super) fn overlaps(&self, from: Duration, to: Duration) -> bool {
+        self.began <= to && from <= self.healed
+    }
+
+    fn is_active_at(&self, time: Duration) -> bool {
+        self.overlaps(time.saturating_sub(LOG_PRECISION), time)
+    }
+}
+
+impl<'a> Baseline<'a> {
+    pub(super) fn new(others: &'a [Trace<'a>]) -> Baseline<'a> {
+        let lines = others.iter().flat_map(|trace| trace.work().unique_by(|line| &line.shape)).collect_vec();
+        let counts = lines.iter().counts_by(|line| &line.shape);
+        let counted = lines.iter().unique_by(|line| &line.shape).map(|line| (*line, counts[&line.shape]));
+        let usual =
+            counted.filter(|(_, count)| *count >= MIN_OTHERS && count * 100 >= others.len() * USUAL_PERCENT);
+        // Faults delay many IDs, so the median would overestimate the time that the work takes.
+        let lengths = others.iter().map(|trace| trace.end().saturating_sub(trace.start()));
+        let length = lengths.sorted().nth(others.len() / 4).unwrap_or_default();
+        Baseline { others, usual: usual.collect(), reach: length + GRACE }
+    }
+
+    pub(super) fn is_usual(&self, line: &Mention) -> bool {
+        self.usual.iter().any(|(usual, _)| usual.shape == line.shape)
+    }
+
+    /// Returns the usual lines that a trace lacks up to this time.
+    pub(super) fn missing(&self, trace: &Trace<'_>, until: Duration) -> Vec<(&'a Mention, usize)> {
+        let has = |usual: &Mention| {
+            trace.log.lines.iter().any(|line| line.at <= until && line.shape == usual.shape)
+        };
+        self.usual.iter().copied().filter(|(usual, _)| !has(usual)).collect()
+    }
+
+    /// Returns the faults that stand out, best first.
+    pub(super) fn suspects(&self, offenders: &[Trace<'_>], faults: &[FaultSpan]) -> Vec<Suspect> {
+        let relate_all =
+            |traces: &[Trace<'_>]| traces.iter().map(|trace| self.relate(trace, faults)).collect_vec();
+        let of_offenders = relate_all(offenders);
+        let of_others = relate_all(self.others);
+
+        let mut scored = Vec::new();
+        for fault in 0..faults.len() {
+            // Nine kills of the API that each lose one order support each other.
+            let is_strong = |weight: &usize| *weight >= KILLED_SOON_AFTER;
+            let weight = |links: &Links, fault: usize| links[fault].map_or(0, |(_, weight)| weight);
+            let mut repetitions = Vec::new();
+            if of_offenders.iter().any(|links| is_strong(&weight(links, fault))) {
+                repetitions.extend(faults.iter().positions(|other| other.label == faults[fault].label));
+            }
+            let supported = |links: &Links| {
+                let support = repetitions.iter().map(|other| weight(links, *other)).filter(is_strong).max();
+                weight(links, fault).max(support.unwrap_or_default() * 3 / 4)
+            };
+            let mean =
+                |traces: &[Links]| traces.iter().map(supported).sum::<usize>() * 1000 / traces.len().max(1);
+
+            // Even the responsible fault spares most IDs that it meets, so those count only half.
+            let score = mean(&of_offenders).saturating_sub(mean(&of_others) / 2);
+            let links = of_offenders
+                .iter()
+                .enumerate()
+                .filter_map(|(trace, links)| Some((links[fault]?, trace)))
+                .collect_vec();
+            let weights = links.iter().map(|(link, _)| *link).into_grouping_map().sum();
+            if let Some((relation, _)) =
+                weights.into_iter().max_by_key(|(relation, weight)| (*weight, *relation))
+            {
+                let traces =
+                    links.iter().filter(|((own, _), _)| *own == relation).map(|(_, trace)| *trace).collect();
+                scored.push((score, Suspect { fault, relation, traces }));
+            }
+        }
+        scored.sort_by_key(|(score, _)| Reverse(*score));
+        let best = scored.first().map_or(0, |(score, _)| *score);
+        scored.retain(|(score, _)| score * 100 >= best * CITED_PERCENT);
+        scored.into_iter().take(MAX_CITED).map(|(_, suspect)| suspect).collect()
+    }
+
+    fn relate(&self, trace: &Trace<'_>, faults: &[FaultSpan]) -> Links {
+        let start = trace.start();
+        let end = trace.end();
+        let unusual = self.unusual_times(trace);
+        let mut links = Vec::new();
+        // Only the first kill of a node can destroy the work that it had in memory.
+        let mut killed = Nodes::new();
+        for fault in faults {
+            let mut link = None;
+            if fault.overlaps(start, end) {
+                link = Some((Relation::During, overlap_weight(trace, fault, &unusual)));
+            } else if fault.healed < start && start <= fault.healed + GRACE {
+                link = Some((Relation::Before, NEARBY));
+            } else if fault.began > end && fault.began <= end + self.reach {
+                link = Some((Relation::After, NEARBY));
+            }
+            if fault.impact == Impact::Destroys && fault.effective >= start {
+                let is_first = !fault.nodes.is_subset(&killed);
+                if fault.began > end {
+                    let is_soon = is_first && fault.began <= self.deadline(end, faults);
+                    link = Some((Relation::After, if is_soon { KILLED_SOON_AFTER } else { NEARBY }));
+                    killed.extend(&fault.nodes);
+                }
+                if is_first && let Some(relation) = self.interruption(trace, fault, faults) {
+                    link = Some((relation, INTERRUPTED));
+                }
+            }
+            links.push(link);
+        }
+
+        // A later kill explains little if an earlier one interrupted the work, or if the work visibly went wrong
+        // during a fault and then finished.
+        let strongest = links.iter().flatten().map(|(_, weight)| *weight).max().unwrap_or_default();
+        let has_finished = !self.usual.is_empty() && self.missing(trace, end).is_empty();
+        if strongest == INTERRUPTED || (has_finished && strongest >= DURING_UNUSUAL_EVENT) {
+            for (_, weight) in links.iter_mut().flatten().filter(|(relation, _)| *relation == Relation::After)
+            {
+                *weight = NEARBY;
+            }
+        }
+        links
+    }
+
+    /// Returns the times of unusual log lines, of writes that didn't succeed, and of a premature end.
+    fn unusual_times(&self, trace: &Trace<'_>) -> Vec<Duration> {
+        let mut times = trace.work().filter(|line| !self.is_usual(line)).map(|line| line.at).collect_vec();
+        times.extend(trace.writes().filter(|op| !op.is_ok).map(super::Op::end));
+        if !self.missing(trace, Duration::MAX).is_empty() {
+            times.push(trace.end());
+        }
+        times
+    }
+
+    /// Returns how long work that was last seen at this time may have gone on. A fault can hold it up until the heal.
+    fn deadline(&self, last_seen: Duration, faults: &[FaultSpan]) -> Duration {
+        let delays =
+            faults.iter().filter(|fault| fault.impact != Impact::Unclear && fault.is_active_at(last_seen));
+        delays.map(|fault| fault.healed).fold(last_seen + self.reach, Duration::max)
+    }
+
+    /// Returns the evidence that a node was working on the ID when this fault stopped it.
+    fn interruption(&self, trace: &Trace<'_>, fault: &FaultSpan, faults: &[FaultSpan]) -> Option<Relation> {
+        let is_hit = |node: NodeId| fault.nodes.contains(&node);
+        let requests = trace.writes().filter(|op| op.node.is_some_and(is_hit)).collect_vec();
+        if requests.iter().any(|op| !op.is_ok && op.start() <= fault.effective && fault.began <= op.end()) {
+            return Some(Relation::InFlight);
+        }
+
+        let stopped = fault.effective + LOG_PRECISION;
+        let earlier = trace.work().filter(|line| line.at <= stopped).collect_vec();
+        let latest = earlier.last()?.at;
+        let own = earlier.iter().rfind(|line| is_hit(line.node))?;
+        let missing = self.missing(trace, stopped);
+        let owes_line = missing.iter().any(|(usual, _)| is_hit(usual.node));
+        // A node that has acknowledged its request has probably passed the work on.
+        let was_last = own.at + LOG_PRECISION >= latest && !requests.iter().any(|op| op.is_ok);
+        let is_unfinished = self.usual.is_empty() || !missing.is_empty();
+        let was_working = owes_line || (was_last && is_unfinished);
+        (was_working && fault.began <= self.deadline(latest, faults)).then_some(Relation::Logged)
+    }
+}
+
+fn overlap_weight(trace: &Trace<'_>, fault: &FaultSpan, unusual: &[Duration]) -> usize {
+    let weight = if unusual.iter().any(|time| fault.is_active_at(*time)) {
+        DURING_UNUSUAL_EVENT
+    } else if trace.work().any(|line| fault.is_active_at(line.at))
+        || trace.writes().any(|op| fault.overlaps(op.start(), op.end()))
+    {
+        DURING_EVENT
+    } else {
+        NEARBY
+    };
+    let mut nodes = trace.work().map(|line| line.node).chain(trace.writes().filter_map(|op| op.node));
+    let weight = if nodes.any(|node| fault.nodes.contains(&node)) { weight + ON_SAME_NODE } else { weight };
+    if fault.impact == Impact::Unclear { weight.div_ceil(2) } else { weight }
+}

@@ -1,0 +1,210 @@
+//! Stories of made-up runs. All times are in milliseconds.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::time::Instant;
+
+use serde_json::json;
+use workload::application::{Anomaly, Argument, Call, Ruling};
+
+use super::*;
+use crate::logs::Growth;
+
+const API: u16 = 1;
+const WORKER: u16 = 2;
+const DB: u16 = 3;
+const MILLISECOND: u64 = 1_000_000;
+
+#[derive(Default)]
+struct Run {
+    lines: Vec<Value>,
+    output: Vec<(u64, u16, String)>,
+    faults: Vec<RecordedFault>,
+}
+
+impl Run {
+    /// Returns a run in which the orders 1 to 9 were paid, one every ten seconds.
+    fn healthy() -> Run {
+        let mut run = Run::default();
+        for id in 1..10 {
+            run.paid_order(id * 10_000, id);
+        }
+        run
+    }
+
+    fn op(&mut self, at: u64, f: &str, value: &Value, result: &Value) {
+        let line = |time, kind| json!({ "time": time * MILLISECOND, "process": at, "node": "n1", "type": kind, "f": f, "value": value });
+        let mut response = line(at + 10, "ok");
+        response["result"] = result.clone();
+        self.lines.extend([line(at, "invoke"), response]);
+    }
+
+    fn order(&mut self, at: u64, id: u64) {
+        self.op(at, "order", &json!({ "order_id": id, "cents": 6 }), &json!({}));
+        self.log(at + 5, API, &format!("order {id} stored"));
+        self.log(at + 100, WORKER, &format!("order {id} taken"));
+    }
+
+    fn paid_order(&mut self, at: u64, id: u64) {
+        self.order(at, id);
+        self.log(at + 200, WORKER, &format!("order {id} paid"));
+    }
+
+    fn log(&mut self, at: u64, node: u16, text: &str) {
+        self.output.push((at, node, text.to_owned()));
+    }
+
+    /// Adds a fault that lasts 500 ms.
+    fn fault(&mut self, at: u64, kind: &str, node: u16) {
+        let mut fault =
+            RecordedFault::new(kind, Time(at * MILLISECOND), Time((at + 500) * MILLISECOND), String::new());
+        fault.details.insert("nodes".to_owned(), json!([NodeId(node)]));
+        self.faults.push(fault);
+    }
+
+    fn story(&self, violation: &application::Finding) -> Option<Story> {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |node: u16| directory.path().join(node.to_string());
+        let zero = Instant::now();
+        let mut files = [API, WORKER, DB].map(|node| Growth::new(NodeId(node), path(node)));
+        for (at, node, text) in self.output.iter().sorted() {
+            writeln!(File::options().append(true).create(true).open(path(*node)).unwrap(), "{text}").unwrap();
+            files[usize::from(node - 1)].look(zero + Duration::from_millis(*at), Duration::ZERO);
+        }
+        let text = self.lines.iter().sorted_by_key(|line| line["time"].as_u64()).join("\n") + "\n";
+        let history = history::Reader::<_, Call>::new(text.as_bytes()).read_all().unwrap();
+        let mut specs: Ops =
+            ["order", "add_user", "add_job", "get"].map(|f| (f.to_owned(), OpSpec::default())).into();
+        specs.get_mut("order").unwrap().arguments.insert("order_id".to_owned(), Argument::Unique);
+        specs.get_mut("get").unwrap().only_reads = true;
+        let sources = Sources {
+            specs: &specs,
+            roles: &Roles::single(nemesis::cluster(3)),
+            names: &Names::default(),
+            circumstances: &Circumstances::new(&history, None, &Names::default()),
+            faults: self.faults.clone(),
+            output: Output { files: &files, zero, conceal: &|line| line.replace("hunter2", "***") },
+        };
+        let end = Moment { index: u64::MAX, time: 200_000 * MILLISECOND };
+        Some(sources.explain(violation, end, &history)?.story)
+    }
+}
+
+fn rows(column: &str, values: &[u64]) -> application::Finding {
+    let mut violation = application::Finding::new("rule", Ruling::Invalid, String::new());
+    violation.rows = values.iter().map(|value| vec![(column.to_owned(), value.to_string())]).collect();
+    violation
+}
+
+fn logged(story: &Story) -> Vec<&str> {
+    let lines = story.events.iter().filter(|event| event.op.is_none() && event.fault_id.is_none());
+    lines.map(|event| event.text.as_str()).collect()
+}
+
+#[test]
+fn lost_job_names_the_kill_after_its_last_line() {
+    let mut run = Run::healthy();
+    run.order(15_000, 77);
+    run.fault(14_000, "kill", WORKER);
+    run.fault(15_200, "kill", API);
+    run.fault(15_400, "kill", WORKER);
+    run.fault(16_000, "kill", WORKER);
+    // A client polls the order during another fault.
+    run.fault(33_000, "pause", DB);
+    run.op(33_100, "get", &json!({ "order_id": 77 }), &json!({}));
+    run.log(33_105, API, "GET /orders/77");
+
+    let story = run.story(&rows("order_id", &[77])).unwrap();
+    assert_eq!(story.fault_ids, [2]);
+    assert_eq!(logged(&story), ["order 77 stored", "order 77 taken", "GET /orders/77"]);
+    assert_eq!(
+        story.notes[0],
+        r#"Missing here, but logged for 9 of 9 other IDs: a line like "order 1 paid" from n2."#
+    );
+}
+
+#[test]
+fn late_retry_names_the_fault_during_the_first_attempt() {
+    let mut run = Run::healthy();
+    run.order(8_000, 77);
+    run.fault(12_000, "pause", WORKER);
+    run.fault(32_000, "pause", DB);
+    run.log(32_400, WORKER, "order 77 timed out");
+    run.fault(55_000, "kill", WORKER);
+    run.log(92_000, WORKER, "order 77 paid");
+    run.fault(92_200, "kill", WORKER);
+    assert_eq!(run.story(&rows("order_id", &[77])).unwrap().fault_ids, [1]);
+}
+
+#[test]
+fn kill_between_the_lost_and_the_kept_writes_comes_first() {
+    let mut run = Run::healthy();
+    run.fault(25_000, "kill", API);
+    run.fault(45_000, "kill", DB);
+    run.fault(75_000, "kill", WORKER);
+    let story = run.story(&rows("order_id", &[1, 2, 3, 4])).unwrap();
+    assert_eq!((story.ids, story.fault_ids[0]), (4, 1));
+}
+
+#[test]
+fn repeated_fault_outranks_one_that_overlaps_more_ids() {
+    let mut run = Run::healthy();
+    run.fault(11_000, "pause", DB);
+    run.faults[0].heal_effective = Time::seconds(14);
+    for id in [11, 13, 25, 35, 45] {
+        run.order(id * 1000, id);
+        run.fault(id * 1000 + 150, "kill", WORKER);
+    }
+    let story = run.story(&rows("order_id", &[11, 13, 25, 35, 45])).unwrap();
+    assert_eq!(story.fault_ids.iter().map(|id| &run.faults[*id].kind).collect_vec(), ["kill"; 3]);
+}
+
+#[test]
+fn distant_fault_is_not_named() {
+    let mut run = Run::healthy();
+    run.fault(2_000, "kill", DB);
+    run.fault(45_000, "pause", API);
+    assert!(run.story(&rows("order_id", &[2])).unwrap().fault_ids.is_empty());
+}
+
+#[test]
+fn received_number_is_followed_only_under_its_own_name() {
+    let mut run = Run::healthy();
+    run.op(100, "add_user", &json!({}), &json!({ "id": 6 }));
+    run.op(200, "add_job", &json!({}), &json!({ "data": [{ "id": 6, "ticket": 31 }] }));
+    run.log(300, WORKER, "user 6 left\nid=6\njob 6 failed\n6 retries\nticket 31 closed");
+
+    assert_eq!(logged(&run.story(&rows("job_id", &[6])).unwrap()), ["job 6 failed"]);
+    for column in ["id", "cents", "count", "shop_id"] {
+        assert_eq!(run.story(&rows(column, &[6])), None, "{column}");
+    }
+    // A durability rule says which field identifies a write.
+    let mut lost = rows("ticket", &[31]);
+    lost.anomaly = Some(Anomaly::LostWrite);
+    lost.ops = vec![2];
+    assert_eq!(logged(&run.story(&lost).unwrap()), ["job 6 failed", "ticket 31 closed"]);
+}
+
+#[test]
+fn program_names_an_id_in_its_reason_or_through_an_operation() {
+    let value = |reason: &str, ops: &[u64]| {
+        let mut violation = application::Finding::new("rule", Ruling::Invalid, reason.to_owned());
+        violation.ops = ops.to_vec();
+        Run::healthy().story(&violation).map(|story| story.value)
+    };
+    assert_eq!(value("2 charges for order 7", &[]).unwrap(), "7");
+    assert_eq!(value("2 charges", &[5]).unwrap(), "3");
+    assert_eq!(value("2 charges", &[]), None);
+}
+
+#[test]
+fn rare_line_survives_a_flood_and_is_redacted() {
+    let mut run = Run::default();
+    run.order(0, 77);
+    let flood = (0..1000).map(|attempt| format!("order 77 attempt {attempt}")).join("\n");
+    run.log(500, WORKER, &format!("{flood}\n{} order 77 dropped by hunter2\n{flood}", "é".repeat(900)));
+
+    let story = run.story(&rows("order_id", &[77])).unwrap();
+    assert!(logged(&story)[4].ends_with("é order 77 dropped by ***"), "{story:?}");
+    assert_eq!(story.notes.last().unwrap(), "Not shown: 1997 more log lines.");
+}
