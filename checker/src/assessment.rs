@@ -30,6 +30,8 @@ pub struct Assessment {
     pub verified: Vec<Property>,
     /// The names of the clients and nodes. Checkers leave the default, and a run fills them in.
     pub names: Names,
+    /// The name and the witness of each violated rule, the most harmful first. Empty if the checker names no rules.
+    pub(crate) violations: Vec<(String, Witness)>,
 }
 
 impl Assessment {
@@ -44,7 +46,45 @@ impl Assessment {
             isolation_anomaly: None,
             verified: Vec::new(),
             names: Names::default(),
+            violations: Vec::new(),
         }
+    }
+
+    /// Adds a violated rule, which is reported as a finding of its own. Add the most harmful rule first, because its
+    /// witness becomes the verdict. A second witness for the same rule is ignored.
+    #[must_use]
+    pub fn with_violation(mut self, rule: &str, witness: Witness) -> Assessment {
+        if self.violations.is_empty() {
+            self.verdict = Verdict::Invalid { witness: Box::new(witness.clone()) };
+        }
+        if self.violations.iter().all(|(known, _)| known != rule) {
+            self.violations.push((rule.to_owned(), witness));
+        }
+        self
+    }
+
+    /// Combines the verdicts of rules that were checked separately, the most harmful rule first.
+    pub(crate) fn from_rules(verdicts: Vec<(&str, Verdict)>) -> Assessment {
+        // The history is only valid up to the earliest violation of any rule.
+        let end = |(_, verdict): &(&str, Verdict)| match verdict {
+            Verdict::Invalid { witness } => Some(witness.prefix_ends),
+            Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
+        };
+        let earliest = verdicts.iter().filter_map(end).min();
+
+        let mut assessment = Assessment::new(Verdict::Valid { linearization: None }, Vec::new());
+        for (rule, verdict) in verdicts {
+            match verdict {
+                Verdict::Invalid { mut witness } => {
+                    witness.shortest &= Some(witness.prefix_ends) == earliest;
+                    assessment = assessment.with_violation(rule, *witness);
+                }
+                Verdict::Unknown { .. } => assessment.verdict = assessment.verdict.and(verdict),
+                // A linearization that satisfies one rule proves nothing about the others.
+                Verdict::Valid { .. } => {}
+            }
+        }
+        assessment
     }
 
     /// The witness, if the verdict is *invalid*.

@@ -31,6 +31,7 @@ use serde_json::Value;
 use turns::{Order, Turn, turns};
 
 use crate::TimeUse;
+use crate::assessment::Assessment;
 use crate::evidence::explain::index;
 use crate::interface::{Audit, Budget, Caveat, Checker};
 use crate::linearizable::Linearizable;
@@ -38,6 +39,8 @@ use crate::models::ordered::{self, Clash};
 use crate::models::{bad, bad_value, fields};
 use crate::span::{Span, span_at};
 use crate::verdict::{By, Verdict, Witness};
+
+const HELD_TWICE: &str = "lock held twice";
 
 /// An op on a lock, with the number of the hold: 0 without one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -146,15 +149,19 @@ impl Checker<Op, Ret> for Lock {
     }
 
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
+        self.assess(history, budget).verdict
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
         let keys_of = |counts: fn(&Attempt<Op, Ret>) -> bool| -> HashSet<Option<&Key>> {
             history.attempts.iter().filter(|one| counts(one)).map(|one| one.key.as_ref()).collect()
         };
         let written = keys_of(|one| matches!(one.op, Op::Write(_)) && !one.failed());
         let numbered = keys_of(|one| matches!(one.ret(), Some(Ret::Token(_))));
         let fenced: HashSet<Option<&Key>> = written.intersection(&numbered).copied().collect();
-        let holders = check_holders(history, &fenced, Duration::MAX);
-        if fenced.is_empty() || matches!(holders, Verdict::Invalid { .. }) {
-            return holders;
+        let holders = (HELD_TWICE, check_holders(history, &fenced, Duration::MAX));
+        if fenced.is_empty() {
+            return Assessment::from_rules(vec![holders]);
         }
         let counts = |attempt: &&Attempt<Op, Ret>| {
             let is_numbered =
@@ -163,10 +170,8 @@ impl Checker<Op, Ret> for Lock {
         };
         let attempts = history.attempts.iter().filter(counts).cloned().collect();
         let numbers = History { attempts, nemesis: Vec::new(), ..*history };
-        match Linearizable::new("lock", Fencing).check(&numbers, budget) {
-            Verdict::Valid { .. } => holders,
-            other => other,
-        }
+        let fencing = Linearizable::new("lock", Fencing).check(&numbers, budget);
+        Assessment::from_rules(vec![holders, ("fencing violation", fencing)])
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {
@@ -202,6 +207,10 @@ impl Checker<Op, Ret> for Leased {
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
         check_holders(history, &HashSet::new(), self.0)
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
+        Assessment::from_rules(vec![(HELD_TWICE, self.check(history, budget))])
     }
 }
 

@@ -1,6 +1,7 @@
 //! Compares what watches have received with the changes, and with each other.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
 use history::Key;
 
@@ -9,6 +10,33 @@ use crate::evidence::explain::index;
 use crate::models::ordered::Clash;
 use crate::models::unique_values::replaces;
 use crate::span::Span;
+
+/// A way in which a history of watches can be wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    RevisionConflict,
+    MissedEvent,
+    MissedDeletion,
+    EarlyProgress,
+    PhantomEvent,
+    RepeatedEvent,
+    ReorderedEvent,
+    StaleProgress,
+    FalseCompaction,
+}
+
+/// Each rule with the name of its finding, the most harmful first.
+pub(super) const RULES: [(Rule, &str); 9] = [
+    (Rule::RevisionConflict, "revision conflict"),
+    (Rule::MissedEvent, "missed event"),
+    (Rule::MissedDeletion, "missed deletion"),
+    (Rule::EarlyProgress, "early progress notification"),
+    (Rule::PhantomEvent, "phantom event"),
+    (Rule::RepeatedEvent, "repeated event"),
+    (Rule::ReorderedEvent, "reordered event"),
+    (Rule::StaleProgress, "stale progress notification"),
+    (Rule::FalseCompaction, "false compaction"),
+];
 
 /// What an op has shown of a change.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +49,8 @@ struct Fact {
 /// Ops are known by their numbers.
 struct Claims<'a, 'b> {
     spans: &'a [Span<'b, Op>],
+    /// The rule to check, or `None` for all rules.
+    only: Option<Rule>,
     /// By their values.
     changes: HashMap<u64, (&'a Change, usize)>,
     /// The first op that has shown the change with this value, and the first that has shown this revision.
@@ -29,9 +59,10 @@ struct Claims<'a, 'b> {
     by_group: BTreeMap<(Option<&'a Key>, u64), (Fact, usize)>,
 }
 
-pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
+/// Returns the first violation of the rule `only`, or of any rule.
+pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Clash> {
     let (changes, by_value, by_revision, by_group) = Default::default();
-    let mut claims = Claims { spans, changes, by_value, by_revision, by_group };
+    let mut claims = Claims { spans, only, changes, by_value, by_revision, by_group };
     for (op, span) in spans.iter().enumerate() {
         if let Op::Change(change) = &span.attempt.op {
             let earlier = claims.changes.get(&change.value).map(|(_, by)| spans[*by].attempt);
@@ -43,16 +74,25 @@ pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
             }
         }
     }
+
+    // After an early progress note, the stream is behind the client. Its late events, or its compaction, are the same bug.
+    let is_explained = matches!(only, Some(Rule::RepeatedEvent | Rule::FalseCompaction))
+        && check(spans, Some(Rule::EarlyProgress)).is_err();
+    let backlogs = if is_explained { backlogs(spans) } else { HashMap::new() };
+
     let mut watches = Vec::new();
     for (op, span) in spans.iter().enumerate() {
+        let is_overdue = |revision: u64| backlogs.get(&op).is_some_and(|backlog| backlog.contains(&revision));
         match (&span.attempt.op, span.ret()) {
+            (_, Some(Ret::Compacted { compacted })) if is_overdue(compacted.saturating_sub(1)) => {}
             (Op::Watch(from), Some(Ret::Received(received))) => {
                 let from = from.unwrap_or(received.from);
-                claims.has_causes(op, from, &received.events)?;
+                let late = received.events.iter().take_while(|event| is_overdue(event.0)).count();
+                claims.has_causes(op, from, &received.events[late..])?;
                 claims.never_goes_back(op, from, received)?;
                 watches.push((op, from, received));
             }
-            (Op::Watch(from), Some(Ret::Compacted { compacted })) => {
+            (Op::Watch(from), Some(Ret::Compacted { compacted })) if claims.checks(Rule::FalseCompaction) => {
                 claims.was_compacted(op, from.unwrap_or(0), *compacted)?;
             }
             _ => {}
@@ -61,7 +101,30 @@ pub(super) fn check(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     watches.into_iter().try_for_each(|(op, from, received)| claims.is_complete(op, from, received))
 }
 
+/// For each watch that continues the previous one of its process, returns the revisions that only progress notes have
+/// covered since the last event.
+fn backlogs(spans: &[Span<'_, Op>]) -> HashMap<usize, Range<u64>> {
+    let mut by_op = HashMap::new();
+    let mut by_stream: HashMap<_, Range<u64>> = HashMap::new();
+    for (op, span) in spans.iter().enumerate() {
+        let Op::Watch(from) = span.attempt.op else { continue };
+        let stream = (span.attempt.process, &span.attempt.key);
+        let backlog = by_stream.remove(&stream).filter(|backlog| Some(backlog.end) == from);
+        if let Some(Ret::Received(received)) = span.ret() {
+            let before = backlog.as_ref().map_or(received.from, |backlog| backlog.start);
+            let start = received.events.last().map_or(before, |event| event.0.saturating_add(1));
+            by_stream.insert(stream, start..received.next());
+        }
+        by_op.extend(backlog.map(|backlog| (op, backlog)));
+    }
+    by_op
+}
+
 impl Claims<'_, '_> {
+    fn checks(&self, rule: Rule) -> bool {
+        self.only.is_none_or(|only| only == rule)
+    }
+
     /// Such as "the watch of process 3 (index 17)".
     fn name(&self, op: usize) -> String {
         let span = &self.spans[op];
@@ -74,8 +137,20 @@ impl Claims<'_, '_> {
             *self.by_value.entry(fact.value).or_insert((fact, op)),
             *self.by_revision.entry(fact.revision).or_insert((fact, op)),
         ];
-        self.by_group.entry((self.spans[op].attempt.key.as_ref(), fact.revision)).or_insert((fact, op));
-        let Some((other, by)) = earlier.into_iter().find(|(other, _)| *other != fact) else { return Ok(()) };
+        let Some((other, by)) = earlier.into_iter().find(|(other, _)| *other != fact) else {
+            self.by_group.entry((self.spans[op].attempt.key.as_ref(), fact.revision)).or_insert((fact, op));
+            return Ok(());
+        };
+        let rule = if other.revision != fact.revision || other.value != fact.value {
+            Rule::RevisionConflict
+        } else if fact.deleted && matches!(self.spans[by].attempt.op, Op::Change(_)) {
+            Rule::PhantomEvent
+        } else {
+            Rule::MissedDeletion
+        };
+        if !self.checks(rule) {
+            return Ok(());
+        }
         let shown = |Fact { revision, value, deleted }| {
             format!(
                 "value {value} at revision {revision}, with{} a deletion",
@@ -89,18 +164,27 @@ impl Claims<'_, '_> {
 
     /// The events are in order, and those of each revision are those of one change.
     fn has_causes(&mut self, op: usize, from: u64, events: &[Event]) -> Result<(), Clash> {
-        let (watch, mut next) = (self.spans[op], from);
-        for events in events.chunk_by(|one, other| one.0 == other.0) {
-            let Event(revision, key, value) = &events[0];
+        let watch = self.spans[op];
+        let mut next = from;
+        let mut position = 0;
+        for batch in events.chunk_by(|one, other| one.0 == other.0) {
+            let earlier = &events[..position];
+            position += batch.len();
+            let Event(revision, key, value) = &batch[0];
             let cause = value.and_then(|value| self.changes.get(&value)).copied();
-            let says = |what: String| {
+            let violates = |rule, what: String| {
+                if !self.checks(rule) {
+                    return Ok(());
+                }
                 let sentence = format!("{} got {what}", self.name(op));
                 Err(Clash { sentence, ops: cause.map(|(_, by)| by).into_iter().chain([op]).collect() })
             };
             if *revision < next {
-                return says(format!(
-                    "revision {revision} although it was at {next}: twice, or out of order"
-                ));
+                // A client that resumes at `from` has already seen the revisions before it.
+                let is_repeated = *revision < from || earlier.iter().rev().any(|event| event.0 == *revision);
+                let rule = if is_repeated { Rule::RepeatedEvent } else { Rule::ReorderedEvent };
+                violates(rule, format!("revision {revision} although it was at {next}"))?;
+                continue;
             }
             let is_possible = |(change, by): &(&Change, usize)| {
                 let span = &self.spans[*by];
@@ -110,15 +194,21 @@ impl Claims<'_, '_> {
                     && !span.attempt.failed()
             };
             let Some((change, _)) = cause.filter(is_possible) else {
-                return says(format!("an event of `{key}` at revision {revision} that no change has caused"));
+                let what = format!("an event of `{key}` at revision {revision} that no change has caused");
+                violates(Rule::PhantomEvent, what)?;
+                continue;
             };
-            match &events[1..] {
-                [] => {}
-                [Event(_, key, None)] if change.delete.as_ref() == Some(key) => {}
-                _ => return says(format!("more events at revision {revision} than its change has")),
-            }
             next = revision.saturating_add(1);
-            self.note(Fact { revision: *revision, value: change.value, deleted: events.len() > 1 }, op)?;
+
+            // The put may be followed by its deletion, and by nothing else.
+            let is_deletion = |event: &Event| event.2.is_none() && change.delete.as_ref() == Some(&event.1);
+            let deleted = batch.iter().any(is_deletion);
+            if batch.len() > 1 + usize::from(deleted) {
+                let is_repeated = batch.iter().all(|event| *event == batch[0] || is_deletion(event));
+                let rule = if is_repeated { Rule::RepeatedEvent } else { Rule::PhantomEvent };
+                violates(rule, format!("more events at revision {revision} than its change has"))?;
+            }
+            self.note(Fact { revision: *revision, value: change.value, deleted }, op)?;
         }
         Ok(())
     }
@@ -126,6 +216,9 @@ impl Claims<'_, '_> {
     /// A client resumes after the revision of a progress note. After one that is too low, it would get events again, or
     /// events from before its start.
     fn never_goes_back(&self, op: usize, from: u64, received: &Received) -> Result<(), Clash> {
+        if !self.checks(Rule::StaleProgress) {
+            return Ok(());
+        }
         let last_event = received.events.last().map(|event| event.0);
         let reached = last_event.unwrap_or(from.saturating_sub(1));
         let Some(note) = received.progress.filter(|note| *note < reached) else { return Ok(()) };
@@ -163,16 +256,24 @@ impl Claims<'_, '_> {
 
     /// The watch has each change that any op has shown within its revisions.
     fn is_complete(&self, op: usize, from: u64, received: &Received) -> Result<(), Clash> {
-        let (group, end) = (self.spans[op].attempt.key.as_ref(), received.next().max(from));
+        let group = self.spans[op].attempt.key.as_ref();
+        let events = &received.events;
+        // A gap before an event is a missed event. After the last event, only the progress note claims too much.
+        let after_events = events.iter().map(|event| event.0.saturating_add(1)).fold(from, u64::max);
+        let start = if self.checks(Rule::MissedEvent) { from } else { after_events };
+        let end =
+            if self.checks(Rule::EarlyProgress) { received.next().max(after_events) } else { after_events };
+        // An event that is out of order, or that has the wrong revision, violates a different rule.
         let is_missing = |(fact, _): &&(Fact, usize)| {
-            received.events.binary_search_by_key(&fact.revision, |event| event.0).is_err()
+            events.binary_search_by_key(&fact.revision, |event| event.0).is_err()
+                && !events.iter().any(|event| event.0 == fact.revision || event.2 == Some(fact.value))
         };
         let Some((fact, by)) =
-            self.by_group.range((group, from)..(group, end)).map(|(_, known)| known).find(is_missing)
+            self.by_group.range((group, start)..(group, end)).map(|(_, known)| known).find(is_missing)
         else {
             return Ok(());
         };
-        let later = match received.events.iter().find(|event| event.0 > fact.revision) {
+        let later = match events.iter().find(|event| event.0 > fact.revision) {
             Some(Event(revision, ..)) => format!("revision {revision}"),
             None => format!("a progress note for revision {}", end - 1),
         };

@@ -25,6 +25,8 @@ use history::{Answered, Asked, History, Operation, Unreadable};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::claims::{RULES, Rule};
+use crate::assessment::Assessment;
 use crate::interface::{Audit, Budget, Checker};
 use crate::models::{bad, bad_value, fields, ordered, unique_values};
 use crate::verdict::Verdict;
@@ -179,7 +181,16 @@ impl Checker<Op, Ret> for Watch {
     }
 
     fn check(&self, history: &History<Op, Ret>, _: &Budget) -> Verdict {
-        ordered::check(history, "every change has a revision", |spans| claims::check(spans).err())
+        check_rule(history, None)
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
+        // A valid history needs only one pass.
+        let verdict = self.check(history, budget);
+        if !matches!(verdict, Verdict::Invalid { .. }) {
+            return Assessment::new(verdict, Vec::new());
+        }
+        Assessment::from_rules(RULES.map(|(rule, name)| (name, check_rule(history, Some(rule)))).into())
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {
@@ -190,4 +201,8 @@ impl Checker<Op, Ret> for Watch {
             })
         })
     }
+}
+
+fn check_rule(history: &History<Op, Ret>, only: Option<Rule>) -> Verdict {
+    ordered::check(history, "every change has a revision", |spans| claims::check(spans, only).err())
 }

@@ -10,6 +10,13 @@ fn verdict(watches: &[(u64, Value)]) -> String {
 
 /// The same, perhaps with a last change at this revision.
 fn verdict_with(watches: &[(u64, Value)], last_change: Option<u64>) -> String {
+    match Watch.check(&history(watches, last_change), &Budget::default()) {
+        Verdict::Invalid { witness } => witness.sentence,
+        other => other.word().to_owned(),
+    }
+}
+
+fn history(watches: &[(u64, Value)], last_change: Option<u64>) -> History<Op, Ret> {
     let change = |value, delete: Option<&str>| {
         Op::Change(Change { put: "a".to_owned(), value, delete: delete.map(str::to_owned) })
     };
@@ -36,10 +43,7 @@ fn verdict_with(watches: &[(u64, Value)], last_change: Option<u64>) -> String {
             pairing.push(Line::Client(Observation { index, time: index, process, node: None, key, kind }));
         }
     }
-    match Watch.check(&pairing.finish(), &Budget::default()) {
-        Verdict::Invalid { witness } => witness.sentence,
-        other => other.word().to_owned(),
-    }
+    pairing.finish()
 }
 
 fn got(from: u64, events: &Value) -> (u64, Value) {
@@ -78,7 +82,7 @@ fn wrong_events_are_found() {
             json!([[5, "a", 20]]),
             "began at revision 1 and got revision 5, but not revision 2, which the change of process 0",
         ),
-        (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6: twice, or out of order"),
+        (json!([[5, "a", 20], [2, "a", 10]]), "revision 2 although it was at 6"),
         (json!([[2, "a", 10], [2, "a", 10]]), "more events at revision 2"),
         (json!([[2, "a", 10], [3, "a", 30]]), "at revision 3 that no change has caused"),
         (json!([[2, "b", 10]]), "at revision 2 that no change has caused"),
@@ -118,4 +122,45 @@ fn automatic_compaction_is_valid() {
 fn compaction_must_concern_the_watch_and_the_past() {
     assert!(verdict(&[(2, json!({"compacted": 2}))]).contains("but it began at revision 2"));
     assert!(verdict_with(&[(1, json!({"compacted": 4}))], Some(3)).contains("came later and got revision 3"));
+}
+
+#[test]
+fn each_violated_rule_is_reported_with_its_own_watch() {
+    let correct = got(3, &json!([[5, "a", 20], [5, "b", null]]));
+    let wrong = [
+        ("revision conflict", got(1, &json!([[3, "a", 10]]))),
+        ("missed event", got(1, &json!([[5, "a", 20], [5, "b", null]]))),
+        ("missed deletion", got(3, &json!([[5, "a", 20]]))),
+        ("early progress notification", (1, json!({"from": 1, "events": [], "progress": 2}))),
+        ("phantom event", got(6, &json!([[7, "a", 30]]))),
+        ("repeated event", got(1, &json!([[2, "a", 10], [2, "a", 10]]))),
+        ("reordered event", got(1, &json!([[5, "a", 20], [5, "b", null], [2, "a", 10]]))),
+        ("stale progress notification", (9, json!({"from": 9, "events": [], "progress": 7}))),
+        ("false compaction", (2, json!({"compacted": 2}))),
+    ];
+    // Returns each rule with the process of its last operation.
+    let violations = |watches: &[(u64, Value)]| -> Vec<(String, u64)> {
+        let violations = Watch.assess(&history(watches, None), &Budget::default()).violations.into_iter();
+        violations.map(|(rule, witness)| (rule, witness.ops.last().unwrap().process.0)).collect()
+    };
+    for (position, (worse, later)) in wrong.iter().enumerate() {
+        assert_eq!(violations(&[correct.clone(), later.clone()]), [((*worse).to_owned(), 4)]);
+        for (milder, earlier) in &wrong[position + 1..] {
+            assert_eq!(
+                violations(&[correct.clone(), earlier.clone(), later.clone()]),
+                [((*worse).to_owned(), 5), ((*milder).to_owned(), 4)]
+            );
+        }
+    }
+}
+
+#[test]
+fn early_progress_note_explains_what_its_stream_sends_next() {
+    let early = (1, json!({"from": 1, "events": [], "progress": 4}));
+    for next in [got(5, &json!([[2, "a", 10]])), (5, json!({"compacted": 3}))] {
+        let mut history = history(&[early.clone(), next], None);
+        assert_eq!(Watch.assess(&history, &Budget::default()).violations.len(), 2);
+        history.attempts[4].process = history.attempts[3].process;
+        assert_eq!(Watch.assess(&history, &Budget::default()).violations.len(), 1);
+    }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker::lock::{Leased, Op, Ret};
-use checker::{Budget, By, Checker, TimeUse, Verdict, Witness};
+use checker::{Assessment, Budget, By, Checker, TimeUse, Verdict, Witness};
 use history::{Attempt, History, Key};
 
 use super::{Claim, EXPIRY_FACTOR, Purpose};
@@ -22,16 +22,20 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
     }
 
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict {
-        let holders = Leased(self.0 / 2).check(history, budget);
-        match never_freed(history, self.0) {
-            Some(witness) if !matches!(holders, Verdict::Invalid { .. }) => {
-                Verdict::Invalid { witness: Box::new(witness) }
-            }
-            _ => holders,
-        }
+        self.assess(history, budget).verdict
     }
 
     fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
+        let Assessment { verdict, remarks, .. } = self.assess(history, budget);
+        (verdict, remarks)
+    }
+
+    fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
+        let mut assessment = Leased(self.0 / 2).assess(history, budget);
+        if let Some(witness) = never_freed(history, self.0) {
+            assessment = assessment.with_violation("lease never expired", witness);
+        }
+
         let mut remarks =
             vec![format!("each lease is assumed to last {} s (check --lease-time)", self.0.as_secs())];
         let is_final =
@@ -43,7 +47,8 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
                 Claim { hold: 0, purpose: Purpose::TakeAtEnd }.number()
             ));
         }
-        (self.check(history, budget), remarks)
+        assessment.remarks = remarks;
+        assessment
     }
 
     fn time_use(&self, _: &Op) -> TimeUse {

@@ -1,8 +1,10 @@
 //! Counts the anomalies of a history by their kind, and makes a verdict of them.
 //!
 //! Every kind is reported, with one example: the first contradiction alone may be an allowed one that hides another.
+//! Each forbidden kind becomes a finding, unless it only follows from another. For example, a consumer has to skip a
+//! message that the broker has lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, By, Caveat, Fates, Verdict, Witness};
 use history::{Attempt, Operation};
@@ -12,6 +14,8 @@ use history::{Attempt, Operation};
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Anomaly {
     Lost,
+    /// A node keeps skipping an acknowledged message that another node returns.
+    MissingAtNode,
     Phantom,
     RefusedButDelivered,
     OffsetConflict,
@@ -39,6 +43,44 @@ pub(crate) enum Anomaly {
     UnknownButDelivered,
 }
 
+impl Anomaly {
+    /// The name of the finding, which is also its headline.
+    fn finding_name(self, fates: &Fates) -> String {
+        let words = self.to_string().replace('-', " ");
+        match self {
+            // Consumers saw the message, but its send was never acknowledged.
+            Anomaly::Lost if fates.lost.is_empty() => "vanished message".to_owned(),
+            Anomaly::Lost => "lost write".to_owned(),
+            Anomaly::MissingAtNode => "message missing at a node".to_owned(),
+            Anomaly::Skip => "skipped message".to_owned(),
+            Anomaly::Rewind => "consumer rewind".to_owned(),
+            Anomaly::SendOrder => "wrong send order".to_owned(),
+            Anomaly::Phantom | Anomaly::Overtaken | Anomaly::Repeated => format!("{words} message"),
+            Anomaly::RefusedButDelivered | Anomaly::StoredTwice | Anomaly::DeliveredAfterAck => {
+                format!("message {words}")
+            }
+            _ => words,
+        }
+    }
+}
+
+/// How well one occurrence of an anomaly serves as its example.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Relevance {
+    /// It follows from a different anomaly.
+    Consequence,
+    /// It concerns a message whose send wasn't acknowledged.
+    Unacknowledged,
+    Full,
+}
+
+/// The occurrences of one anomaly.
+struct Occurrences {
+    count: usize,
+    relevance: Relevance,
+    example: Example,
+}
+
 /// What an anomaly means for the verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ruling {
@@ -55,16 +97,51 @@ pub(crate) type Example = (String, Vec<usize>);
 /// The anomalies of a history.
 #[derive(Default)]
 pub(crate) struct Findings {
-    found: BTreeMap<Anomaly, (usize, Example)>,
+    found: BTreeMap<Anomaly, Occurrences>,
+    /// The positions of the sends whose messages are known to be lost.
+    pub(crate) lost_sends: BTreeSet<usize>,
     pub(crate) fates: Fates,
     /// Why the history cannot be checked at all.
     pub(crate) unfit: Option<String>,
 }
 
 impl Findings {
-    /// Counts an anomaly. Only the first of its kind is described.
+    /// Runs an analysis. It finds losses last, so it is repeated if they may explain other anomalies.
+    pub(crate) fn collect(analyze: impl Fn(&mut Findings)) -> Findings {
+        let mut findings = Findings::default();
+        analyze(&mut findings);
+        if !findings.lost_sends.is_empty() {
+            findings = Findings { lost_sends: findings.lost_sends, ..Findings::default() };
+            analyze(&mut findings);
+        }
+        findings
+    }
+
+    /// Counts an anomaly that no other one explains.
     pub(crate) fn add(&mut self, anomaly: Anomaly, example: impl FnOnce() -> Example) {
-        self.found.entry(anomaly).or_insert_with(|| (0, example())).0 += 1;
+        self.add_with(anomaly, Relevance::Full, example);
+    }
+
+    /// Counts an anomaly. Only the first of its most relevant occurrences is described.
+    pub(crate) fn add_with(
+        &mut self,
+        anomaly: Anomaly,
+        relevance: Relevance,
+        example: impl FnOnce() -> Example,
+    ) {
+        match self.found.get_mut(&anomaly) {
+            Some(known) if known.relevance >= relevance => known.count += 1,
+            known => {
+                let count = known.map_or(0, |known| known.count) + 1;
+                self.found.insert(anomaly, Occurrences { count, relevance, example: example() });
+            }
+        }
+    }
+
+    /// The relevance of an anomaly in the offsets of these sends. A broker reuses the offsets of messages that it has lost.
+    pub(crate) fn unless_lost(&self, sends: &[Option<usize>]) -> Relevance {
+        let has_loss = sends.iter().flatten().any(|send| self.lost_sends.contains(send));
+        if has_loss { Relevance::Consequence } else { Relevance::Full }
     }
 
     #[cfg(test)]
@@ -86,7 +163,7 @@ impl Findings {
         // The example of this kind becomes the reason for the verdict, so its remark does not repeat it.
         let first_with = |ruling| self.found.keys().copied().find(|anomaly| rule(*anomaly).0 == ruling);
         let decisive = first_with(Ruling::Invalid).or_else(|| first_with(Ruling::Unknown));
-        for (anomaly, (count, (sentence, ops))) in self.found {
+        for (anomaly, Occurrences { count, relevance, example: (sentence, ops) }) in self.found {
             let (ruling, of_jepsen) = rule(anomaly);
             let name =
                 of_jepsen.map_or_else(|| anomaly.to_string(), |other| format!("{anomaly} (Jepsen: {other})"));
@@ -100,17 +177,17 @@ impl Findings {
                 if Some(anomaly) == decisive { String::new() } else { format!("; for example, {sentence}") };
             assessment.remarks.push(format!("{name}: {count}, {meaning}{example}"));
 
-            match (ruling, &assessment.verdict) {
-                (Ruling::Invalid, Verdict::Valid { .. }) => {
+            match ruling {
+                Ruling::Invalid if Some(anomaly) == decisive || relevance > Relevance::Consequence => {
                     let by = By { engine: By::MESSAGES.into(), since: "every message is sent once".into() };
                     let ops: Vec<_> = ops.iter().map(|op| &attempts[*op]).collect();
                     let witness = Witness::of_rule(by, format!("{anomaly}: {sentence}"), &ops);
-                    assessment.verdict = Verdict::Invalid { witness: Box::new(witness) };
+                    assessment = assessment.with_violation(&anomaly.finding_name(&self.fates), witness);
                 }
-                (Ruling::Unknown, _) if anomaly != Anomaly::Unseen => {
+                Ruling::Unknown if anomaly != Anomaly::Unseen => {
                     assessment.caveat.get_or_insert(Caveat::Unchecked(sentence));
                 }
-                (Ruling::Unknown, _) => {
+                Ruling::Unknown => {
                     let messages = if count == 1 { "message is" } else { "messages are" };
                     assessment.caveat = Some(Caveat::Unchecked(format!(
                         "{count} acknowledged {messages} unseen: {sentence}"

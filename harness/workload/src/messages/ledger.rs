@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry as Slot;
 use history::{Attempt, Operation};
 use rustc_hash::FxHashMap;
 
-use super::findings::{Anomaly, Findings, acknowledged, named};
+use super::findings::{Anomaly, Findings, Relevance, acknowledged, named};
 use super::values::{Message, Offset};
 
 /// The messages of one queue or log. Ops are named by their positions in the history.
@@ -73,9 +73,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
     }
 
     /// The message at such an offset, and the op that saw it there.
-    pub(crate) fn at(&self, offset: Offset) -> (&'a Message, usize) {
+    pub(crate) fn at(&self, offset: Offset) -> (&Entry<'a>, usize) {
         let (entry, op) = self.at_offset[&offset];
-        (self.entries[entry].message, op)
+        (&self.entries[entry], op)
     }
 
     /// All sends come before all deliveries. A message may be sent again after its send has failed.
@@ -163,7 +163,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
             Slot::Occupied(slot) => {
                 let (holder, seen_by) = *slot.get();
                 if holder != entry && !std::mem::replace(&mut self.entries[entry].has_conflict, true) {
-                    findings.add(Anomaly::OffsetConflict, || {
+                    let relevance =
+                        findings.unless_lost(&[self.entries[holder].send, self.entries[entry].send]);
+                    findings.add_with(Anomaly::OffsetConflict, relevance, || {
                         let other = self.entries[holder].message;
                         let sentence = format!(
                             "offset {offset} holds the message {other} for {}, and {message} for {}",
@@ -215,7 +217,11 @@ impl<'a, O: Operation> Ledger<'a, O> {
         let anomaly = if proof.is_some() { Anomaly::Lost } else { Anomaly::Unseen };
         let is_acknowledged = sender.ret().is_some();
         findings.fates.lost.extend(sender.completed.filter(|_| is_acknowledged && proof.is_some()));
-        findings.add(anomaly, || {
+        if proof.is_some() {
+            findings.lost_sends.insert(send);
+        }
+        let relevance = if is_acknowledged { Relevance::Full } else { Relevance::Unacknowledged };
+        findings.add_with(anomaly, relevance, || {
             let stored =
                 if is_acknowledged { "was acknowledged" } else { "took effect, as a delivery shows" };
             let fate = match (entry.delivery, proof) {

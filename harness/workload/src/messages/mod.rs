@@ -9,6 +9,6 @@ mod ledger;
 pub(crate) mod testing;
 mod values;
 
-pub(crate) use findings::{Anomaly, Findings, Ruling, acknowledged, is_before, named};
+pub(crate) use findings::{Anomaly, Findings, Relevance, Ruling, acknowledged, is_before, named};
 pub(crate) use ledger::{Entry, Ledger};
 pub(crate) use values::{Details, Message, Offset, bad, check_repeated, message_of};

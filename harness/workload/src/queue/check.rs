@@ -52,14 +52,14 @@ impl Queue {
     }
 
     pub(super) fn find(&self, attempts: &Attempts) -> Findings {
-        let mut findings = Findings::default();
-        for ops in queues_of(attempts).into_values() {
-            let analysis = Analysis::of(self, attempts, ops, &mut findings);
-            let taken_unseen = analysis.find_overtaken(&mut findings);
-            // Only a queue that promises an order needs timeouts to explain it.
-            analysis.find_missing(if self.is_fifo { taken_unseen } else { 0 }, &mut findings);
-        }
-        findings
+        Findings::collect(|findings| {
+            for ops in queues_of(attempts).into_values() {
+                let analysis = Analysis::of(self, attempts, ops, findings);
+                let taken_unseen = analysis.find_overtaken(findings);
+                // Only a queue that promises an order needs timeouts to explain it.
+                analysis.find_missing(if self.is_fifo { taken_unseen } else { 0 }, findings);
+            }
+        })
     }
 }
 

@@ -1,18 +1,22 @@
 //! The checker of topics.
 
+mod positions;
+
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, Budget, Checker, Verdict};
-use history::{Attempt, History, Operation as _, Process};
-use rustc_hash::FxHashSet;
+use history::{Attempt, History, NodeId, Operation as _, Process};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Topic;
 use super::logs::{Log, Pass, Start, logs_of};
 use super::op::{Op, Record, Ret};
 use crate::messages::{
-    Anomaly, Entry, Findings, Ledger, Message, Offset, Ruling, acknowledged, is_before, named,
+    Anomaly, Entry, Findings, Ledger, Message, Offset, Relevance, Ruling, acknowledged, is_before, named,
 };
 
+type LastPolls<'a> = FxHashMap<&'a Message, BTreeMap<Option<NodeId>, usize>>;
 type Attempts = [Attempt<Op, Ret>];
 
 impl Checker<Op, Ret> for Topic {
@@ -46,7 +50,8 @@ impl Checker<Op, Ret> for ByJepsen {
     }
 
     fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
-        let findings = find_with(&history.attempts, |send| Some(send.process));
+        let findings =
+            Findings::collect(|findings| analyze(&history.attempts, |send| Some(send.process), findings));
         findings.assess(&history.attempts, |anomaly| match anomaly {
             Anomaly::Unseen => (Ruling::Invalid, None),
             Anomaly::Phantom => (Ruling::Allowed, None),
@@ -76,12 +81,11 @@ fn rule(anomaly: Anomaly) -> (Ruling, Option<&'static str>) {
 }
 
 pub(super) fn find(attempts: &Attempts) -> Findings {
-    find_with(attempts, |_| None)
+    Findings::collect(|findings| analyze(attempts, |_| None, findings))
 }
 
 /// Only sends of the same `group` must have their offsets in the order in which they were sent.
-fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>) -> Findings {
-    let mut findings = Findings::default();
+fn analyze(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>, findings: &mut Findings) {
     let has_unanswered_poll = attempts.iter().any(|attempt| attempt.op.is_read() && attempt.ret().is_none());
     let lacks_records = |attempt: &Attempt<Op, Ret>| matches!(attempt.ret(), Some(Ret::Steps(rets)) if rets.contains(&Ret::Missing));
     let last_without_records = (0..attempts.len()).filter(|op| lacks_records(&attempts[*op]));
@@ -89,21 +93,21 @@ fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process
     for log in logs_of(attempts).values() {
         let mut ledger = Ledger::new(attempts);
         for &(op, message, offset) in &log.sends {
-            ledger.sent(message, op, offset, &mut findings);
+            ledger.sent(message, op, offset, findings);
         }
         let mut polls: Vec<_> = log.passes.iter().flat_map(|pass| &pass.polls).collect();
         polls.sort_by_key(|(op, _)| acknowledged(&attempts[*op]));
         for (op, records) in polls {
             for (offset, message) in *records {
-                ledger.delivered(message, *op, Some(*offset), &mut findings);
+                ledger.delivered(message, *op, Some(*offset), findings);
             }
         }
 
         let mut offsets: Vec<Offset> = ledger.offsets().collect();
         offsets.sort_unstable();
-        let analysis = Analysis { attempts, log, ledger, offsets };
+        let analysis = Analysis { attempts, log, ledger, offsets, last_polls: OnceCell::new() };
         for pass in &log.passes {
-            analysis.find_skips_and_rewinds(pass, &mut findings);
+            analysis.find_skips_and_rewinds(pass, findings);
         }
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let entries = analysis.ledger.entries.iter();
@@ -111,13 +115,12 @@ fn find_with(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process
             groups.entry(group(&attempts[sent.0])).or_default().push(sent);
         }
         for sent in groups.into_values() {
-            analysis.find_sends_out_of_order(sent, &mut findings);
+            analysis.find_sends_out_of_order(sent, findings);
         }
-        analysis.find_divergence(&mut findings);
-        analysis.find_unread(&mut findings);
-        analysis.find_missing(has_unanswered_poll, last_without_records, &mut findings);
+        analysis.find_divergence(findings);
+        analysis.find_unread(findings);
+        analysis.find_missing(has_unanswered_poll, last_without_records, findings);
     }
-    findings
 }
 
 /// The analysis of one log. Ops are named by their positions in the history.
@@ -127,55 +130,13 @@ struct Analysis<'a, 'l> {
     ledger: Ledger<'a, Op>,
     /// The offsets that are known to hold a message, in ascending order.
     offsets: Vec<Offset>,
+    /// The last poll at each node that returned each message. Only a history with a skip needs this.
+    last_polls: OnceCell<LastPolls<'a>>,
 }
 
 impl Analysis<'_, '_> {
     fn named(&self, op: usize) -> String {
         named(&self.attempts[op])
-    }
-
-    fn find_skips_and_rewinds(&self, pass: &Pass<'_>, findings: &mut Findings) {
-        // The op that has set the position, and the offset: the first one that may come, or the last one that has.
-        let mut position =
-            if let Start::Assigned(op, from) = pass.start { Some((op, from, false)) } else { None };
-        for (op, &(offset, _)) in pass.records() {
-            let Some((earlier, from, was_returned)) = position.replace((op, Some(offset), true)) else {
-                continue;
-            };
-            let is_behind =
-                |known: &Offset| if was_returned { Some(*known) <= from } else { Some(*known) < from };
-            let expected = self.offsets.get(self.offsets.partition_point(is_behind)).copied();
-            let skipped = expected.filter(|expected| *expected < offset);
-            if skipped.is_none() && !is_behind(&offset) {
-                continue;
-            }
-
-            let anomaly = match skipped {
-                _ if pass.is_in_group && earlier != op => Anomaly::Rebalanced,
-                Some(_) => Anomaly::Skip,
-                None => Anomaly::Rewind,
-            };
-            findings.add(anomaly, || {
-                let from = from.map_or_else(|| "the start".to_owned(), |from| format!("offset {from}"));
-                let before = match (earlier == op, was_returned) {
-                    (true, _) => from,
-                    (false, true) => format!("{} had ended with {from}", self.named(earlier)),
-                    (false, false) => format!("{} had moved to {from}", self.named(earlier)),
-                };
-                let mut sentence =
-                    format!("{} returned offset {offset} right after {before}", self.named(op));
-                let mut ops = vec![earlier, op];
-                if let Some(skipped) = skipped {
-                    let (message, seen_by) = self.ledger.at(skipped);
-                    sentence = format!(
-                        "{sentence}, but {} shows {message} at offset {skipped}",
-                        self.named(seen_by)
-                    );
-                    ops.push(seen_by);
-                }
-                (sentence, ops)
-            });
-        }
     }
 
     /// Finds each message whose offset is smaller than that of one that was sent before it: by an op that had been
@@ -200,7 +161,7 @@ impl Analysis<'_, '_> {
             let mut earlier = [greatest, same_op].into_iter().flatten();
             if let Some((other, other_offset, other_message)) = earlier.find(|(_, other, _)| *other > offset)
             {
-                findings.add(Anomaly::SendOrder, || {
+                findings.add_with(Anomaly::SendOrder, findings.unless_lost(&[Some(other)]), || {
                     let (first, second) = (self.named(other), self.named(op));
                     let sentence = format!(
                         "{other_message} of {first} is at offset {other_offset}, but {message}, which {second} sent later, is at offset {offset}"
@@ -259,7 +220,8 @@ impl Analysis<'_, '_> {
             let records: Vec<&Record> = pass.records().take(last + 1).map(|(_, record)| record).collect();
             let (other, other_records) = first.get_or_insert_with(|| (op, records.clone()));
             if *other_records != records && self.attempts[*other].node != self.attempts[op].node {
-                findings.add(Anomaly::Divergence, || {
+                // Reads differ because of a skip or a conflict, which says more.
+                findings.add_with(Anomaly::Divergence, Relevance::Consequence, || {
                     let same =
                         other_records.iter().zip(&records).take_while(|(one, other)| one == other).count();
                     let (one, two) = (self.named(*other), self.named(op));

@@ -194,3 +194,46 @@ fn polled_message_must_stay_even_if_its_send_timed_out() {
     let final_read = [r#"2 assign {"from":null} -> ok null"#, "2 poll null -> ok [[1,2]]"];
     assert!(of_script(&[&polled[..], &final_read].concat()).contains(&Anomaly::Lost));
 }
+
+/// Returns the name of each finding with the positions of its ops. Process 2 uses n2, and so on.
+fn findings(ops: &[&str]) -> Vec<String> {
+    let mut history = script::<Op>(ops).unwrap();
+    for attempt in &mut history.attempts {
+        attempt.node = Some(NodeId(attempt.process.0.try_into().unwrap()));
+    }
+    let assessment = Topic.assess(&history, &checker::Budget::default());
+    let diagnosis = checker::Diagnosis::from_assessment(&history, &assessment, None).unwrap();
+    let positions = diagnosis.op_indexes().map(|ops| ops.iter().map(|index| index / 2).collect::<Vec<_>>());
+    diagnosis.anomalies().zip(positions).map(|(name, ops)| format!("{name} {ops:?}")).collect()
+}
+
+#[test]
+fn acknowledged_message_that_a_node_lacks_comes_before_an_earlier_skip() {
+    let mut ops = vec![
+        r#"1 send 1 -> ok 1 "offset":1"#,
+        "1 send 2 -> info 2",
+        r#"4 send 3 -> ok 3 "offset":3"#,
+        r#"4 send 4 -> ok 4 "offset":4"#,
+        "3 poll null -> ok [[1,1],[3,3],[4,4]]",
+        "2 poll null -> ok [[1,1],[2,2],[4,4]]",
+    ];
+    assert_eq!(findings(&ops), ["message missing at a node [2, 5]", "skipped message [4, 5]"]);
+
+    // n2 has the message after all, so its consumer has merely skipped it.
+    ops.extend([r#"2 assign {"from":3} -> ok null"#, "2 poll null -> ok [[3,3]]"]);
+    assert_eq!(findings(&ops), ["skipped message [2, 5]"]);
+}
+
+#[test]
+fn loss_explains_its_skip_and_its_reused_offset_but_nothing_else() {
+    let mut ops = vec![
+        r#"1 send 1 -> ok 1 "offset":1"#,
+        r#"1 send 2 -> ok 2 "offset":2"#,
+        r#"1 send 3 -> ok 3 "offset":1"#,
+        r#"1 send 4 -> ok 4 "offset":3"#,
+        "2 poll null -> ok [[1,3],[3,4]]",
+    ];
+    assert_eq!(findings(&ops), ["lost write [0, 4]"]);
+    ops.push("2 poll null -> ok [[3,4],[4,9]]");
+    assert_eq!(findings(&ops), ["lost write [0, 5]", "phantom message [5]", "consumer rewind [4, 5]"]);
+}

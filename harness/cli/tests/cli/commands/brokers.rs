@@ -47,6 +47,9 @@ fn guarantees_of_a_queue_are_checked_on_request() {
         (1, "dequeue", "nil", "1"),
         (1, "dequeue", "nil", "1"),
     ]);
+    for rule in ["overtaken message", "repeated message"] {
+        assert_checks(&history, "--expect fifo,exactly-once --json", 1, rule);
+    }
     assert_checks(&history, "", 0, "repeated (Jepsen: duplicated): 1, allowed without --expect exactly-once");
     assert_checks(&history, "--expect exactly-once", 1, "repeated: ");
     assert_checks(&history, "--expect fifo", 1, "overtaken: 1 was enqueued before 2");
