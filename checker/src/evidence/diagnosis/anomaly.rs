@@ -112,6 +112,12 @@ impl<'a, O: Operation> Evidence<'a, O> {
         anomalies
     }
 
+    /// The anomaly of a witness whose rule the checker has named.
+    pub(super) fn violation(&self, rule: &str) -> Anomaly {
+        let fates = if rule == LOST_WRITE { self.fates } else { None };
+        fates.and_then(|fates| self.loss_found_by_checker(fates)).unwrap_or_else(|| Anomaly::named(rule))
+    }
+
     /// The anomaly that the ops of the witness show by themselves.
     fn anomaly_of_witness(&self) -> Option<Anomaly> {
         if let Some(isolation) = self.isolation {

@@ -111,12 +111,22 @@ impl Diagnosis {
             names: &assessment.names,
             clock,
         };
-        let anomalies = evidence.anomalies();
+        // The rules don't apply if the caller has replaced the verdict.
+        let violations = assessment.violations.split_first().filter(|((_, first), _)| first == witness);
+        let anomalies = match violations {
+            Some(((rule, _), _)) => vec![evidence.violation(rule)],
+            None => evidence.anomalies(),
+        };
         let mut diagnosis = Diagnosis::default();
         diagnosis.accounts.push(evidence.account(anomalies.first()));
         diagnosis.accounts.extend(anomalies.iter().skip(1).map(|anomaly| evidence.account(Some(anomaly))));
         for anomaly in &anomalies {
             diagnosis.add_anomaly(anomaly);
+        }
+        for (rule, witness) in violations.into_iter().flat_map(|(_, others)| others) {
+            let anomaly = Anomaly { detail: Some(witness.sentence.clone()), ..evidence.violation(rule) };
+            diagnosis.accounts.push(Evidence { witness, ..evidence }.account(Some(&anomaly)));
+            diagnosis.add_anomaly(&anomaly);
         }
 
         // The leader and the faults are those of the main anomaly, which may lie outside the witness.

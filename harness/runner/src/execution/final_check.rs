@@ -53,24 +53,23 @@ impl FinalCheck {
         let mut all_fates = None;
         let mut first_caveat = None;
         let mut checks = Vec::new();
-        let mut anomalies = Vec::new();
+        let mut violated = Vec::new();
         for (checker, name) in subject.checker_names().into_iter().enumerate() {
-            let Assessment { mut verdict, remarks, caveat, fates, mut isolation_anomaly, .. } =
-                subject.assess(checker, None, &budget);
-            first_caveat = first_caveat.or(caveat.map(|caveat| caveat.to_string()));
-            all_fates = all_fates.or(fates);
+            let mut assessment = subject.assess(checker, None, &budget);
+            let remarks = std::mem::take(&mut assessment.remarks);
+            first_caveat = first_caveat.or(assessment.caveat.take().map(|caveat| caveat.to_string()));
+            all_fates = all_fates.or(assessment.fates.take());
             // A violation after `may_lose_from` may be due to permitted data loss. Check the history before that
             // point separately, because an earlier violation is a real bug.
-            if let (Verdict::Invalid { .. }, Some(from)) = (&verdict, may_lose_from) {
+            if let (Verdict::Invalid { .. }, Some(from)) = (&assessment.verdict, may_lose_from) {
                 let before = subject.assess(checker, Some(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
-                    verdict = before.verdict;
-                    isolation_anomaly = before.isolation_anomaly;
+                    assessment = before;
                     is_excused = false;
                 }
             }
-            anomalies.push(isolation_anomaly);
-            checks.push(Check { name, verdict, remarks });
+            violated.push(matches!(assessment.verdict, Verdict::Invalid { .. }).then(|| assessment.clone()));
+            checks.push(Check { name, verdict: assessment.verdict, remarks });
         }
 
         // A lost commit is worse than any isolation anomaly, so report it first.
@@ -78,10 +77,12 @@ impl FinalCheck {
             && let Some(witness) = agreed_from.and_then(|from| subject.lost_commit(from))
         {
             let verdict = Verdict::Invalid { witness: Box::new(witness) };
+            let mut assessment = Assessment::new(verdict.clone(), Vec::new());
             checks.insert(0, Check { name: Check::DURABILITY, verdict, remarks: Vec::new() });
             let mut anomaly = IsolationAnomaly::new("lost commit");
             anomaly.can_follow_from_missed_write = true;
-            anomalies.insert(0, Some(anomaly));
+            assessment.isolation_anomaly = Some(anomaly);
+            violated.insert(0, Some(assessment));
         }
         let took = began.elapsed();
         let invariants = subject.nemesis().iter().flat_map(Finding::recorded_in).collect();
@@ -99,7 +100,7 @@ impl FinalCheck {
             history,
             totals: None,
             fates: all_fates,
-            isolation_anomalies: anomalies,
+            violated,
         };
         checked.including(omitted)
     }
@@ -130,8 +131,8 @@ pub(crate) struct Checked {
     pub(crate) totals: Option<Totals>,
     /// Counts of the writes that were kept and lost, if the workload's checker computes them.
     pub(crate) fates: Option<Fates>,
-    /// For each entry of `checks`, the isolation anomaly that the checker found, if any.
-    pub(crate) isolation_anomalies: Vec<Option<IsolationAnomaly>>,
+    /// For each entry of `checks`, the checker's full result if the verdict is invalid.
+    pub(crate) violated: Vec<Option<Assessment>>,
 }
 
 impl Checked {
@@ -151,10 +152,11 @@ impl Checked {
 
     /// Returns the full result of the check at this index.
     pub(crate) fn assessment(&self, index: usize) -> Assessment {
-        let mut assessment = Assessment::new(self.checks[index].verdict.clone(), Vec::new());
+        let violated = self.violated.get(index).cloned().flatten();
+        let mut assessment =
+            violated.unwrap_or_else(|| Assessment::new(self.checks[index].verdict.clone(), Vec::new()));
         assessment.fates.clone_from(&self.fates);
         assessment.totals = self.totals.clone().map(Box::new);
-        assessment.isolation_anomaly = self.isolation_anomalies.get(index).cloned().flatten();
         assessment
     }
 }

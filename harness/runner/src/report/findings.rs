@@ -91,8 +91,9 @@ impl Timeline<'_> {
             finding
                 .former_signatures
                 .extend(diagnosis.former_name(name).map(|former| format!("history: {former}")));
-            // Earlier releases named no anomaly of a counter, and used the name of its checker instead.
-            if check.name == "counter" {
+            // Earlier releases named these anomalies after their checkers.
+            let has_rules = ["watch", "topic", "queue", "lock", "lease"].contains(&check.name);
+            if check.name == "counter" || (has_rules && name != "lost write") {
                 finding.former_signatures.push(format!("history: {}", check.name));
             }
             finding
