@@ -86,6 +86,11 @@ impl Finding {
             None => self.rule.to_owned(),
         }
     }
+
+    /// Returns the signature that release 0.1.5 gave this finding, if it was different.
+    pub fn former_signature(&self) -> Option<String> {
+        Some(format!("{}: {}", self.rule, self.crash.as_ref()?.former_signature()?))
+    }
 }
 
 /// A kind of mistake in messages to clients or services.

@@ -10,6 +10,7 @@ const MAX_FAULTS: usize = 4;
 
 pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Finding {
     let mut finding = Finding::new(kind(broken.rule), broken.signature(), &broken.sentence);
+    finding.former_signatures.extend(broken.former_signature());
     finding.evidence = broken.output.join("\n");
 
     let ops = broken.witness.as_ref().map(|witness| &witness.ops[..]).unwrap_or_default();

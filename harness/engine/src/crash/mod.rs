@@ -39,6 +39,7 @@ const MAX_SIGNATURE_CHARS: usize = 120;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Crash {
     signature: String,
+    former_signature: Option<String>,
     trace: String,
     is_signal_or_panic: bool,
     message: Option<ErrorMessage>,
@@ -102,6 +103,11 @@ impl Crash {
         self.signature.clone()
     }
 
+    /// Returns the signature that release 0.1.5 gave this crash, if it was different.
+    pub fn former_signature(&self) -> Option<&str> {
+        self.former_signature.as_deref()
+    }
+
     /// Describes the crash for a headline. Unlike the signature, this keeps the values in an error message, which is
     /// hard to read without them.
     pub fn description(&self) -> String {
@@ -123,12 +129,18 @@ impl Crash {
     }
 
     fn from_trace(trace: &Trace, lines: &[Line], default_cause: &str) -> Crash {
-        Crash::new(&trace.name(default_cause), &lines[trace.evidence.clone()], trace.is_signal_or_panic)
+        Crash {
+            former_signature: trace
+                .former_name(default_cause)
+                .map(|name| to_signature(&without_secret_hashes(&name))),
+            ..Crash::new(&trace.name(default_cause), &lines[trace.evidence.clone()], trace.is_signal_or_panic)
+        }
     }
 
     fn new(name: &str, lines: &[Line], is_signal_or_panic: bool) -> Crash {
         Crash {
             signature: to_signature(&without_secret_hashes(name)),
+            former_signature: None,
             trace: lines::excerpt(lines),
             is_signal_or_panic,
             message: None,

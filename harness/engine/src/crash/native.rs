@@ -34,8 +34,9 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         return Some(parse_redis_report(lines, start));
     }
     if is_frame(&lines[start]) {
-        let (frames, end) = parse_stack(lines, start, true);
-        return Some(Trace { frames, ..Trace::spanning(start..end) });
+        let mut trace = Trace::default();
+        let end = parse_stack(lines, start, true, &mut trace);
+        return Some(Trace { evidence: start..end, end, ..trace });
     }
     let mut trace = parse_error(lines, start)?;
 
@@ -48,7 +49,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         if is_frame(&lines[index]) {
             // Sanitizers print the stack of the error itself, without the frames of a signal handler.
             let may_have_handler = !lines[start].full.contains("Sanitizer");
-            (trace.frames, trace.end) = parse_stack(lines, index, may_have_handler);
+            trace.end = parse_stack(lines, index, may_have_handler, &mut trace);
             break;
         }
         if trace.cause.is_none() || parse_error(lines, index).is_some_and(|next| next.cause.is_some()) {
@@ -106,9 +107,8 @@ fn parse_redis_report(lines: &[Line], start: usize) -> Trace {
     let marked_thread = marked_thread.filter(|index| report.get(index + 1).is_some_and(is_frame));
     let heading = marked_thread.or_else(|| find(start, |line| line.text() == "Backtrace:"));
     let stack = heading.and_then(|heading| find(heading, is_frame)).unwrap_or(first_frame);
-    let (frames, stack_end) = parse_stack(report, stack, true);
+    let stack_end = parse_stack(report, stack, true, &mut trace);
 
-    trace.frames = frames;
     trace.effect = Effect::Exits;
     trace.is_signal_or_panic = true;
     trace.evidence = start..stack_end;

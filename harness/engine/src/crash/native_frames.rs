@@ -1,10 +1,10 @@
 //! Stack frames of native code, as glibc, gdb, glog and the sanitizers print them.
 
-use super::lines::{Line, is_number};
-use super::trace::{Frame, MAX_GAP, file_name, find_line};
+mod handler;
 
-/// The number of frames that a signal handler may have above the frame of the signal.
-const MAX_HANDLER_FRAMES: usize = 8;
+use self::handler::TRAMPOLINES;
+use super::lines::{Line, is_number};
+use super::trace::{Frame, MAX_GAP, Trace, file_name, find_line};
 
 const RUNTIME_MODULES: [&str; 13] = [
     "libc.",
@@ -27,9 +27,6 @@ const RUNTIME_PREFIXES: [&str; 6] =
     ["__", "std::", "operator new", "operator delete", "_Unwind_", "google::"];
 const RUNTIME_FUNCTIONS: &str = "_start abort raise gsignal pthread_kill start_thread clone clone3 malloc calloc \
     realloc free memcpy memmove memset memcmp strlen strcmp strcpy";
-/// The frames through which the kernel calls a signal handler.
-const TRAMPOLINES: [&str; 4] =
-    ["__restore_rt", "__kernel_rt_sigreturn", "_sigtramp", "<signal handler called>"];
 
 /// The parts of a line that shows a frame. Any of them may be empty.
 #[derive(Default)]
@@ -47,8 +44,8 @@ pub(super) fn is_frame(line: &Line) -> bool {
     parse_frame(line).is_some()
 }
 
-/// Reads the stack that starts at this line. Returns its frames and the index of the line after them.
-pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool) -> (Vec<Frame>, usize) {
+/// Reads the stack that starts at this line into the trace. Returns the index of the line after the stack.
+pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool, trace: &mut Trace) -> usize {
     let mut stack: Vec<RawFrame<'_>> = Vec::new();
     let mut end = start;
     loop {
@@ -68,24 +65,28 @@ pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool) 
     if let Some(entry) = stack.iter().position(|frame| frame.symbol.starts_with("__libc_start")) {
         stack.truncate(entry);
     }
-    let skipped = if may_have_handler { count_handler_frames(&stack) } else { 0 };
-    (stack[skipped..].iter().filter_map(RawFrame::to_frame).collect(), end)
-}
-
-/// Counts the frames of the signal handler, which are the same for every crash.
-fn count_handler_frames(stack: &[RawFrame<'_>]) -> usize {
-    let top = &stack[..stack.len().min(MAX_HANDLER_FRAMES)];
-    if let Some(trampoline) = top.iter().position(|frame| TRAMPOLINES.contains(&frame.symbol)) {
-        return trampoline + 1;
-    }
-    // The trampoline usually has no name. It is then the first frame in libc, if more frames of the application follow.
-    match top.iter().position(RawFrame::is_in_libc) {
-        Some(trampoline) if stack[trampoline..].iter().any(|frame| !frame.is_runtime()) => trampoline + 1,
-        _ => 0,
-    }
+    let frames_below =
+        |stack: &[RawFrame<'_>], count_handler_frames: fn(&[RawFrame<'_>]) -> usize| -> Vec<Frame> {
+            let skipped = if may_have_handler { count_handler_frames(stack) } else { 0 };
+            stack[skipped..].iter().filter_map(RawFrame::to_frame).collect()
+        };
+    trace.former_frames = Some(frames_below(&stack, handler::former_count));
+    stack.iter_mut().for_each(RawFrame::split_bare_offset);
+    trace.frames = frames_below(&stack, handler::count);
+    end
 }
 
 impl RawFrame<'_> {
+    /// Splits a symbol such as `apply+1c`, whose hexadecimal offset has no `0x`.
+    fn split_bare_offset(&mut self) {
+        if let Some((symbol, offset)) = self.symbol.rsplit_once('+')
+            && u64::from_str_radix(offset, 16).is_ok()
+        {
+            self.symbol = symbol;
+            self.offset = offset;
+        }
+    }
+
     /// Returns the file name of the module. Redis and PostgreSQL append their address or state to it.
     fn module_name(&self) -> &str {
         file_name(self.module.split([' ', ':']).next().unwrap_or_default())

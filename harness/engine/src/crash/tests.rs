@@ -150,6 +150,36 @@ fn native_crash_is_named_after_the_frames_below_the_handler() {
     assert_named(terse, signal(ABORT), "SIGSEGV in replay, main (offset 12)");
 }
 
+/// Returns a crash whose handler has printed these frames without their modules.
+fn crash_in(frames: &str) -> Crash {
+    let lines = frames.split(' ').enumerate().map(|(number, frame)| format!("#{number} 0x4a1 in {frame}"));
+    Crash::identify(&[&itertools::join(lines, "\n")], signal(SEGV))
+}
+
+#[test]
+fn handler_is_skipped_however_its_trampoline_is_printed() {
+    for handler in [
+        "report+5 bail+e1 __sigaction+50",
+        "report+5 bail+e1 killpg+4f",
+        "report+5 bail+e1 __restore_rt()",
+        "a b c d e f g h i funlockfile+0x60",
+        "report+5 db::FatalSignalHandler(int)+e1 ??",
+        "backtrace+1a print_stack+5 sig_handler+e1",
+        "raise+1b abort+d3",
+    ] {
+        let crash = crash_in(&format!("{handler} evict+3d tick+a0 handle_signal+7 main+9"));
+        assert_eq!(crash.signature(), "SIGSEGV in evict, tick (offset 3d)", "{handler}");
+    }
+    assert_eq!(crash_in("print_stack+5").signature(), "SIGSEGV in print_stack (offset 5)");
+}
+
+#[test]
+fn renamed_crash_keeps_its_former_signature() {
+    let crash = crash_in("report+5 bail+e1 __sigaction+50 evict+3d");
+    assert_eq!(crash.former_signature(), Some("SIGSEGV in report, bail+e1 (offset 5)"));
+    assert_eq!(Crash::identify(&[GLIBC], signal(SEGV)).former_signature(), None);
+}
+
 #[test]
 fn long_reports_are_named_after_the_crashing_stack() {
     let details = "name:value\n".repeat(200);

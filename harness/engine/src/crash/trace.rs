@@ -53,7 +53,7 @@ pub(super) enum Effect {
     MayContinue,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Trace {
     /// The exception type or another name for the error. The signal is used if this is missing.
     pub(super) cause: Option<String>,
@@ -64,6 +64,8 @@ pub(super) struct Trace {
     pub(super) headline: Option<String>,
     /// The stack, innermost frame first.
     pub(super) frames: Vec<Frame>,
+    /// The stack as release 0.1.5 read it, if that may differ.
+    pub(super) former_frames: Option<Vec<Frame>>,
     /// The source line that the error itself names. It takes precedence over the location of the top frame.
     pub(super) location: Option<String>,
     pub(super) effect: Effect,
@@ -111,6 +113,12 @@ impl Trace {
             None if !words.is_empty() => format!("{cause}: {words}"),
             None => cause.to_owned(),
         }
+    }
+
+    /// Returns the name that release 0.1.5 gave this trace, if it was different.
+    pub(super) fn former_name(&self, default_cause: &str) -> Option<String> {
+        let former = Trace { frames: self.former_frames.clone()?, ..self.clone() }.name(default_cause);
+        (former != self.name(default_cause)).then_some(former)
     }
 
     /// Returns the frames of the application, or all frames if the crash is entirely inside a library.
