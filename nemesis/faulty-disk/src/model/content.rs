@@ -48,6 +48,18 @@ impl Content {
         })
     }
 
+    /// Counts the bytes of this range that are in the file, on pages where the range has only zeros.
+    pub(crate) fn zeroed_in(&self, bytes: &Range<u64>) -> u64 {
+        if bytes.start >= self.len {
+            return 0;
+        }
+        let is_zeroed = |piece: &Range<u64>| {
+            self.page(piece.start / PAGE)[within_page(piece)] == ZEROS[within_page(piece)]
+        };
+        let zeroed = pieces(bytes.start..bytes.end.min(self.len), PAGE).filter(is_zeroed);
+        zeroed.map(|piece| piece.end - piece.start).sum()
+    }
+
     /// Up to `len` bytes; fewer at the end of the file.
     pub(crate) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         let available = len.min(self.len.saturating_sub(offset));

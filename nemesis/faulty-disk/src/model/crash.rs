@@ -78,6 +78,8 @@ pub struct LostData {
     pub former_len: u64,
     /// Its length now.
     pub len: u64,
+    /// How many bytes of the `ranges` are still part of the file, but now read as zeros.
+    pub zeroed: u64,
 }
 
 impl<'a> Crash<'a> {
@@ -188,9 +190,10 @@ impl<'a> Crash<'a> {
             );
             if left != file.current {
                 let (path, ranges) = (before.path(inode), file.current.missing_in(&left));
+                let zeroed = ranges.iter().map(|range| left.zeroed_in(range)).sum();
                 lost_data.insert(
                     inode,
-                    LostData { path, ranges, former_len: file.current.len(), len: left.len() },
+                    LostData { path, ranges, former_len: file.current.len(), len: left.len(), zeroed },
                 );
             }
             left
@@ -226,7 +229,7 @@ impl LostData {
 impl fmt::Display for LostData {
     /// For example, "bytes 4096 to 8191 of `log`", or "the truncation of `log` to 0 bytes".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LostData { path, ranges, former_len, len } = self;
+        let LostData { path, ranges, former_len, len, .. } = self;
         let mut parts: Vec<String> = ranges
             .iter()
             .take(MAX_SHOWN_RANGES)

@@ -435,6 +435,19 @@ fn outcome_says_what_was_lost() {
     assert_eq!((lost_data[0].to_string(), lost_data[0].bytes()), ("bytes 3 to 5 of `old`".to_owned(), 3));
 }
 
+#[test]
+fn zeros_are_told_from_a_shorter_file_and_from_old_data() {
+    let losses = |offset| {
+        let mut disk = Scenario::journal();
+        let log = disk.existing("log", b"abc");
+        disk.write(log, offset, b"def");
+        let lost = disk.outcomes().into_iter().flat_map(|outcome| outcome.lost_data);
+        lost.map(|lost| (lost.len, lost.zeroed)).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(losses(3), [(3, 0), (6, 3)].into());
+    assert_eq!(losses(0), [(3, 0)].into());
+}
+
 /// The oracle keeps a plain copy of the file after each op, and knows nothing of how the model stores it.
 #[test]
 fn random_crashes_leave_only_versions_since_the_last_sync() {

@@ -43,7 +43,7 @@ impl Damage {
         let names = outcome.lost_names.iter().map(|change| format!("`{change}`"));
         let damage = Damage {
             files: data.iter().map(|lost| lost.path.clone()).collect(),
-            losses: data.iter().map(ToString::to_string).chain(names).collect(),
+            losses: data.iter().copied().map(describe).chain(names).collect(),
             bytes: outcome.lost_data.iter().map(LostData::bytes).sum(),
             names: outcome.lost_names.len() as u64,
         };
@@ -61,5 +61,14 @@ impl Damage {
         }
         outcome.image.save(&record.join(number.to_string()))?;
         Ok(damage)
+    }
+}
+
+/// Describes a loss, as the object of "lost". Many servers handle a log that ends early, but not one that ends in zeros.
+fn describe(lost: &LostData) -> String {
+    match lost.zeroed {
+        0 => lost.to_string(),
+        zeroed if zeroed == lost.bytes() => format!("the data in {lost}, which now read as zeros"),
+        zeroed => format!("the data in {lost}, with zeros in place of {zeroed} of these bytes"),
     }
 }
