@@ -4,6 +4,8 @@
 //! violation or explains why the verdict is unknown. Findings from different runs are grouped by a short name, their
 //! *signature*, so a bug that appears in a hundred runs is reported once.
 
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::path::PathBuf;
@@ -27,9 +29,12 @@ pub struct Finding {
     pub sentence: String,
     /// The operations and faults that demonstrate the problem, as text. May be empty.
     pub evidence: String,
-    /// The signatures that earlier releases gave this finding. `--ignore` still accepts them.
+    /// The signatures that earlier releases gave this finding. `--ignore` and saved findings still match them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_signatures: Vec<String>,
+    /// The checker that rejected the history, such as `set`. An anomaly without a name is named after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checker: Option<String>,
     /// The time at which the problem was detected, in milliseconds on the history's clock.
     #[serde(default)]
     pub at_millis: Option<u64>,
@@ -86,6 +91,7 @@ impl Finding {
             sentence: sentence.into(),
             evidence: String::new(),
             former_signatures: Vec::new(),
+            checker: None,
             at_millis: None,
             nodes: Vec::new(),
             ops: Vec::new(),

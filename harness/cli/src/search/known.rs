@@ -143,8 +143,8 @@ impl KnownFindings {
                     matches.clear();
                     break;
                 }
-                Repetition::Failed(failed)
-                    if failed.1.findings().all(|finding| finding.signature != name) => {}
+                Repetition::Failed(failed) if failed.1.findings().all(|finding| !finding.has_name(&name)) => {
+                }
                 _ => matches.retain(|known| known.saved.name != name),
             }
         }
@@ -208,7 +208,7 @@ impl KnownFindings {
 }
 
 fn is_matched(finding: &Finding, matches: &[&KnownFinding]) -> bool {
-    matches.iter().any(|known| known.saved.name == finding.signature)
+    matches.iter().any(|known| finding.has_name(&known.saved.name))
 }
 
 fn has_new_bug(outcome: &Outcome, matches: &[&KnownFinding]) -> bool {
@@ -305,5 +305,25 @@ mod tests {
         assert_eq!(new_findings(&[], &[doubt]).1, Verdict::Unknown);
         assert_eq!(new_findings(&[], &[(Kind::History, "stale read"), doubt]).1, Verdict::Unknown);
         assert_eq!(new_findings(&[], &[(Kind::Crash, "crash"), doubt]).1, Verdict::Valid);
+    }
+
+    #[test]
+    fn report_of_release_0_1_5_matches_the_renamed_finding() {
+        let report = tempfile::tempdir().unwrap();
+        let saved = r#"{"format": 1, "engine": "run", "name": "history: watch", "faults": [],
+            "rate": {"failed": 5, "runs": 5}, "threads": 1}"#;
+        let case = r#"{"format": 2, "chosen": {"workload": "watch"}, "generated": {}, "flags": ["--workload=watch"]}"#;
+        std::fs::write(report.path().join(SavedFinding::FILE), saved).unwrap();
+        std::fs::write(report.path().join(case::FILE), case).unwrap();
+
+        let mut renamed = Finding::new(Kind::History, "history: missed event", "");
+        renamed.former_signatures.push("history: watch".to_owned());
+        let mut outcome = Outcome::default();
+        outcome.set_findings([renamed]);
+        let known = KnownFindings::read(&[report.path().to_owned()]).unwrap();
+        known
+            .separate(1, &mut Case::read(report.path()).unwrap(), &mut outcome, &|_| unreachable!())
+            .unwrap();
+        assert!(outcome.has_only_known_findings());
     }
 }

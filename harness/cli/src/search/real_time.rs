@@ -68,7 +68,7 @@ pub(super) fn try_findings(
                 continue;
             }
             attempt.runs += 1;
-            attempt.reproduced = outcome.findings().any(|finding| finding.signature == *signature);
+            attempt.reproduced = outcome.recurrence_of(signature).is_some();
             if attempt.reproduced {
                 break;
             }

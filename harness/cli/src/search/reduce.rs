@@ -49,6 +49,8 @@ pub(super) struct Original<'a> {
     pub(super) case: Case,
     pub(super) folder: &'a Path,
     pub(super) target: Target,
+    /// True if this run gets a bug report even if the finding doesn't appear again.
+    pub(super) must_report: bool,
 }
 
 /// Runs `harness reduce`.
@@ -79,7 +81,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     case.generated.fail_fast |= kind == Kind::History && recorded.findings.len() <= 1;
     use_threads(args.threads, &resolve(&case)?.1)?;
 
-    let original = Original { case, folder: &args.folder, target };
+    let original = Original { case, folder: &args.folder, target, must_report: false };
     // `harness clean` must not delete the run meanwhile.
     let run = Folder::open(&args.folder)?.in_use();
     let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
@@ -100,7 +102,7 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
 /// Returns the first finding of a run whose name contains `pattern`, and its kind.
 fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, Kind), Refusal> {
     let mut findings = recorded.findings.iter();
-    match (findings.find(|finding| finding.signature.contains(pattern.unwrap_or_default())), pattern) {
+    match (findings.find(|finding| finding.matches(pattern.unwrap_or_default())), pattern) {
         (Some(finding), _) => Ok((Target::Signature(finding.signature.clone()), finding.kind)),
         (None, None) => Ok((Target::Verdict(recorded.verdict), Kind::History)),
         (None, Some(pattern)) => {
@@ -120,7 +122,7 @@ pub(super) fn reduce_run(
     launcher: &Launcher,
     budget: Duration,
 ) -> Result<Reduction, Refusal> {
-    let Original { mut case, folder: run, target } = original;
+    let Original { mut case, folder: run, target, must_report } = original;
     case.generated.fail_on_crash = true;
     let recorded = Observed::read(run)?;
     let (candidate, plan, settings) = first_candidate(&case, &recorded)?;
@@ -141,12 +143,13 @@ pub(super) fn reduce_run(
     let smallest = progress::while_reducing(&faults_left, || {
         let mut smallest =
             find_smallest(&tries, candidate.clone(), &settings, budget, &faults_left, &mut reduction)?;
-        // Ctrl-C must not lose the finding, so report the original run if there is no other yet.
-        if smallest.is_none() && is_interrupted() {
+        // Neither Ctrl-C nor rare timing may lose the finding, so report the original run if there is no other.
+        if smallest.is_none() && (must_report || is_interrupted()) {
             smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
         }
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
-            let saved = measure(&candidate, &outcome, launcher, &scratch, budget)?;
+            let name = tries.name().expect("a run has shown the target");
+            let saved = measure(name, &candidate, &outcome, launcher, &scratch, budget)?;
             Ok::<_, Refusal>((candidate, outcome, saved))
         };
         smallest.map(measure).transpose()
@@ -161,10 +164,15 @@ pub(super) fn reduce_run(
     // A cluster that didn't start has left no record.
     let results = record_of(&outcome)?
         .unwrap_or_else(|| Observed::default().into_record(&settings.layout, outcome.seed, Verdict::Invalid));
-    let mut case = candidate.to_case();
+    let original_case = std::mem::replace(&mut case, candidate.to_case());
     case.checksum = (outcome.checksum != 0).then(|| format!("{:08x}", outcome.checksum));
     if case.checksum.is_some() {
         case.environment = Case::read(&reduced_run)?.environment;
+    }
+    // Turning the faults into a schedule has changed the timing, so only the original case shows the finding.
+    if reduction.ending == Ending::NotRepeated && settings.place.repeats_exactly() {
+        let Case { checksum, environment, .. } = Case::read(run)?;
+        case = Case { checksum, environment, ..original_case };
     }
     let (plan, settings) = resolve(&case)?;
     // A smaller cluster has different node numbers.
@@ -203,13 +211,13 @@ fn outcome_of(run: &RealRun) -> Outcome {
 
 /// Returns the finding of a reduced case, with its failure rate. `run` is a failed run of the case.
 fn measure(
+    signature: &str,
     case: &Candidate,
     run: &Outcome,
     launcher: &Launcher,
     scratch: &Path,
     budget: Duration,
 ) -> Result<SavedFinding, Refusal> {
-    let signature = &run.finding.as_ref().expect("it has failed").signature;
     let mut saved = match record_of(run)? {
         Some(record) => conditions::finding_of(signature, &record),
         None => SavedFinding::new(SavedEngine::Run, signature, &run.coverage),
@@ -237,6 +245,8 @@ fn find_smallest(
     }
     if is_interrupted() {
         reduction.ending = Ending::Interrupted;
+    } else if reducer.is_none() {
+        reduction.ending = Ending::NotRepeated;
     } else if tries.is_out_of_time() {
         reduction.ending = Ending::OutOfTime;
     }
@@ -254,15 +264,17 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
         periods.clear();
     }
 
+    let mut aims = candidate.steps.iter().map(|step| step.aim.built_in());
+    let first_power_failure = aims.position(|aim| aim.is_some_and(|aim| aim.kind() == nemesis::Kind::Power));
     let mut steps = Vec::new();
     let mut time = Time::default();
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
         let mut text = instruction(step, roles, observed, decimals);
         // Readers need this to reproduce the failure, and to see why the logs show the kill later than this step.
-        if step.aim.built_in().is_some_and(|aim| aim.kind() == nemesis::Kind::Power) {
+        if first_power_failure == Some(index) {
             text.push_str(
-                " The power failure starts with a short period in which syncs hang, and the kill follows.",
+                " A power failure starts with a short period in which syncs hang, and the kill follows.",
             );
         }
         // A step without any known time stays after the previous one.
@@ -281,6 +293,8 @@ fn remove_other_tries(scratch: &Path, kept_run: &Path) {
             drop(fs::remove_dir_all(entry.path()));
         }
     }
+    // This succeeds only if the kept run is the original one, which is elsewhere.
+    drop(fs::remove_dir(scratch));
 }
 
 /// Returns a case with the faults as they happened in a run, instead of those that it requests.

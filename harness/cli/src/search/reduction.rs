@@ -19,7 +19,7 @@ const SHORTER: f64 = 0.9;
 /// The result of reducing a run.
 pub(super) struct Reduction {
     pub(super) before: Size,
-    /// None if the finding did not appear again.
+    /// The case in the bug report. None if there is no report.
     pub(super) after: Option<Reduced>,
     pub(super) repeat: String,
     pub(super) ending: Ending,
@@ -44,6 +44,8 @@ pub(super) enum Ending {
     Finished,
     OutOfTime,
     Interrupted,
+    /// The original case didn't fail again.
+    NotRepeated,
 }
 
 /// Everything that the reducer can make smaller.
@@ -121,6 +123,9 @@ impl Reduction {
         };
         let size = after.size.compared_to(self.before);
         let limit = match self.ending {
+            Ending::NotRepeated => {
+                return "Not reduced, because the reducer could not reproduce it. The bug report has the original run.".to_owned();
+            }
             Ending::Finished => "",
             Ending::OutOfTime => " before time ran out",
             Ending::Interrupted => " before the interrupt",
@@ -133,7 +138,7 @@ impl Reduction {
     }
 
     pub(super) fn has_failed_again(&self) -> bool {
-        self.after.is_some()
+        self.after.is_some() && self.ending != Ending::NotRepeated
     }
 
     /// The finding in the run of the reduced case.
@@ -184,10 +189,11 @@ impl Reduction {
         let size = |Size { faults, seconds, nodes, clients, ops, .. }: Size| json!({ "faults": faults, "seconds": seconds, "nodes": nodes, "clients": clients, "ops": ops });
         let text = |path: PathBuf| path.to_string_lossy().into_owned();
         let after = self.after.as_ref();
+        let reduced = if self.has_failed_again() { after } else { None };
         let rate = after.and_then(|after| after.rate);
         json!({
             "before": size(self.before),
-            "after": after.map(|after| size(after.size)),
+            "after": reduced.map(|after| size(after.size)),
             "steps": after.map(|after| &after.steps),
             "runs": rate.map_or(0, |rate| rate.runs),
             "failed_runs": rate.map(|rate| rate.failed),
@@ -202,13 +208,15 @@ impl Reduction {
     pub(super) fn update(&self, example: &mut Example, recorded_path: impl Fn(&Path) -> PathBuf) {
         example.reduction = Some(self.sentence());
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };
-        example.minimized = true;
-        example.ops = after.outcome.ops;
-        example.faults = after.size.faults;
-        example.steps.clone_from(&after.steps);
-        example.repeat.clone_from(&self.repeat);
         example.folder = Some(recorded_path(&after.folder));
         example.reduced_run = after.outcome.folder.as_deref().map(recorded_path);
+        example.minimized = self.has_failed_again();
+        if example.minimized {
+            example.ops = after.outcome.ops;
+            example.faults = after.size.faults;
+            example.steps.clone_from(&after.steps);
+        }
+        example.repeat.clone_from(&self.repeat);
         example.sentence.clone_from(&finding.sentence);
         example.evidence.clone_from(&finding.evidence);
         example.synopsis.clone_from(&finding.synopsis);

@@ -224,35 +224,37 @@ impl<'a> Search<'a> {
         // If the user interrupts the reducer, each remaining finding still gets the bug report of its original run.
         let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
-            let Example { seed, folder, minimized, .. } = group.smallest;
+            let Example { seed, folder, minimized, reduced_run, .. } = group.smallest;
             let Some(folder) = folder else { continue };
-            if minimized || (skips_after_interrupt && is_interrupted()) {
+            if minimized || reduced_run.is_some() || (skips_after_interrupt && is_interrupted()) {
                 continue;
             }
 
             // Start with the smallest run that has this finding.
             let run = if series.is_part() { series.out().join(folder) } else { folder };
             let report = series.out().join(format!("finding-{number}"));
-            let reduce = |seed, folder: &Path| {
+            let reduce = |seed, folder: &Path, must_report| {
                 let original = Original {
                     case: self.case_of(seed)?,
                     folder,
                     target: Target::Signature(signature.clone()),
+                    must_report,
                 };
                 reduce::reduce_run(original, &report, self.launcher, budget)
             };
-            let mut reduction = reduce(seed, &run)?;
 
-            // If that run didn't fail again, it may have depended on lucky timing. Try other runs with the same
-            // finding.
+            // If that run doesn't fail again, it may have depended on lucky timing. Try other runs with the same
+            // finding. The last one gets a bug report in any case.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
                 Some((*other, run_directory(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
             });
-            for (other, folder) in others.take(MAX_REDUCED_RUNS - 1) {
+            let mut others = others.take(MAX_REDUCED_RUNS - 1).peekable();
+            let mut reduction = reduce(seed, &run, others.peek().is_none())?;
+            while let Some((other, folder)) = others.next() {
                 if reduction.has_failed_again() || is_interrupted() {
                     break;
                 }
-                reduction = reduce(other, &folder)?;
+                reduction = reduce(other, &folder, others.peek().is_none())?;
             }
             if !(is_interrupted() && series.is_part()) {
                 let mut example = series.totals().failures[&signature].smallest.clone();

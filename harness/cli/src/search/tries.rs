@@ -45,7 +45,7 @@ pub(super) struct Tries<'a> {
     threads: usize,
     admission: Admission,
     target: Target,
-    /// The signature that the target has turned out to have.
+    /// The current signature of the target, once a run has certainly shown it.
     signature: OnceLock<String>,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
@@ -141,29 +141,50 @@ impl<'a> Tries<'a> {
         if is_original && errors.len() as u64 == tries {
             return Err(errors[0].refusal());
         }
+        // The first run goes into the bug report, so prefer one that certainly shows the target.
+        failed
+            .sort_by_key(|run| run.findings().all(|finding| Some(finding.signature.as_str()) != self.name()));
         Ok(Batch { failed })
     }
 
     /// Returns the outcome with only the target among its findings, or None if it doesn't have that finding.
     pub(super) fn with_target(&self, mut outcome: Outcome) -> Option<Outcome> {
-        let finding = outcome.findings().find(|finding| self.is_target(finding))?.clone();
+        let finding = self.find_target(&outcome)?.clone();
         outcome.set_findings([finding]);
         Some(outcome)
     }
 
-    fn is_target(&self, finding: &Finding) -> bool {
-        if finding.verdict() != Verdict::Invalid {
-            return false;
-        }
-        match &self.target {
-            Target::Signature(signature) => finding.signature == *signature,
-            Target::Verdict(verdict) => {
-                let is_violation = matches!(finding.kind, Kind::History | Kind::Invariant);
-                let fits = is_violation == (*verdict == Verdict::Invalid) || finding.kind == Kind::Restart;
-                fits && *self.signature.get_or_init(|| finding.signature.clone()) == finding.signature
-            }
+    /// The name of the target. A run may show it under a less precise one.
+    pub(super) fn name(&self) -> Option<&str> {
+        match (self.signature.get(), &self.target) {
+            (Some(name), _) | (None, Target::Signature(name)) => Some(name),
+            (None, Target::Verdict(_)) => None,
         }
     }
+
+    fn find_target<'o>(&self, outcome: &'o Outcome) -> Option<&'o Finding> {
+        if let Target::Verdict(verdict) = self.target {
+            let first = outcome.findings().find(|finding| explains_verdict(finding, verdict))?;
+            self.signature.get_or_init(|| first.signature.clone());
+        }
+        let name = self.name()?;
+        let finding = outcome.recurrence_of(name)?;
+        if finding.has_name(name) {
+            // A former name may stand for several bugs, so keep to this one from now on.
+            self.signature.get_or_init(|| finding.signature.clone());
+            return Some(finding);
+        }
+        // If runs repeat exactly, a different name isn't bad luck. The smaller case lacks a part of the proof.
+        let has_lost_proof = self.settings.place.repeats_exactly() && self.signature.get().is_some();
+        (!has_lost_proof).then_some(finding)
+    }
+}
+
+/// True if an earlier release would have given a run with this finding this verdict.
+fn explains_verdict(finding: &Finding, verdict: Verdict) -> bool {
+    let is_violation = matches!(finding.kind, Kind::History | Kind::Invariant);
+    let fits = is_violation == (verdict == Verdict::Invalid) || finding.kind == Kind::Restart;
+    fits && finding.verdict() == Verdict::Invalid
 }
 
 /// True if the `remaining` runs of a batch can still change its result.

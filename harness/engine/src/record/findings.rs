@@ -30,6 +30,8 @@ struct Keys {
     evidence: String,
     #[serde(rename = "former_names", default, skip_serializing_if = "Vec::is_empty")]
     former_signatures: Vec<String>,
+    #[serde(skip)]
+    checker: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_timeout: bool,
 }

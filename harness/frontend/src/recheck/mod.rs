@@ -275,7 +275,7 @@ impl SavedFinding {
         let Some(first) = &outcome.finding else {
             return self.unmet_condition(outcome).map_or(Evidence::Passed, Evidence::Uncounted);
         };
-        if outcome.findings().any(|finding| self.is_named_like(finding)) {
+        if self.recurrence_in(outcome).is_some() {
             Evidence::SameBug
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug

@@ -99,7 +99,7 @@ impl Recheck {
     /// The finding of the failed run. It is the saved one if the run has that.
     fn finding(&self) -> Option<&Finding> {
         let outcome = &self.kept.as_ref().filter(|_| self.verdict() == Verdict::Invalid)?.outcome;
-        outcome.findings().find(|finding| self.saved.is_named_like(finding)).or(outcome.finding.as_ref())
+        self.saved.recurrence_in(outcome).or(outcome.finding.as_ref())
     }
 
     /// Explains the result in a headline and a few sentences.
@@ -111,6 +111,11 @@ impl Recheck {
             synopsis.headline = format!("{}{comma} in run {}", synopsis.headline, self.runs);
             if self.ending == Ending::OtherBug {
                 synopsis.add_sentence(&format!("The saved finding is a different one: {}", self.saved.name));
+            } else if !self.saved.name.is_empty() && !finding.has_name(&self.saved.name) {
+                synopsis.add_sentence(&format!(
+                    "This may be the same bug as the saved finding, `{}`.",
+                    self.saved.name
+                ));
             }
             if let (Some(FinishedRun { is_long: true, .. }), Some(length)) = (&self.kept, self.long_fault) {
                 let seconds = length.as_secs_f64();

@@ -132,14 +132,20 @@ impl SavedFinding {
             .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
     }
 
-    /// True if a finding of a run has the same signature, and the run had the same kinds of fault and, if needed, a
+    /// True if a finding of a run has this name, and the run had the same kinds of fault and, if needed, a
     /// failover. The engine compares the [targets](SavedFinding::targets).
     pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
-        !self.name.is_empty() && self.is_named_like(finding) && self.unmet_condition(run).is_none()
+        finding.verdict() == Verdict::Invalid
+            && finding.has_name(&self.name)
+            && self.unmet_condition(run).is_none()
     }
 
-    pub(super) fn is_named_like(&self, finding: &Finding) -> bool {
-        finding.verdict() == Verdict::Invalid && (self.name.is_empty() || finding.signature == self.name)
+    /// Returns the finding of a run that is, or may be, this bug.
+    pub(super) fn recurrence_in<'a>(&self, run: &'a Outcome) -> Option<&'a Finding> {
+        if self.name.is_empty() {
+            return run.findings().find(|finding| finding.verdict() == Verdict::Invalid);
+        }
+        run.recurrence_of(&self.name)
     }
 
     /// Describes something that the bug needs, and that didn't happen in this run.

@@ -7,7 +7,7 @@ use super::*;
 
 /// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with `n`o effect of
 /// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits until the next has started.
-/// A capital letter adds a failover.
+/// A capital letter adds a failover. `m` is a missed write, and `r` is the same bug after it was renamed.
 struct Scripted(&'static str);
 
 impl Variations for Scripted {
@@ -27,6 +27,12 @@ impl Variations for Scripted {
         outcome.coverage.add(Fact::FAILOVER, letter.is_uppercase().into());
         outcome.set_findings(match letter.to_ascii_lowercase() {
             's' => Some(Finding::new(Kind::History, "lost write", "")),
+            'm' => Some(Finding::new(Kind::History, "missed write", "")),
+            'r' => {
+                let mut renamed = Finding::new(Kind::History, "new name", "");
+                renamed.former_signatures.push("lost write".to_owned());
+                Some(renamed)
+            }
             'o' => Some(Finding::new(Kind::Crash, "crash", "")),
             'i' => Some(Finding::new(Kind::Inconclusive, "nothing to check", "no write succeeded")),
             'u' => Some(Finding::new(Kind::Undecided, "no agreement", "the nodes never agreed")),
@@ -66,6 +72,8 @@ fn fix_needs_enough_variations_that_could_have_failed() {
         ("pppppppwsp", "still-fails", 9, Some("try-8")),
         ("u", "unknown", 3, Some("try-0")),
         ("ppop", "other-bug", 3, Some("try-2")),
+        ("ppmp", "still-fails", 3, Some("try-2")),
+        ("pprp", "still-fails", 3, Some("try-2")),
         ("pninp", "fixed", 11, None),
         ("pnnnppppppsp", "still-fails", 11, Some("try-10")),
         ("n", "unknown", 15, Some("try-0")),

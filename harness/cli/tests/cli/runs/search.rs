@@ -107,6 +107,20 @@ fn reduced_run_has_only_what_it_needs_and_no_local_path() {
     assert!(!report.contains("hunter2") && !report.contains(folder.path().to_str().unwrap()), "{report}");
 }
 
+#[test]
+#[ignore = "night: takes long"]
+fn finding_that_never_recurs_gets_a_bug_report() {
+    // Only the first node that ever starts is brittle.
+    let node = format!("mkdir has-started && set -- \"$1\" \"$2\" brittle{NODE}");
+    let folder = folder(&[("system.toml", SYSTEM), ("node.sh", &node)]);
+    let search = harness(&folder, &format!("{SHORT} --seeds 0..1 --fail-fast"));
+    search.assert_verdict("invalid");
+    let reduction = &search.report["findings"][0]["reduction"];
+    assert!(reduction["after"].is_null() && reduction["failed_runs"] == 0, "{search}");
+    let report = fs::read_to_string(folder.path().join(reduction["report"].as_str().unwrap())).unwrap();
+    assert!(report.contains("is missing in ./log") && report.contains("it didn't occur in"), "{report}");
+}
+
 /// Searches a primary whose standby takes over after `takeover` seconds. `keys` are added to its system file.
 fn search_standby(takeover: &str, keys: &str) -> Run {
     let system = format!(

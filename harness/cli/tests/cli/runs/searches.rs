@@ -198,7 +198,7 @@ fn search_finds_and_reduces_a_stale_read() {
     let search = harness(&folder, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
     search.assert_invalid_with_luck();
     let reduction = &search.report["findings"][0]["reduction"];
-    // The reducer gives up if its reruns miss the bug, or show it under a different name.
+    // The reducer gives up if its reruns miss the bug.
     let has_given_up = reduction.is_object() && reduction["after"].is_null();
     assert!(!has_given_up, "{BAD_LUCK}the finding did not appear again: {search}");
     let faults = reduction["after"]["faults"].as_u64();

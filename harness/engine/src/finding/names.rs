@@ -1,0 +1,120 @@
+//! Compares a finding with a name that was saved from another run, perhaps by an earlier release.
+//!
+//! `--known` hides a finding, so it needs a certain match: [`Finding::has_name`]. The reducer and `recheck` repeat a
+//! case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For example, a
+//! `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
+
+use super::{Finding, Kind, Outcome};
+use crate::verdict::Verdict;
+
+const HISTORY: &str = "history: ";
+const MISSES: [&str; 3] = ["lost write", "stale read", "missed write"];
+/// Parts of names between which only the timing of a run decides.
+const TIMING_DEPENDENT: [(&str, &str); 4] = [
+    ("missed write", "lost write"),
+    ("missed write", "stale read"),
+    ("skipped message", "message missing at a node"),
+    // A server may respond before it has read its files.
+    ("crash: ", "failed restart: "),
+];
+
+impl Finding {
+    /// True if a saved finding with this name stands for this finding.
+    pub fn has_name(&self, name: &str) -> bool {
+        let is_former = self.former_signatures.iter().any(|former| former == name);
+        self.signature == name || (is_former && !self.was_renamed_before_0_1_5(name))
+    }
+
+    /// Release 0.1.5 was the first to save names. If it no longer gave this finding the `former` name, a saved
+    /// finding with that name is a different bug.
+    fn was_renamed_before_0_1_5(&self, former: &str) -> bool {
+        let is_miss = |name: &str| name.strip_prefix(HISTORY).is_some_and(|name| MISSES.contains(&name));
+        match self.kind {
+            Kind::Restart if self.is_timeout => former == "the cluster did not recover",
+            Kind::Crash | Kind::Restart => former == "nodes differ",
+            // These were named after the counter's checker, or after the isolation anomaly that they caused.
+            Kind::History if is_miss(&self.signature) && !is_miss(former) => {
+                former == "history: counter" || !self.is_name_of_checker(former)
+            }
+            _ => false,
+        }
+    }
+
+    fn is_name_of_checker(&self, name: &str) -> bool {
+        self.checker.is_some() && name.strip_prefix(HISTORY) == self.checker.as_deref()
+    }
+
+    /// True if the bug behind this finding could get this name in another run.
+    pub fn may_have_name(&self, name: &str) -> bool {
+        let differs_by = |&(one, other): &(&str, &str)| {
+            self.signature.replacen(one, other, 1) == name || self.signature.replacen(other, one, 1) == name
+        };
+        let is_unnamed = self.is_name_of_checker(&self.signature);
+        self.has_name(name)
+            || TIMING_DEPENDENT.iter().any(differs_by)
+            || self.is_name_of_checker(name)
+            || (is_unnamed && name.starts_with(HISTORY))
+    }
+}
+
+impl Outcome {
+    /// Returns the violation with this name, or else one that may be the same bug under a different name.
+    pub fn recurrence_of(&self, name: &str) -> Option<&Finding> {
+        let violations = self.findings().filter(|finding| finding.verdict() == Verdict::Invalid);
+        let (possible, others): (Vec<_>, Vec<_>) =
+            violations.partition(|finding| finding.may_have_name(name));
+        if let Some(certain) = possible.iter().find(|finding| finding.has_name(name)) {
+            return Some(certain);
+        }
+        // In a run with a stale read, a missed write is no sign of a lost write.
+        possible
+            .into_iter()
+            .find(|finding| !others.iter().any(|other| other.may_have_name(&finding.signature)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_name_matches_unless_it_meant_another_bug_when_names_were_first_saved() {
+        for (kind, name, former, expected) in [
+            (Kind::History, "history: missed event", "history: watch", true),
+            (Kind::Restart, "failed restart: exit 1", "crash: exit 1", true),
+            (Kind::Restart, "failed restart: exit 1", "the cluster did not recover", true),
+            (Kind::Restart, "failed restart: exit 1", "nodes differ", false),
+            (Kind::History, "history: lost write", "history: G-single-realtime", false),
+            (Kind::History, "history: lost write", "history: counter", false),
+        ] {
+            let mut finding = Finding::new(kind, name, "");
+            assert!(!finding.has_name(former));
+            finding.former_signatures.push(former.to_owned());
+            assert_eq!(finding.has_name(former), expected, "{former}");
+            assert!(finding.matches(former));
+        }
+    }
+
+    #[test]
+    fn imprecise_name_is_a_possible_recurrence() {
+        for (saved, found, expected) in [
+            ("lost write", "missed write", Some("missed write")),
+            ("lost write", "set", Some("set")),
+            ("missed write", "stale read", Some("stale read")),
+            ("set", "lost write", Some("lost write")),
+            ("stale read", "missed write,stale read", Some("stale read")),
+            ("lost write", "stale read", None),
+            ("lost write", "stale read,missed write", None),
+            ("lost update", "missed write", None),
+        ] {
+            let mut outcome = Outcome::default();
+            outcome.set_findings(found.split(',').map(|name| Finding {
+                checker: Some("set".to_owned()),
+                ..Finding::new(Kind::History, format!("history: {name}"), name)
+            }));
+            let recurrence = outcome.recurrence_of(&format!("history: {saved}"));
+            assert_eq!(recurrence.map(|finding| &*finding.sentence), expected, "{saved}: {found}");
+            assert_eq!(outcome.recurrence_of("crash: exit 1"), None);
+        }
+    }
+}
