@@ -137,8 +137,26 @@ impl Cluster {
         ))
     }
 
+    /// Returns the failure of a node that exited after a disk fault, and is still down although its disk was repaired.
+    pub(crate) fn exit_after_repair(&mut self, node: NodeId) -> Option<NodeFailure> {
+        let (_, status) = self.ended().into_iter().find(|(ended, _)| *ended == node)?;
+        // Any other exit is among the `exit_failures`.
+        if !self.mounted.get(node)?.explains_exit() {
+            return None;
+        }
+        let sentence = format!(
+            "{node} does not start after a disk fault ({}); {}",
+            describe(status),
+            self.last_words(node)
+        );
+        let mut failure = self.identified_failure(node, status, true, sentence);
+        failure.finding.former_signatures.push("the cluster did not recover".to_owned());
+        Some(failure)
+    }
+
     pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
-        let is_restart = self.members[&node].incarnation.is_restarting();
+        // A server may respond while it still loads its files. After a power failure, it must also have served.
+        let is_restart = self.members[&node].incarnation.is_restarting() || self.is_recovering(node);
         let how = format!("({}); {}", describe(status), self.last_words(node));
         let when = if is_restart { " while restarting" } else { "" };
         let sentence = format!("{node} exited unexpectedly{when} {how}");
@@ -165,6 +183,11 @@ impl Cluster {
         let state = format!("had exited {how} ({})", describe(status));
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
         failure.cause = Some(crash.description());
+        // Release 0.1.5 reported a crash if the process had responded.
+        if failure.finding.kind == Kind::Restart && !member.incarnation.is_restarting() {
+            let name = crash.former_signature().map_or_else(|| crash.signature(), str::to_owned);
+            failure.finding.former_signatures.push(format!("crash: {name}"));
+        }
 
         // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
@@ -192,6 +215,7 @@ pub(crate) fn finding_of(crash: &Crash, is_restart: bool, sentence: String) -> F
         (Kind::Crash, "crash")
     };
     let mut finding = Finding::new(kind, format!("{label}: {}", crash.signature()), sentence);
+    finding.former_signatures.extend(crash.former_signature().map(|name| format!("{label}: {name}")));
     crash.trace().clone_into(&mut finding.evidence);
     finding
 }
@@ -217,6 +241,14 @@ mod tests {
         assert_eq!(kind(&error_exit, true), Kind::Restart);
         assert_eq!(kind(&error_exit, false), Kind::Crash);
         assert_eq!(kind(&segfault, true), Kind::Crash);
+    }
+
+    #[test]
+    fn crash_keeps_the_name_that_its_handler_gave_it() {
+        let stack = "#0 0x41 in bail\n#1 0x42 in killpg+40\n#2 0x43 in evict";
+        let finding = finding_of(&Crash::identify(&[stack], ExitStatus::from_raw(11)), false, String::new());
+        assert_eq!(finding.signature, "crash: SIGSEGV in evict");
+        assert!(finding.has_name("crash: SIGSEGV in bail, killpg"));
     }
 
     #[test]

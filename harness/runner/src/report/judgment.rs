@@ -145,7 +145,7 @@ impl Facts<'_> {
         Judgment {
             verdict,
             reason,
-            findings: findings.into_iter().unique_by(|(finding, _)| finding.signature.clone()).collect(),
+            findings: merge_duplicates(findings),
             doubts: doubts.into_iter().map(Finding::from).collect(),
             untested,
             unused_doubts: sentences,
@@ -189,8 +189,10 @@ impl Facts<'_> {
                 };
                 findings.extend(timeline.of_invariants(&invariants, history));
             } else {
-                let of_check = timeline.of_contradiction(check, witness, &diagnosis);
-                findings.extend(of_check.into_iter().map(|finding| (finding, Some(index))));
+                for mut finding in timeline.of_contradiction(check, witness, &diagnosis) {
+                    finding.checker = Some(check.name.to_owned());
+                    findings.push((finding, Some(index)));
+                }
             }
             first_diagnosis.get_or_insert(diagnosis);
         }
@@ -305,6 +307,34 @@ impl Facts<'_> {
         }
         doubts
     }
+}
+
+/// Keeps one finding for each bug, and gives it the names of its duplicates.
+///
+/// A crash duplicates a failed restart with the same error, because a node may or may not respond before it exits.
+fn merge_duplicates(findings: Vec<CheckFinding>) -> Vec<CheckFinding> {
+    let mut merged: Vec<CheckFinding> = Vec::new();
+    for (mut finding, check) in findings {
+        let is_same = |kept: &Finding| match (kept.kind, finding.kind) {
+            (Kind::Crash, Kind::Restart) | (Kind::Restart, Kind::Crash) => {
+                kept.may_have_name(&finding.signature)
+            }
+            _ => kept.signature == finding.signature,
+        };
+        let Some((kept, _)) = merged.iter_mut().find(|(kept, _)| is_same(kept)) else {
+            merged.push((finding, check));
+            continue;
+        };
+        if kept.kind == Kind::Crash && finding.kind == Kind::Restart {
+            std::mem::swap(kept, &mut finding);
+        }
+        for name in finding.former_signatures.into_iter().chain([finding.signature]) {
+            if name != kept.signature && !kept.former_signatures.contains(&name) {
+                kept.former_signatures.push(name);
+            }
+        }
+    }
+    merged
 }
 
 /// Returns a doubt if no checker ran, or if one gave up.

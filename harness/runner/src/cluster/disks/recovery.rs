@@ -69,6 +69,11 @@ impl Cluster {
         (!recovery.has_served.load(Ordering::Relaxed)).then_some(recovery.attempts)
     }
 
+    /// True if the node was restarted after a power failure, and has not served since.
+    pub(in crate::cluster) fn is_recovering(&self, node: NodeId) -> bool {
+        self.failed_attempts(node) > Some(0)
+    }
+
     /// Those of these nodes that have ended instead of starting on their disks.
     pub(in crate::cluster) fn refused_starts(&mut self, nodes: &Nodes) -> Vec<Refusal> {
         let ended = self.ended().into_iter().map(|(node, _)| node);

@@ -111,6 +111,7 @@ impl Run {
         self.ending.failings.stuck.push(sentence);
         for node in missing {
             self.ending.node_failures.extend(cluster.hanging_restart(*node));
+            self.ending.node_failures.extend(cluster.exit_after_repair(*node));
         }
     }
 

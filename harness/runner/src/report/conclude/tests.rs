@@ -62,7 +62,7 @@ fn good_run() -> Scenario {
         history: Box::new(history::Pairing::<history::Plain, _>::default().finish()),
         totals: None,
         fates: None,
-        isolation_anomalies: Vec::new(),
+        violated: Vec::new(),
     };
     let plan = Plan { nemesis: Kinds::of([Kind::Kill]), ..Plan::default() };
     Scenario {
@@ -289,6 +289,43 @@ fn findings_about_nodes_make_a_run_invalid() {
     assert_verdict("invalid", "they differ", |run| {
         run.ending.failings.disagreement = Some("they differ".to_owned());
     });
+}
+
+#[test]
+fn crash_and_failed_restart_with_the_same_error_are_one_finding() {
+    let results = results_after(|run| {
+        run.ending.node_failures = vec![
+            node_failure(engine::Kind::Crash, "crash: exit 1: bad log"),
+            node_failure(engine::Kind::Crash, "crash: exit 1: no memory"),
+            node_failure(engine::Kind::Restart, "failed restart: exit 1: bad log"),
+        ];
+    });
+    let names: Vec<_> = results.findings.iter().map(|finding| &finding.signature).collect();
+    assert_eq!(names, ["failed restart: exit 1: bad log", "crash: exit 1: no memory"]);
+    assert!(results.findings[0].has_name("crash: exit 1: bad log"));
+}
+
+#[test]
+fn each_rule_of_a_watch_is_a_finding_that_keeps_the_former_name() {
+    use checker::Checker as _;
+
+    let text = r#"{"process":0,"type":"invoke","f":"watch","value":4}
+{"process":0,"type":"ok","f":"watch","value":4,"result":{"compacted":3}}
+{"process":0,"type":"invoke","f":"watch","value":4}
+{"process":0,"type":"ok","f":"watch","value":4,"result":{"from":4,"events":[[4,"a",1]]}}
+"#;
+    let history = history::Reader::<_, checker::watch::Op>::new(text.as_bytes()).read_all().unwrap();
+    let assessment = checker::watch::Watch.assess(&history, &checker::Budget::default());
+    let results = results_after(|run| {
+        run.checked.checks[0] =
+            Check { name: "watch", verdict: assessment.verdict.clone(), remarks: Vec::new() };
+        run.checked.violated = vec![Some(assessment)];
+        run.checked.history = Box::new(history);
+    });
+    let found: Vec<_> =
+        results.findings.iter().map(|finding| (&*finding.signature, finding.ops.clone())).collect();
+    assert_eq!(found, [("history: phantom event", vec![2]), ("history: false compaction", vec![0])]);
+    assert!(results.findings.iter().all(|finding| finding.has_name("history: watch")));
 }
 
 #[test]
