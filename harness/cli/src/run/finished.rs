@@ -70,6 +70,10 @@ impl Finished {
         for finding in &record.findings {
             text.add(format_args!("finding: {}", finding.signature));
         }
+        // `--check` prints nothing but this text.
+        if executor.job.is_trial {
+            text.add(format_args!("{}", trial::conclusion(plan, &executor.settings, &record, false)));
+        }
         Finished { record, outcome, text: text.to_string(), can_be_tested: false, took: Duration::ZERO }
     }
 

@@ -10,6 +10,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
+use engine::Verdict;
 use frontend::exit::Exit;
 use frontend::flags::count;
 use history::printable;
@@ -32,7 +33,7 @@ pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
 
 /// The report, and whether every kind of op works.
 pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (String, Exit) {
-    let Settings { workload, layout, .. } = settings;
+    let Settings { layout, .. } = settings;
     let nodes = record.nodes.len() as u64;
     let mut out = format!("{} of {}: started and ready\n", count(nodes, "node"), record.details.program);
     let (ops, reads) = ops(&record.folder.clone().unwrap_or_default().join("history.jsonl"));
@@ -68,9 +69,20 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
         let _ = writeln!(out, "invariant \"{}\": {state}", printable(name));
         works &= *verdict != Ruling::Unknown;
     }
-    let can = if works { "can" } else { "cannot" };
-    let _ = writeln!(out, "{} {can} be tested with {workload}", plan.system);
+    let _ = writeln!(out, "{}", conclusion(plan, settings, record, works));
     (out, if works { Exit::Valid } else { Exit::Wrong })
+}
+
+/// Returns the last line of the report. A failure includes the run's doubts, since no operation may have run.
+pub(super) fn conclusion(plan: &Plan, settings: &Settings, record: &RealRun, works: bool) -> String {
+    let can = if works { "can" } else { "cannot" };
+    let line = format!("{} {can} be tested with {}", plan.system, settings.workload);
+    match &record.reason {
+        Some(reason) if !works && record.verdict == Verdict::Unknown => {
+            format!("{line}: {}", printable(reason))
+        }
+        _ => line,
+    }
 }
 
 /// The result of one kind of op at one node.

@@ -80,6 +80,18 @@ fn failed_restart_makes_a_run_invalid_only_on_request() {
 }
 
 #[test]
+#[cfg(target_arch = "x86_64")]
+fn check_names_the_call_that_virtual_time_lacks() {
+    let Some(folder) = system() else { return };
+    let server = "import ctypes; raise SystemExit(ctypes.CDLL(None).syscall(206, 0, 0))";
+    std::fs::write(folder.path().join("five_bugs.py"), server).unwrap();
+    let words = "run --system system.toml --virtual-time --check --out .";
+    let output = harness(&folder).args(words.split(' ')).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("cannot be tested") && printed.contains("io_setup"), "{output:?}");
+}
+
+#[test]
 #[ignore = "night: takes long"]
 fn five_bugs_are_five_findings_and_each_reduced_case_shows_its_own() {
     let Some(folder) = system() else { return };
