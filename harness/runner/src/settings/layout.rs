@@ -1,7 +1,7 @@
 //! What a run must know about the cluster of a system: its roles, ports and time limits.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use connection::Remote;
 use nemesis::{NodeId, Nodes, Roles, ids};
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
-use system_file::{OutputPatterns, Timeouts};
+use system_file::{Files, OutputPatterns, Timeouts};
 use workload::application::Ops;
 
 use crate::containers::Deployment;
@@ -58,6 +58,10 @@ pub struct Layout {
     pub(crate) secrets: Arc<Secrets>,
     /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
     pub(crate) can_check_durability: bool,
+    /// What each invariant of the system file requires, by its name.
+    pub(crate) requirements: BTreeMap<String, String>,
+    /// The files beside the start command of each node.
+    pub(crate) start_files: BTreeMap<NodeId, Files>,
     /// The nodes that accept no connections.
     pub(crate) without_port: Nodes,
     /// The nodes that are started again when they end by themselves.
@@ -90,6 +94,8 @@ impl Layout {
             ops: Arc::default(),
             secrets: Arc::default(),
             can_check_durability: true,
+            requirements: BTreeMap::new(),
+            start_files: BTreeMap::new(),
             without_port: Nodes::new(),
             supervised: Nodes::new(),
             running: Vec::new(),
@@ -110,6 +116,17 @@ impl Layout {
     /// Returns the files and directories of the Compose project, each with true if it holds secrets or data.
     pub fn compose_paths(&self) -> Vec<(PathBuf, bool)> {
         self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
+    }
+
+    /// Returns the name of each invariant of the system file, and what it requires, including its query or command.
+    pub fn requirements(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.requirements.iter().map(|(name, requirement)| (name.as_str(), requirement.as_str()))
+    }
+
+    /// Returns the directory into which a run has unpacked the scripts of this node, if it is a catalog system.
+    pub fn unpacked_scripts(&self, node: NodeId, run: &Path) -> Option<PathBuf> {
+        let files = self.start_files.get(&node)?;
+        matches!(files, Files::BuiltIn { .. }).then(|| files.folder(run))
     }
 
     /// Returns the names of the nodes, such as `db (n2)`. They have a role only if the cluster has several.

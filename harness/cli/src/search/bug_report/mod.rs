@@ -32,8 +32,11 @@ use crate::plan::Settings;
 pub(super) const FILE: &str = "README.md";
 const HISTORY: &str = "history.jsonl";
 const LOG: &str = "nodes.log";
+/// The directory for the files of the run that the README refers to.
+const ATTACHMENTS: &str = "attachments";
 /// The files of the report itself.
-const OWN_FILES: [&str; 6] = [FILE, HISTORY, LOG, SCHEDULE, crate::case::FILE, SavedFinding::FILE];
+const OWN_FILES: [&str; 7] =
+    [ATTACHMENTS, FILE, HISTORY, LOG, SCHEDULE, crate::case::FILE, SavedFinding::FILE];
 
 /// A reduced case, and one run in which it has failed.
 pub(super) struct BugReport<'a> {
@@ -81,7 +84,12 @@ impl BugReport<'_> {
             manifest: &manifest,
             secrets: &secrets,
         };
-        folder.write(FILE, readme.text(&redactions))?;
+        let readme = readme.render(&redactions);
+        folder.write(FILE, &readme.text)?;
+        for (name, content) in &readme.attachments {
+            fs::create_dir_all(folder.file(ATTACHMENTS)).map_err(Refusal::broken)?;
+            folder.write(name, content)?;
+        }
 
         // `harness clean` takes any file that is newer than this one for the user's.
         let mut saved = self.saved.clone();

@@ -2,25 +2,24 @@
 //!
 //! Text from the system and from the user stands in code blocks, or is escaped, so that none of it becomes markup.
 
-use std::collections::BTreeSet;
+mod setup;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::BufReader;
-use std::path::{Path, PathBuf};
 
 use engine::Kind;
 use engine::words::truncate;
-use faulty_disk::model::Sector;
 use frontend::flags::{count, quote};
 use history::printable;
 use itertools::Itertools as _;
-use runner::Disk;
 use runner::folder::RunSetup;
 
 use super::files::SystemFiles;
 use super::redactions::Redactions;
 use super::secrets::Secrets;
-use super::{BugReport, HISTORY, LOG, logs, requests};
+use super::{ATTACHMENTS, BugReport, HISTORY, LOG, logs, requests};
 use crate::case::Case;
 use crate::case::report::ReportFiles;
 use crate::fault_sentences::and_list;
@@ -28,8 +27,6 @@ use crate::fault_sentences::and_list;
 /// How long after the failure the quoted logs end, in seconds.
 const LOG_MARGIN: f64 = 0.1;
 const MAX_LINE_LENGTH: usize = 400;
-/// Only this many lines of a script or a configuration file are quoted.
-const MAX_FILE_LINES: usize = 60;
 /// These programs run the system's own, so their name says nothing about it.
 const INTERPRETERS: [&str; 9] = ["bash", "dash", "env", "harness", "java", "node", "python", "ruby", "sh"];
 
@@ -42,8 +39,10 @@ pub(super) struct Readme<'a> {
     pub(super) secrets: &'a Secrets,
 }
 
-struct Markdown<'a> {
-    text: String,
+pub(super) struct Markdown<'a> {
+    pub(super) text: String,
+    /// The files that the text refers to, by their paths in the report.
+    pub(super) attachments: BTreeMap<String, String>,
     redactions: &'a Redactions<'a>,
 }
 
@@ -55,6 +54,11 @@ impl Markdown<'_> {
 
     /// Adds a sentence of our own and a code block, unless the block would be empty.
     fn block(&mut self, introduction: &str, lines: &[String]) {
+        self.block_within(introduction, lines, MAX_LINE_LENGTH);
+    }
+
+    /// Adds a block whose lines are cut at `max_length`.
+    fn block_within(&mut self, introduction: &str, lines: &[String], max_length: usize) {
         if lines.iter().all(String::is_empty) {
             return;
         }
@@ -62,8 +66,19 @@ impl Markdown<'_> {
         for line in lines.iter().flat_map(|lines| lines.lines()) {
             // Cutting comes last, so that it can't leave half of a secret.
             let line = printable(&self.redactions.apply(line).replace('\t', "    ")).into_owned();
-            let _ = writeln!(self.text, "    {}", truncate(&line, MAX_LINE_LENGTH));
+            let _ = writeln!(self.text, "    {}", truncate(&line, max_length));
         }
+    }
+
+    /// Adds a file to the report. Returns its path, which needs no escaping in a link.
+    fn attach(&mut self, name: &str, content: &str) -> String {
+        let is_unsafe = |letter: char| !letter.is_ascii_alphanumeric() && !"._".contains(letter);
+        let mut path = format!("{ATTACHMENTS}/{}", self.redactions.apply(name).replace(is_unsafe, "-"));
+        while self.attachments.contains_key(&path) {
+            path.push('_');
+        }
+        self.attachments.insert(path.clone(), self.redactions.apply(content));
+        path
     }
 
     /// Returns foreign text in a form that is safe in a heading or a sentence.
@@ -80,16 +95,19 @@ impl Markdown<'_> {
 }
 
 impl Readme<'_> {
-    pub(super) fn text(&self, redactions: &Redactions<'_>) -> String {
-        let BugReport { finding, saved, run, .. } = self.report;
+    pub(super) fn render<'r>(&self, redactions: &'r Redactions<'r>) -> Markdown<'r> {
+        let BugReport { finding, results, run, .. } = self.report;
         let started = RunSetup::read(run).unwrap_or_default();
-        let synopsis = finding.synopsis();
-        let mut out = Markdown { text: String::new(), redactions };
+        let mut synopsis = finding.synopsis();
+        let mut out = Markdown { text: String::new(), attachments: BTreeMap::new(), redactions };
+        self.attach_power_losses(&mut out, &mut synopsis.sentences);
 
-        let faults = match saved.faults.len() {
+        // A fault without a visible effect may still be the cause, so the title agrees with the steps.
+        let kinds = results.faults.iter().map(|fault| fault.kind.clone()).sorted().dedup().collect_vec();
+        let faults = match kinds.len() {
             0 => "without any fault".to_owned(),
-            1 => format!("with the fault {}", saved.faults[0]),
-            _ => format!("with the faults {}", and_list(saved.faults.clone())),
+            1 => format!("with the fault {}", kinds[0]),
+            _ => format!("with the faults {}", and_list(kinds)),
         };
         // The headline of an exit quotes a shortened message, in which a part of a secret would not be recognized.
         let is_exit = matches!(finding.kind, Kind::Crash | Kind::Restart);
@@ -102,7 +120,8 @@ impl Readme<'_> {
             "## The offending ID",
             &finding.story.as_ref().map(|story| story.lines()).unwrap_or_default(),
         );
-        out.block("## Expected", &[self.expectation()]);
+        // A reader must be able to run the query, so it is never cut.
+        out.block_within("## Expected", &[self.expectation()], usize::MAX);
         // The figure of the synopsis shows the same operations as its sentences.
         let evidence = if synopsis.figure.is_empty() { &finding.evidence } else { &synopsis.figure };
         let observed = [synopsis.sentences.clone(), vec![format!("\n{evidence}")]].concat();
@@ -112,7 +131,7 @@ impl Readme<'_> {
         self.add_configuration(&mut out, &started);
         out.block("## Logs before the failure", &self.logs());
         self.add_reproduction(&mut out);
-        out.text
+        out
     }
 
     /// The name and the version of the program under test, such as `valkey-server 9.1.0`.
@@ -146,7 +165,7 @@ impl Readme<'_> {
                 format!("With other seeds and timing, the steps below fail in {rate}.")
             }
             Some(rate) if rate.runs > 0 => format!(
-                "The failure depends on exact timing: it didn't occur in {} with other seeds.",
+                "The failure may depend on exact timing: it didn't occur in {} with other seeds.",
                 count(rate.runs, "run")
             ),
             _ => "How often it fails was not measured.".to_owned(),
@@ -161,7 +180,13 @@ impl Readme<'_> {
                  majority replaces a failed leader.".to_owned(),
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
-                "All invariants hold, the nodes agree on their data, and none logs a violation.".to_owned()
+                // The name of one invariant may be the start of another's.
+                let requirements = settings.layout.requirements();
+                let named = requirements.filter(|(name, _)| finding.signature.starts_with(&format!("invariant: {name}")));
+                match named.max_by_key(|(name, _)| name.len()) {
+                    Some((_, requirement)) => requirement.to_owned(),
+                    None => "The nodes agree on their data, and none logs a violation.".to_owned(),
+                }
             }
             _ => {
                 let level = plan.expect.map(|level| format!(" ({level})")).unwrap_or_default();
@@ -186,8 +211,7 @@ impl Readme<'_> {
         } else {
             format!("Connect {clients}, which execute only the operations in case.json.")
         };
-        let start = format!("Start {}.", count(settings.layout.roles().nodes().len() as u64, "node"));
-        let steps = [start, load].into_iter().chain(steps.iter().cloned());
+        let steps = [self.first_step(), load].into_iter().chain(steps.iter().cloned());
         (1..).zip(steps).map(|(number, step)| format!("{number}. {step}")).collect()
     }
 
@@ -210,11 +234,11 @@ impl Readme<'_> {
             plan.concurrency() as u64,
         );
         let which = if finding.ops.is_empty() {
-            "The last requests before the failure"
+            "These were the last requests before the failure"
         } else {
-            "The requests that show it"
+            "These requests were involved in the failure"
         };
-        out.block(&format!("## Requests\n\n{which}; `{HISTORY}` has all others:"), &lines);
+        out.block(&format!("## Requests\n\n{which}. The complete history is in `{HISTORY}`."), &lines);
 
         let system = runner::system::find(&plan.system).ok();
         let on_wire = system.and_then(|system| system.protocol().requests(settings.workload.entry()));
@@ -229,77 +253,6 @@ impl Readme<'_> {
                 ));
             }
             (None, None) => {}
-        }
-    }
-
-    fn add_configuration(&self, out: &mut Markdown<'_>, started: &RunSetup) {
-        let BugReport { plan, settings, run, results, .. } = self.report;
-        let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        let unknown =
-            if results.details.program.version.is_none() { " (it doesn't report its version)" } else { "" };
-        let versions = [
-            format!("{}{unknown}", self.program(started)),
-            format!("harness {}, Linux {}", env!("CARGO_PKG_VERSION"), kernel.trim()),
-        ];
-        out.block("## Versions", &versions);
-
-        let mut lines = vec![format!("nodes: {}", plan.nodes)];
-        let stored = self.case.clone().without_secrets().flags().settings;
-        lines.extend(stored.iter().map(|setting| format!("--set {}={}", setting.name, setting.value)));
-        lines.extend(plan.bugs.iter().map(|bug| format!("enabled bug: {bug}")));
-        if plan.disk == Disk::Lossy {
-            lines.push("a killed node loses all writes that it has not synced".to_owned());
-        }
-        if settings.overrides.disks.rules.sector == Sector::Small {
-            lines.push("a power failure can tear a write at any multiple of 512 bytes".to_owned());
-        }
-        if !plan.link_delay.is_zero() {
-            lines.push(format!("latency between nodes: {:?} in each direction", plan.link_delay));
-        }
-        out.block("## Configuration", &lines);
-
-        let containers = started.nodes.iter().flatten().filter_map(|(name, node)| {
-            let container = node.container.as_ref()?;
-            Some(format!(
-                "{name}: {}, image {} ({:.19})",
-                container.service, container.image, container.image_id
-            ))
-        });
-        out.block("The nodes are these Compose services:", &containers.collect_vec());
-
-        // The other nodes of a role differ only in their names and addresses.
-        let nodes = started.nodes.iter().flatten().filter(|(_, node)| node.program != Path::new(""));
-        for (name, node) in nodes.unique_by(|(_, node)| &node.role) {
-            let file_name = node.program.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let program = node.program_name.clone().unwrap_or(file_name);
-            // Quoting must not hide a secret from the redaction.
-            let words =
-                [&program].into_iter().chain(&node.arguments).map(|word| quote(&out.redactions.apply(word)));
-            let command = words.collect_vec().chunks(8).map(|words| words.join(" ")).join(" \\\n    ");
-            let name_in_text = out.escaped(name);
-            out.block(&format!("The command that starts {name_in_text}:"), &[command]);
-
-            // The scripts of a catalog system are unpacked into the run's directory.
-            let entries = |directory: PathBuf| {
-                fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
-            };
-            let scripts = entries(run.join("systems")).cartesian_product(&node.arguments);
-            let scripts = scripts
-                .map(|(directory, word)| directory.join(word))
-                .filter(|path| path.starts_with(run.join("systems")));
-            for path in scripts.chain(entries(run.join("nodes").join(name).join("config")).sorted()) {
-                let file = path.file_name().unwrap_or_default();
-                if self.files.omitted.keys().any(|omitted| omitted.file_name() == Some(file)) {
-                    continue;
-                }
-                let text = history::read_text(&path).unwrap_or_default();
-                let file = out.escaped(&file.to_string_lossy());
-                let mut lines = text.lines().map(str::to_owned).collect_vec();
-                if lines.len() > MAX_FILE_LINES {
-                    lines.splice(MAX_FILE_LINES.., ["…".to_owned()]);
-                }
-                out.block(&format!("Its {file}:"), &lines);
-            }
         }
     }
 

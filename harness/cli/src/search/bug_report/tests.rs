@@ -122,6 +122,71 @@ fn report_has_the_needed_files_but_no_secret_and_no_local_path() {
     }
 }
 
+const APPLICATION: &str = r#"
+protocol = "http"
+connect-to = "api"
+op.add = { request = "POST /", arguments.id = "unique" }
+role.api = { nodes = 1, start = ["true"], environment = { API_TOKEN = "hush1hush1" } }
+role.cache = { system = "redis", nodes = 1 }
+role.db = { system = "postgres", nodes = 1 }
+invariant = [{ name = "paid", sql = "SELECT 1" }, { name = "paid once", sql = "SELECT 2" }]
+"#;
+
+#[test]
+fn report_has_the_query_the_crash_model_and_the_files_of_each_role() {
+    let project = tempfile::tempdir().unwrap();
+    let start = serde_json::json!({ "program": "sh", "arguments": ["start.sh"] });
+    for (name, content) in [
+        ("system.toml", APPLICATION),
+        (
+            "run/run.json",
+            &serde_json::json!({ "nodes": { "n1": start, "n2": start, "n3": start } }).to_string(),
+        ),
+        ("run/systems/redis/start.sh", "exec short"),
+        ("run/systems/postgres/start.sh", &"exec long hush1hush1\n".repeat(30)),
+        ("run/nodes/n3/after-power/1.txt", "lost a page"),
+        ("run/nodes/n3/after-power/2.txt", "lost a file"),
+    ] {
+        let path = project.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    let system = format!("--system={}/system.toml", project.path().display());
+    let case = Case::from_args(&RunArgs::parse(&[system]).unwrap()).unwrap();
+    let (plan, mut settings) = resolve(&case).unwrap();
+    settings.overrides.disks.rules.names = faulty_disk::model::NameModel::Posix;
+    let folder = Folder::create(project.path(), "report").unwrap();
+    let report = BugReport {
+        case: &case,
+        plan: &plan,
+        settings: &settings,
+        password: None,
+        steps: &[],
+        finding: &Finding::new(Kind::Invariant, "invariant: paid once", "see nodes/n3/after-power/2.txt"),
+        saved: &SavedFinding::new(SavedEngine::Run, "invariant: paid once", &Coverage::default()),
+        run: &project.path().join("run"),
+        results: &crate::conditions::tests::run(&["api", "cache", "db"], &[("power", 3)]),
+    };
+    report.write(&folder).unwrap();
+
+    let files = contents(folder.path());
+    let readme = &files["README.md"];
+    for part in [
+        "This query returns no rows:\n    SELECT 2\n",
+        "see attachments/n3-power-failure-2.txt",
+        "Start 3 nodes: api (n1), cache (n2) and db (n3).",
+        "`--crash-model posix`",
+        "This is the start.sh of cache (n2):\n\n    exec short\n",
+        "The start.sh of db (n3) is [attached](attachments/n3-start.sh).",
+    ] {
+        assert!(readme.contains(part), "{part}: {readme}");
+    }
+    assert_eq!(readme.matches("exec ").count(), 1, "{readme}");
+    assert_eq!(files["attachments/n3-power-failure-2.txt"], "lost a file");
+    assert!(files["attachments/n3-start.sh"].starts_with("exec long"));
+    assert!(files.values().all(|text| !text.contains("hush") && !text.contains("lost a page")));
+}
+
 #[test]
 fn compose_project_contributes_only_configuration_and_code() {
     let project = tempfile::tempdir().unwrap();

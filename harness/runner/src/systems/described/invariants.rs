@@ -1,9 +1,11 @@
 //! Binds the invariants of a system file to the nodes of a cluster.
 
+use std::collections::BTreeMap;
+
 use connection::Login;
 use itertools::Itertools as _;
 use nemesis_net::Launch;
-use system_file::{CommandLine, Description, InvariantSpec, Listing, Rule};
+use system_file::{CommandLine, Description, Durability, InvariantSpec, Listing, Rule};
 
 use super::Described;
 use super::error::Unfit;
@@ -59,6 +61,42 @@ pub(super) fn of_cluster(
         Invariant { name: name.clone(), subject, eventually: *eventually }
     };
     system.file.application.invariants.iter().zip(1..).map(bind).collect()
+}
+
+/// Describes each invariant for the reader of a bug report.
+pub(super) fn requirements(file: &Description) -> BTreeMap<String, String> {
+    let describe = |InvariantSpec { name, rule, eventually, .. }: &InvariantSpec| {
+        let requirement = match rule {
+            Rule::Query { sql, .. } => format!("This query returns no rows:\n{}", sql.trim()),
+            Rule::Program(command) | Rule::Model { command, .. } => {
+                format!("This program accepts the operations and their results:\n{}", command.words.join(" "))
+            }
+            Rule::Durability(rule) => durability_requirement(rule),
+            _ => unreachable!("the parser has no other rule"),
+        };
+        let deadline =
+            eventually.map(|time| format!(" within {} s of the last operation", time.as_secs_f64()));
+        (
+            name.clone(),
+            format!("The invariant \"{name}\" holds{}. {requirement}", deadline.unwrap_or_default()),
+        )
+    };
+    file.application.invariants.iter().map(describe).collect()
+}
+
+fn durability_requirement(
+    Durability { acknowledged, listing, unless, exactly_once, .. }: &Durability,
+) -> String {
+    let listing = match listing {
+        Listing::Query { sql, .. } => format!("the result of this query:\n{}", sql.trim()),
+        Listing::FinalOp(field) => format!("the final `{field}`."),
+        _ => unreachable!("the parser has no other listing"),
+    };
+    let removals = unless.iter().map(|field| format!("`{field}`")).join(" or ");
+    let exception =
+        if unless.is_empty() { String::new() } else { format!(" that wasn't removed by {removals}") };
+    let once = if *exactly_once { " exactly once" } else { "" };
+    format!("Every acknowledged `{acknowledged}`{exception} appears{once} in {listing}")
 }
 
 /// False if the file has ops that write, but only invariants that can't see the history.

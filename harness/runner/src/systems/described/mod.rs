@@ -453,6 +453,8 @@ impl System for Described {
             ops: secrets::with_stand_ins(self.running.ops(&self.file), &self.secrets),
             secrets: Arc::clone(&self.secrets),
             can_check_durability: invariants::can_check_durability(&self.file),
+            requirements: invariants::requirements(&self.file),
+            start_files: roster.start_files(),
             without_port: nodes_where(|role| !role.spec.listens),
             supervised: nodes_where(|role| role.spec.is_supervised),
             warnings: self

@@ -123,6 +123,12 @@ impl Role {
 }
 
 impl Roster {
+    /// Returns the files beside the start command of each node that has one.
+    pub(super) fn start_files(&self) -> BTreeMap<NodeId, Files> {
+        let nodes = self.roles.iter().flat_map(|role| role.nodes.iter().map(move |node| (*node, role)));
+        nodes.filter_map(|(node, role)| Some((node, role.spec.start()?.files.clone()))).collect()
+    }
+
     /// `nodes` is the number of nodes that clients use, if the user has chosen it.
     pub(super) fn new(
         file: &Description,
