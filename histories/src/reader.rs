@@ -25,7 +25,7 @@ use crate::fields;
 use crate::flat_steps::StepParser;
 use crate::formats::detect::Format;
 use crate::formats::line::NotALine;
-use crate::formats::reading::{CasErrors, Reading};
+use crate::formats::reading::{CasErrors, NilReads, Reading};
 use crate::json::{Actor, RawLine, Type, misspelt_field};
 use crate::keys::Keys;
 use crate::modifiers::{self, ABOUT_TIME, AFTER_UNTIMED, GUESSED_SECONDS, TIME_DECREASES, UNTIMED};
@@ -61,6 +61,7 @@ pub struct Reader<R, O> {
     /// Whether one of them was taken for a failure, which no checker looks at.
     has_skipped_ambiguous_lines: bool,
     cas_errors: CasErrors,
+    nil_reads: NilReads,
     lock_labels: LockLabels,
     times: Times,
     /// Whether the lines may be in any order, since they are about to be sorted by time.
@@ -163,6 +164,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             impossible_answer: None,
             has_ambiguous_lines: false,
             has_skipped_ambiguous_lines: false,
+            nil_reads: NilReads::default(),
             cas_errors: CasErrors::default(),
             lock_labels: LockLabels::default(),
             times: Times::default(),
@@ -427,6 +429,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// What comes first for each line of a client.
     fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
+        self.nil_reads.restore::<O>(raw);
         self.has_ambiguous_lines |= raw.is_ambiguous;
         self.has_skipped_ambiguous_lines |= raw.is_ambiguous && raw.kind == Type::Fail;
         if self.records.reads_refusals() {

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::formats::line::LineFields;
 use crate::json::{RawLine, Type, shortened};
+use crate::ops::{Answered, Asked, Operation};
 
 /// How to interpret a refused compare-and-set, and a `nil` that was read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,7 +23,7 @@ pub enum Reading {
     /// too: then correct systems look broken.
     Literal,
     /// As in Knossos: a refused compare-and-set did not happen, and says no more than that. A `nil` that was
-    /// read may stand for any value, so the read is ignored, like a failed one.
+    /// read from a register may stand for any value, so the read is ignored, like a failed one.
     ///
     /// Always safe, but blind to wrong refusals and to lost values that were read as `nil`.
     Knossos,
@@ -97,6 +98,40 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
             error: Some("read nil, which may stand for any value".to_owned()),
             ..found
         },
+    }
+}
+
+/// Restores the reads of `nil` in models other than registers. Knossos ignores those reads only for registers, and a
+/// Clojure client naturally returns `nil` for a set or counter that is gone.
+#[derive(Debug, Default)]
+pub(crate) struct NilReads {
+    /// True once the history had an op that no register has. Some models accept any op, so we need this to tell.
+    has_other_ops: bool,
+}
+
+impl NilReads {
+    pub(crate) fn restore<O: Operation>(&mut self, raw: &mut RawLine) {
+        self.has_other_ops = self.has_other_ops || !matches!(&*raw.f, "read" | "write" | "cas" | "txn");
+        if !raw.is_ambiguous || raw.f != "read" || O::TXN.is_some() {
+            return;
+        }
+        let op = |f: &str, value| O::read_ask(&Asked { f: f.to_owned(), value });
+        if !self.has_other_ops && op("write", 0.into()).is_ok() {
+            return;
+        }
+        raw.is_ambiguous = false;
+        raw.kind = Type::Ok;
+        raw.error = None;
+
+        // Use the model's own form of an empty result. If it has none, the reader rejects the line.
+        let Ok(read) = op("read", Value::Null) else { return };
+        let is_accepted = |value: &Value| {
+            read.read_answer(&Answered { value: value.clone(), result: raw.result.clone() }).is_ok()
+        };
+        raw.value = [Value::Null, Value::Array(Vec::new()), 0.into()]
+            .into_iter()
+            .find(is_accepted)
+            .unwrap_or_default();
     }
 }
 

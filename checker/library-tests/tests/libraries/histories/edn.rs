@@ -414,3 +414,20 @@ proptest! {
         prop_assert_eq!(String::from_utf8_lossy(&edn), String::from_utf8_lossy(&again));
     }
 }
+
+#[test]
+fn read_of_nil_is_ignored_only_for_a_register() {
+    fn result<O: Operation>(write: &str) -> Option<Value> {
+        let text = format!(
+            "{{:type :invoke :f :{write} :value 1}} {{:type :ok :value 1}} {{:type :invoke :f :read}} {{:type :ok :value nil}}"
+        );
+        let read = read::<O>(&text).unwrap().attempts.pop().unwrap();
+        Some(read.op.answer(read.ret()?).value)
+    }
+    assert_eq!(result::<checker::register::Op>("write"), None);
+    assert_eq!(result::<checker::set::Op>("add"), Some(json!([])));
+    assert_eq!(result::<checker::counter::Op>("add"), Some(json!(0)));
+    // A conversion doesn't know the model, but must not turn the read into a failure.
+    assert_eq!(result::<Plain>("write"), None);
+    assert_eq!(result::<Plain>("add"), Some(Value::Null));
+}
