@@ -2,13 +2,14 @@
 
 use history::{Attempt, Key, Moment, Operation, Outcome};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::evidence::draw::html::Totals;
 use crate::evidence::isolation::IsolationAnomaly;
 use crate::evidence::names::Names;
 use crate::interface::Caveat;
 use crate::shared_sort::SharedSort as _;
-use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
+use crate::verdict::{By, Standing, Verdict, Why, Witness, WitnessOp};
 
 /// A verdict, and what belongs to it.
 #[derive(Clone, Debug)]
@@ -32,6 +33,15 @@ pub struct Assessment {
     pub names: Names,
     /// The name and the witness of each violated rule, the most harmful first. Empty if the checker names no rules.
     pub(crate) violations: Vec<(String, Witness)>,
+    /// The result of a read before the first write, if the checker knows it. Null stands for an empty key.
+    pub initial: Value,
+    /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis then knows what the ops mean,
+    /// so it can prove anomalies that no witness shows.
+    pub(crate) has_standard_model: bool,
+    /// The last line that was checked. A run doesn't check the part of a history in which the system may lose data.
+    pub(crate) checked_until: u64,
+    /// The contradictions besides the witness of the verdict, if the checker names no rules.
+    pub(crate) other_witnesses: Vec<(Witness, Option<IsolationAnomaly>)>,
 }
 
 impl Assessment {
@@ -47,7 +57,24 @@ impl Assessment {
             verified: Vec::new(),
             names: Names::default(),
             violations: Vec::new(),
+            initial: Value::Null,
+            has_standard_model: false,
+            checked_until: u64::MAX,
+            other_witnesses: Vec::new(),
         }
+    }
+
+    /// Adds a contradiction that is independent of those so far, and less harmful.
+    pub fn add_witness(&mut self, witness: Witness, anomaly: Option<IsolationAnomaly>) {
+        self.other_witnesses.push((witness, anomaly));
+    }
+
+    /// Adds a remark that a limit has ended the search for further contradictions.
+    pub fn note_limit(&mut self, why: Why) {
+        let limit = if why == Why::OutOfTime { "time" } else { "memory" };
+        self.remarks.push(format!(
+            "the checker ran out of {limit} before it had checked every key, so the history may have other anomalies"
+        ));
     }
 
     /// Adds a violated rule, which is reported as a finding of its own. Add the most harmful rule first, because its

@@ -40,7 +40,7 @@ mod verdict;
 pub use assessment::{Assessment, Fates, Property};
 pub use engine::setup::{Choice, Reductions, Setup};
 pub use evidence::certificate::{NotALinearization, verify_linearization};
-pub use evidence::diagnosis::{Circumstances, Diagnosis, Leadership};
+pub use evidence::diagnosis::{AnomalyReport, Circumstances, Diagnosis, Leadership};
 pub use evidence::explain::{Explanation, Refuted};
 pub use evidence::isolation::{Dependency, DependencyKind, IsolationAnomaly};
 pub use evidence::names::Names;

@@ -115,10 +115,12 @@ impl By {
     pub const TRANSACTIONS: &str = "the dependencies of transactions";
     /// The engine that checks queues and topics.
     pub const MESSAGES: &str = "the rules for messages";
+    /// The engine that checks sets with asynchronous replication.
+    pub(crate) const LAST_READS: &str = "last reads";
 
     /// True for the engines of models that allow some stale reads, such as caches and sessions.
     pub(crate) fn allows_stale_reads(&self) -> bool {
-        ["order", "last reads", "sessions", "the rules of eventual consistency", "the time of leases"]
+        ["order", By::LAST_READS, "sessions", "the rules of eventual consistency", "the time of leases"]
             .contains(&&*self.engine)
     }
 }

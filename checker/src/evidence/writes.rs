@@ -31,7 +31,11 @@ impl Writes {
         is_invalid: bool,
         fates: Option<&Fates>,
     ) -> Writes {
-        Writes::new(&Loss::assessed(history, is_invalid, fates), Outage::longest(history), is_invalid)
+        Writes::new(
+            &Loss::assessed(history, is_invalid, fates, &serde_json::Value::Null),
+            Outage::longest(history),
+            is_invalid,
+        )
     }
 
     /// Counts the writes of a long run. `history` has only the keys that `totals` has not omitted.

@@ -13,6 +13,7 @@ mod window;
 mod witness;
 
 use history::{History, Line};
+use serde_json::Value;
 
 use self::key::KeyCheck;
 use self::keys::{Checked, check_keys};
@@ -37,6 +38,8 @@ pub struct Linearizable<M: Model + 'static> {
     setup: Setup,
     /// What every key holds before the first op, if it is not what the model says.
     initial: Option<M::State>,
+    /// Converts a state to the result of a read. Set only for the [standard models](Assessment::has_standard_model).
+    read_result: Option<fn(&M::State) -> Value>,
 }
 
 impl<M: Model> Linearizable<M> {
@@ -50,6 +53,7 @@ impl<M: Model> Linearizable<M> {
             own_search: None,
             setup: Setup::default(),
             initial: None,
+            read_result: None,
         }
     }
 
@@ -94,6 +98,12 @@ impl<M: Model> Linearizable<M> {
     #[must_use]
     pub(crate) fn ruled_by(self, rules: &'static [Rule<M>]) -> Linearizable<M> {
         Linearizable { rules, ..self }
+    }
+
+    /// Declares a standard model, in which a read of a state has this result.
+    #[must_use]
+    pub(crate) fn read_as(self, result: fn(&M::State) -> Value) -> Linearizable<M> {
+        Linearizable { read_result: Some(result), ..self }
     }
 
     /// Adds a precheck, which runs if no rule applies.
@@ -158,7 +168,12 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
         };
         let checked = check_keys(&lengths, budget, &linear, &search);
         let precheck = self.precheck().map(|precheck| (precheck.name, precheck.property));
-        assessment(checked, keys.len(), precheck)
+        let mut assessment = assessment(checked, keys.len(), precheck);
+        if let Some(read_result) = self.read_result {
+            assessment.has_standard_model = true;
+            assessment.initial = read_result(&self.initial());
+        }
+        assessment
     }
 }
 

@@ -173,7 +173,7 @@ impl Checker<Op, Ret> for AsyncSet {
         let witness = Witness {
             sentence,
             key,
-            by: By { engine: "last reads".into(), since: "every element is added once".into() },
+            by: By { engine: By::LAST_READS.into(), since: "every element is added once".into() },
             prefix_ends: history.lines.saturating_sub(1),
             // What is lost shows only in the last reads.
             shortest: false,

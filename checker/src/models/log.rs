@@ -159,5 +159,7 @@ const SHOWN: usize = 8;
 
 /// Checks logs.
 pub fn log() -> Linearizable<Log> {
-    Linearizable::new("log", Log).ruled_by(&rules::LOG)
+    Linearizable::new("log", Log)
+        .read_as(|state| state.iter().copied().map(interned::value).collect())
+        .ruled_by(&rules::LOG)
 }

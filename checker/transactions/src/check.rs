@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use checker::{
-    Assessment, Budget, By, Checker, IsolationAnomaly, KeyOrder, Linearization, Verdict, Why as Limit,
-};
+use checker::{Assessment, Budget, By, Checker, KeyOrder, Linearization, Verdict, Why as Limit};
 use history::{History, Key, Line, MicroOp, Seen, Txn, TxnRead};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::decide::{Decision, Searches};
+use crate::decide::{Decision, Searches, Violation, distinct};
 use crate::graph::Node;
 use crate::inferred::{answered, key_of, value};
 use crate::isolation::Isolation;
@@ -30,6 +28,14 @@ const BYTES_PER_STEP_PACKED: usize = 32;
 pub struct Check {
     level: Level,
     initial: Seen,
+}
+
+/// One violation of each kind, with the worst first.
+#[derive(Default)]
+struct Violations {
+    examples: Vec<Violation>,
+    /// The limit that left some database undecided.
+    limit: Option<Limit>,
 }
 
 impl Check {
@@ -106,15 +112,15 @@ impl Check {
 
     /// Checks a complete history.
     pub fn find(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Findings {
-        self.find_with_anomaly(history, budget).0
+        self.find_with_violations(history, budget).0
     }
 
-    /// Checks a complete history, and also returns the anomaly that the witness describes.
-    fn find_with_anomaly(
+    /// Checks a complete history, and also returns its violations. The verdict has the witness of the first one.
+    fn find_with_violations(
         &self,
         history: &History<Txn, TxnRead>,
         budget: &Budget,
-    ) -> (Findings, Option<IsolationAnomaly>) {
+    ) -> (Findings, Violations) {
         let mut findings = Findings {
             verdict: Verdict::Unknown { why: Limit::OutOfTime },
             anomalies: Vec::new(),
@@ -122,24 +128,24 @@ impl Check {
             ambiguous: 0,
         };
         if self.unfit(history).is_some() {
-            return (findings, None);
+            return (findings, Violations::default());
         }
-        let anomaly = if deletions::occur_in(history) {
+        let violations = if deletions::occur_in(history) {
             let check = self.clone().starting_from(deletions::as_value(&self.initial));
             check.decide_each_database(&deletions::as_values(history), budget, &mut findings)
         } else {
             self.decide_each_database(history, budget, &mut findings)
         };
-        (findings, anomaly)
+        (findings, violations)
     }
 
-    /// Fills in the findings. Returns the anomaly of the first invalid database, whose witness the verdict has.
+    /// Fills in the findings.
     fn decide_each_database(
         &self,
         history: &History<Txn, TxnRead>,
         budget: &Budget,
         findings: &mut Findings,
-    ) -> Option<IsolationAnomaly> {
+    ) -> Violations {
         let mut databases: BTreeMap<Option<&Key>, Vec<&Transaction>> = BTreeMap::new();
         for transaction in &history.attempts {
             databases.entry(transaction.key.as_ref()).or_default().push(transaction);
@@ -147,29 +153,35 @@ impl Check {
 
         let mut meter = Meter::new(budget);
         let mut orders = Vec::new();
-        let mut worst = Verdict::Valid { linearization: None };
-        let mut first_anomaly = None;
+        let mut limit = None;
+        let mut violations = Vec::new();
         for (key, transactions) in databases {
             match meter.scope(|meter| self.decide(&transactions, meter, findings)) {
                 Ok(Decision::Valid(level, order)) => {
                     orders.push(key_order(key, level, &order, &transactions[..]));
                 }
-                Ok(Decision::Invalid(mut witness, anomaly)) => {
-                    first_anomaly.get_or_insert(anomaly);
-                    witness.key = key.cloned();
-                    worst = worst.and(Verdict::Invalid { witness });
+                Ok(Decision::Invalid(found)) => {
+                    for mut violation in found {
+                        violation.witness.key = key.cloned();
+                        violations.push(violation);
+                    }
                 }
-                Err(why) => worst = worst.and(Verdict::Unknown { why }),
+                Err(why) => limit = limit.or(Some(why)),
             }
         }
 
-        findings.verdict = worst.and(Verdict::Valid { linearization: Some(Linearization { keys: orders }) });
+        let examples = distinct(violations);
+        findings.verdict = match (examples.first(), limit) {
+            (Some(worst), _) => Verdict::Invalid { witness: Box::new(worst.witness.clone()) },
+            (None, Some(why)) => Verdict::Unknown { why },
+            (None, None) => Verdict::Valid { linearization: Some(Linearization { keys: orders }) },
+        };
         findings.anomalies.sort_unstable();
         findings.anomalies.dedup();
         if let Some(worst) = findings.anomalies.first() {
             findings.strongest = worst.refutes().weaker();
         }
-        first_anomaly
+        Violations { examples, limit }
     }
 
     /// Decides the transactions of one database, and adds its anomalies to the findings.
@@ -258,10 +270,20 @@ impl Checker<Txn, TxnRead> for Check {
     }
 
     fn assess(&self, history: &History<Txn, TxnRead>, budget: &Budget) -> Assessment {
-        let (findings, anomaly) = self.find_with_anomaly(history, budget);
+        let (findings, Violations { examples, limit }) = self.find_with_violations(history, budget);
         let remarks = self.remarks(history, &findings);
         let mut assessment = Assessment::new(findings.verdict, remarks);
-        assessment.isolation_anomaly = anomaly;
+        let mut violations = examples.into_iter();
+        assessment.isolation_anomaly = violations.next().map(|first| first.anomaly);
+        for Violation { witness, anomaly, .. } in violations {
+            assessment.add_witness(witness, Some(anomaly));
+        }
+        if let (Some(why), Verdict::Invalid { .. }) = (limit, &assessment.verdict) {
+            assessment.note_limit(why);
+        }
+        if let Seen::Value(value) = self.initial {
+            assessment.initial = value.into();
+        }
         assessment
     }
 

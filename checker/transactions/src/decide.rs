@@ -7,7 +7,7 @@ use checker::{IsolationAnomaly, Why as Limit, Witness};
 use history::{Key, Seen};
 use rustc_hash::FxHashSet;
 
-use crate::anomaly::Anomaly;
+use crate::anomaly::{Anomaly, Kind};
 use crate::graph::{Graph, Node};
 use crate::inferred::{Accesses, Inferred};
 use crate::isolation::Isolation;
@@ -36,7 +36,15 @@ const BYTES_PER_STEP: usize = 64;
 pub(crate) enum Decision {
     /// An order that explains the transactions at this level, which implies the requested one.
     Valid(Level, Vec<Node>),
-    Invalid(Box<Witness>, IsolationAnomaly),
+    /// An example of each kind of anomaly that the level forbids.
+    Invalid(Vec<Violation>),
+}
+
+/// The evidence of one anomaly.
+pub(crate) struct Violation {
+    pub(crate) kind: Kind,
+    pub(crate) witness: Witness,
+    pub(crate) anomaly: IsolationAnomaly,
 }
 
 /// The searches for an order of the transactions of one database.
@@ -107,8 +115,9 @@ impl<'a> Searches<'a> {
                 return Ok(Decision::Valid(requested, order));
             }
         }
-        let anomaly = self.refutation(requested).expect("a search that fails finds an anomaly of its level");
-        Ok(self.invalid(anomaly, requested))
+        assert!(self.refutation(requested).is_some(), "a search that fails finds an anomaly of its level");
+        let forbidden = self.anomalies.iter().filter(|anomaly| requested.forbids(anomaly.kind));
+        Ok(Decision::Invalid(forbidden.map(|anomaly| self.violation(anomaly, requested)).collect()))
     }
 
     /// The worst anomaly so far that this level forbids.
@@ -147,15 +156,29 @@ impl<'a> Searches<'a> {
                 Ok(Decision::Valid(level, order))
             }
             Outcome::Refuted(anomaly) => {
-                let decision = self.invalid(&anomaly, level);
+                let decision = Decision::Invalid(vec![self.violation(&anomaly, level)]);
                 self.anomalies.push(anomaly);
                 Ok(decision)
             }
         }
     }
 
-    fn invalid(&self, anomaly: &Anomaly, level: Level) -> Decision {
+    fn violation(&self, anomaly: &Anomaly, level: Level) -> Violation {
         let (witness, data) = explain::evidence(anomaly, level, &self.keys, self.transactions);
-        Decision::Invalid(Box::new(witness), data)
+        Violation { kind: anomaly.kind, witness, anomaly: data }
     }
+}
+
+/// Sorts violations with the worst first, and keeps one of each kind. One incident often forms several kinds of cycle, so
+/// this also drops a violation that shares a transaction with a worse one.
+pub(crate) fn distinct(mut violations: Vec<Violation>) -> Vec<Violation> {
+    violations.sort_by_key(|violation| violation.kind);
+    let mut kinds = FxHashSet::default();
+    let mut involved = FxHashSet::default();
+    violations.retain(|Violation { kind, witness, .. }| {
+        let is_new = witness.ops.iter().all(|op| !involved.contains(&op.invoked)) && kinds.insert(*kind);
+        involved.extend(witness.ops.iter().map(|op| op.invoked));
+        is_new
+    });
+    violations
 }

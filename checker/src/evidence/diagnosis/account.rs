@@ -3,15 +3,16 @@
 //! The sentences and the timeline are made from the same operations, so they always agree. For a missed write, these may
 //! differ from the witness, which is only the first contradiction in the history.
 
-use history::{Attempt, Operation};
+use history::{Key, Moment, Operation};
 use serde_json::Value;
 
-use super::anomaly::{Anomaly, Evidence, LOST_WRITE};
+use super::anomaly::{Anomaly, Example, LOST_WRITE};
+use super::bad_results::{BadResult, Flaw};
 use super::clock::Clock;
+use super::evidence::{Evidence, Objection};
+use super::figure::{DataType, Figure};
 use super::misses::{Fate, Miss};
-use crate::evidence::draw::impact::{
-    Change, Holds, Loss, changes, contents_read, key_of, places_read, succeeded,
-};
+use crate::evidence::draw::impact::{Holds, Loss, key_of};
 use crate::evidence::draw::text::{op_name, shortened, small_timeline};
 use crate::evidence::isolation::{DependencyKind, IsolationAnomaly};
 use crate::evidence::names::Names;
@@ -27,7 +28,13 @@ const COMPARED_OPS: usize = 3;
 pub(super) struct Account {
     pub(super) synopsis: Synopsis,
     pub(super) ops: Witness,
+    /// The number of operations that belong to the contradiction, but not to `ops`.
+    pub(super) omitted: usize,
     pub(super) clock: Clock,
+    /// The position of the op with the wrong result.
+    pub(super) culprit: Option<usize>,
+    /// The position of the op that the culprit contradicts, if one stands out.
+    pub(super) contradicted: Option<usize>,
 }
 
 impl Witness {
@@ -35,15 +42,19 @@ impl Witness {
     pub fn synopsis(&self) -> Synopsis {
         let mut synopsis = Synopsis::new(self.headline());
         synopsis.add_sentence(&self.sentence);
-        let end =
-            |op: &WitnessOp| op.completed.map(|index| Clock::UNTIMED.at(history::Moment { index, time: 0 }));
-        synopsis.figure = small_timeline(self, &Names::default(), &|op| ending(op, end(op)));
+        let end = |op: &WitnessOp| op.completed.map(|index| Clock::UNTIMED.at(Moment { index, time: 0 }));
+        synopsis.figure = small_timeline(self, self.omitted(), &Names::default(), &|op| ending(op, end(op)));
         synopsis
+    }
+
+    /// If the contradiction could not be reduced, any of the other ops may be a part of it.
+    fn omitted(&self) -> usize {
+        if self.ops.iter().any(|op| op.needed) { 0 } else { self.others }
     }
 
     /// The headline of a contradiction that has no name.
     fn headline(&self) -> String {
-        let on_key = self.key.as_ref().map(|key| format!(" on {}", shortened(key.as_str(), MAX_VALUE)));
+        let on_key = self.key.as_ref().map(|key| format!(" on {}", show_key(key)));
         let on_key = on_key.unwrap_or_default();
         match self.culprit() {
             _ if self.by.engine == By::MESSAGES => "a delivery guarantee was violated".to_owned(),
@@ -58,34 +69,42 @@ impl Witness {
 }
 
 impl<O: Operation> Evidence<'_, O> {
-    /// Describes an anomaly, or the witness if the history has no named anomaly.
-    pub(super) fn account(&self, anomaly: Option<&Anomaly>) -> Account {
-        let mut account = match anomaly.and_then(|anomaly| anomaly.miss.as_ref()) {
-            Some(miss) => self.account_of_miss(miss),
-            None => self.account_of_witness(anomaly),
+    pub(super) fn account(&self, anomaly: &Anomaly<'_>, clock: Clock) -> Account {
+        let mut account = match &anomaly.example {
+            Example::Miss(figure) => self.account_of_miss(figure, clock),
+            Example::BadResult(result) => self.account_of_bad_result(result, clock),
+            Example::Objection(objection) => self.account_of_objection(objection, anomaly.name, clock),
         };
-        if anomaly.is_some_and(|anomaly| anomaly.name == LOST_WRITE) {
+        if anomaly.name == Some(LOST_WRITE) {
             account.synopsis.add_sentence(&self.count_of_lost_writes());
         }
-        let end = |op: &WitnessOp| Some(account.clock.at(self.attempt_of(op)?.completed?));
-        account.synopsis.figure = small_timeline(&account.ops, self.names, &|op| ending(op, end(op)));
+        let note = |op: &WitnessOp| ending(op, self.end_of(op).map(|end| account.clock.at(end)));
+        account.synopsis.figure =
+            small_timeline(&account.ops, account.omitted, &self.assessment.names, &note);
         account
     }
 
-    fn attempt_of(&self, op: &WitnessOp) -> Option<&Attempt<O, O::Ret>> {
-        let attempts = &self.history.attempts;
-        attempts.get(attempts.binary_search_by_key(&op.invoked, |attempt| attempt.invoked.index).ok()?)
+    fn end_of(&self, op: &WitnessOp) -> Option<Moment> {
+        self.op(self.position(op.invoked)?).completed
     }
 
-    fn account_of_witness(&self, anomaly: Option<&Anomaly>) -> Account {
-        let witness = self.witness;
-        let name = anomaly.map(|anomaly| anomaly.name.as_str());
-        let isolation = self.isolation.filter(|isolation| name == Some(&isolation.label));
+    /// For example, `at 4.01 s`.
+    fn at_end(&self, op: usize, clock: Clock) -> String {
+        clock.at(self.op(op).completed.unwrap_or(self.op(op).invoked))
+    }
+
+    fn node_or(&self, op: usize, otherwise: &str) -> String {
+        self.op(op).node.map_or_else(|| otherwise.to_owned(), |node| self.assessment.names.node(node))
+    }
+
+    fn account_of_objection(&self, objection: &Objection, name: Option<&str>, clock: Clock) -> Account {
+        let Objection { witness, isolation, culprit, .. } = objection;
+        let isolation = isolation.as_ref();
         let headline = match (name, isolation) {
             (_, Some(isolation)) => headline_of_isolation(isolation),
             (Some(LOST_WRITE), _) if witness.by.engine == By::MESSAGES => "lost message".to_owned(),
             (Some(name), _) => name.to_owned(),
-            (None, _) if self.is_lock_held_twice() => "two clients held the same lock".to_owned(),
+            (None, _) if self.is_lock_held_twice(witness) => "two clients held the same lock".to_owned(),
             (None, _) => witness.headline(),
         };
         let mut synopsis = Synopsis::new(headline);
@@ -93,49 +112,127 @@ impl<O: Operation> Evidence<'_, O> {
         // Some checkers start their sentence with the name of the anomaly, which the headline has already.
         let label = isolation.map_or("lost", |isolation| &isolation.label);
         let sentence = witness.sentence.strip_prefix(&format!("{label}: ")).unwrap_or(&witness.sentence);
-        synopsis.add_sentence(&self.names.with_clients(sentence, witness));
+        synopsis.add_sentence(&self.assessment.names.with_clients(sentence, witness));
         if let Some(conclusion) = isolation.and_then(conclusion_of_isolation) {
             synopsis.add_sentence(&conclusion);
         }
 
-        Account { synopsis, ops: witness.clone(), clock: self.clock_for(witness) }
+        let lost = self.assessment.fates.as_ref().map_or(&[][..], |fates| &fates.lost);
+        let is_lost = |op: &usize| {
+            name == Some(LOST_WRITE) && self.op(*op).completed.is_some_and(|at| lost.contains(&at))
+        };
+        Account {
+            synopsis,
+            ops: witness.clone(),
+            omitted: witness.omitted(),
+            clock: self.clock_for(witness, clock),
+            culprit: *culprit,
+            contradicted: objection.ops.iter().copied().find(is_lost),
+        }
     }
 
     /// Returns a clock that tells apart the ends of the last few operations, which a reader compares.
-    fn clock_for(&self, witness: &Witness) -> Clock {
+    fn clock_for(&self, witness: &Witness, clock: Clock) -> Clock {
         let answered = witness.ops.iter().filter(|op| op.standing == Standing::Acknowledged);
-        let mut ends: Vec<u64> =
-            answered.filter_map(|op| Some(self.attempt_of(op)?.completed?.time)).collect();
+        let mut ends: Vec<u64> = answered.filter_map(|op| Some(self.end_of(op)?.time)).collect();
         ends.sort_unstable();
-        self.clock.distinguishing(ends.split_off(ends.len().saturating_sub(COMPARED_OPS)))
+        clock.distinguishing(ends.split_off(ends.len().saturating_sub(COMPARED_OPS)))
     }
 
-    fn is_lock_held_twice(&self) -> bool {
-        let is_about_holds = self.witness.ops.iter().all(|op| op.f == "acquire");
-        let ends_prefix = |index| index == self.witness.prefix_ends;
-        is_about_holds && Holds::of(self.history).overlapping().any(|hold| ends_prefix(hold.from.index))
+    fn is_lock_held_twice(&self, witness: &Witness) -> bool {
+        let is_about_holds = witness.ops.iter().all(|op| op.f == "acquire");
+        is_about_holds
+            && Holds::of(self.history).overlapping().any(|hold| hold.from.index == witness.prefix_ends)
     }
 
-    fn account_of_miss(&self, miss: &Miss) -> Account {
-        let read = &self.history.attempts[miss.read];
-        let mut reads = places_read(read).into_iter().zip(contents_read(read));
-        let content =
-            reads.find(|(place, _)| *place == miss.place).map(|(_, content)| content).unwrap_or_default();
-        let mut ops = self.ops_of_miss(miss, &content);
-        let clock = self.clock_for(&ops);
+    /// Starts the account of a contradiction between these ops. The caller adds the sentences.
+    fn account_of_ops(&self, headline: String, culprit: usize, ops: &[usize], clock: Clock) -> Account {
+        let attempts: Vec<_> = ops.iter().map(|&op| self.op(op)).collect();
+        let mut witness = Witness::of_rule(self.by().clone(), String::new(), &attempts);
+        witness.minimal = false;
+        if let Some(end) = self.op(culprit).completed {
+            witness.prefix_ends = end.index;
+        }
+        let clock = self.clock_for(&witness, clock);
+        Account {
+            synopsis: Synopsis::new(headline),
+            ops: witness,
+            omitted: 0,
+            clock,
+            culprit: Some(culprit),
+            contradicted: None,
+        }
+    }
 
-        let key = key_of(&miss.place).map(|key| shortened(key.as_str(), MAX_VALUE));
+    fn account_of_bad_result(&self, result: &BadResult, clock: Clock) -> Account {
+        let BadResult { culprit, flaw, .. } = *result;
+        let (other, source) = match flaw {
+            Flaw::LostUpdate { rival, source } => (rival, source),
+            Flaw::AbortedRead { write } => (write, None),
+            Flaw::Garbage => unreachable!("garbage is reported only with the checker's witness"),
+        };
+        let key = self.op(culprit).key.as_ref().map(|key| format!(" of {}", show_key(key)));
+        let headline = format!("{}{}", flaw.name().unwrap_or_default(), key.unwrap_or_default());
+        let ops: Vec<usize> = [culprit, other].into_iter().chain(source).collect();
+        let mut account = self.account_of_ops(headline, culprit, &ops, clock);
+
+        let value = show(&result.value);
+        let [ended, other_ended] = [culprit, other].map(|op| self.at_end(op, account.clock));
+        account.ops.sentence = if let Flaw::AbortedRead { .. } = flaw {
+            let reader = self.node_or(culprit, "a read");
+            format!(
+                "{reader} returned the value {value} {ended}, but its write failed {other_ended}, and no other op can have \
+                 written it by then"
+            )
+        } else {
+            let origin = if source.is_some() {
+                "had been written only once"
+            } else {
+                "was the initial value and had not been written"
+            };
+            format!("two compare-and-sets replaced {value}, {other_ended} and {ended}, but {value} {origin}")
+        };
+        account.synopsis.add_sentence(&account.ops.sentence);
+        if other < culprit {
+            account.contradicted = Some(other);
+        }
+        account
+    }
+
+    fn account_of_miss(&self, figure: &Figure, clock: Clock) -> Account {
+        let miss = &figure.miss;
+        let mut ops = figure.ops.clone();
+
+        // In some models, a miss alone is legal. Then only the checker's witness shows which rule was broken.
+        let mut broken_rule = None;
+        if self.by().allows_stale_reads() {
+            broken_rule = self.objection_to(miss.read);
+            if broken_rule.is_none()
+                && miss.fate != Fate::Lost
+                && let Some(objection) =
+                    self.objections.iter().find(|objection| self.is_about_misses(objection))
+            {
+                return self.account_of_objection(objection, Some(miss.fate.name()), clock);
+            }
+            ops.extend(broken_rule.iter().flat_map(|objection| &objection.ops));
+        }
+
+        let key = key_of(&miss.place).map(|key| show_key(&key));
         let preposition = if miss.fate == Fate::Survived { "of" } else { "to" };
         let of_key = key.map(|key| format!(" {preposition} {key}")).unwrap_or_default();
-        let mut synopsis = Synopsis::new(format!("{}{of_key}", miss.fate.name()));
-        ops.sentence = self.sentence_of_miss(miss, &content, clock);
-        synopsis.add_sentence(&ops.sentence);
-        // A miss alone is no violation of such a model, so say which rule was broken.
-        if self.witness.by.allows_stale_reads() {
-            synopsis.add_sentence(&self.names.with_clients(&self.witness.sentence, self.witness));
+        let mut account =
+            self.account_of_ops(format!("{}{of_key}", miss.fate.name()), miss.read, &ops, clock);
+        account.omitted = figure.omitted;
+        account.contradicted = Some(miss.write);
+        account.ops.sentence = self.sentence_of_miss(figure, account.clock);
+
+        let synopsis = &mut account.synopsis;
+        synopsis.add_sentence(&account.ops.sentence);
+        if let Some(Objection { witness, .. }) = broken_rule {
+            synopsis.add_sentence(&self.assessment.names.with_clients(&witness.sentence, witness));
         }
         match miss.fate {
-            Fate::Overwritten | Fate::Unknown => {
+            Fate::Overwritten | Fate::ShownEarlier | Fate::Unknown => {
                 synopsis.add_sentence("The history can't tell whether the write was lost or the read was stale.");
             }
             Fate::Disputed { .. } => synopsis.add_sentence(&format!(
@@ -145,68 +242,60 @@ impl<O: Operation> Evidence<'_, O> {
             )),
             Fate::Lost | Fate::Survived => {}
         }
-        Account { synopsis, ops, clock }
+        account
     }
 
-    /// Returns the operations that show a miss. `content` is the result of its read.
-    fn ops_of_miss(&self, miss: &Miss, content: &Value) -> Witness {
-        let [read, write, proof] = [miss.read, miss.write, miss.proof].map(|op| &self.history.attempts[op]);
-        let answered = read.completed.unwrap_or(read.invoked);
-
-        // The write of a register's old value lets the reader see which value came first.
-        let mut earlier = self.history.attempts.iter().filter(|op| op.invoked < answered && !op.failed());
-        let is_register = self.assigned_by(write, miss).is_some();
-        let is_source = |op: &&Attempt<O, O::Ret>| self.assigned_by(op, miss).as_ref() == Some(content);
-        let source = if is_register && !content.is_null() { earlier.rfind(is_source) } else { None };
-
-        let ops: Vec<_> = source.into_iter().chain([write, proof, read]).collect();
-        let witness = Witness::of_rule(self.witness.by.clone(), String::new(), &ops);
-        Witness { prefix_ends: answered.index, minimal: false, ..witness }
-    }
-
-    fn sentence_of_miss(&self, miss: &Miss, content: &Value, clock: Clock) -> String {
-        let [read, write, proof] = [miss.read, miss.write, miss.proof].map(|op| &self.history.attempts[op]);
-        let [answered, proven] = [read, proof].map(|op| clock.at(op.completed.unwrap_or(op.invoked)));
-        let reader = read.node.map_or_else(|| "a read".to_owned(), |node| self.names.node(node));
-        let prover = proof.node.map_or_else(|| "the system".to_owned(), |node| self.names.node(node));
+    fn sentence_of_miss(&self, Figure { miss, content, data_type, .. }: &Figure, clock: Clock) -> String {
+        let [answered, proven] = [miss.read, miss.proof].map(|op| self.at_end(op, clock));
+        let reader = self.node_or(miss.read, "a read");
+        let prover = self.node_or(miss.proof, "the system");
         let is_acknowledged = miss.proof == miss.write;
         let written = show(&miss.value);
 
-        if self.assigned_by(write, miss).is_some() {
-            let known = if is_acknowledged { "acknowledged a write of" } else { "already returned" };
-            format!(
-                "{reader} returned {} {answered}, but {prover} had {known} {written} {proven}",
-                show(content)
-            )
-        } else if content.is_number() {
-            format!(
-                "{reader} returned {content} {answered}, which is less than the sum of the adds acknowledged before; \
-                 {prover} had acknowledged the last one {proven}"
-            )
-        } else {
-            let known = if is_acknowledged { "acknowledged adding it" } else { "already returned it" };
-            let collection = collection(content, write.op.ask().f == "add");
-            format!(
-                "{reader} returned {collection} {answered}; the element {written} is missing, but {prover} had {known} {proven}"
-            )
+        match data_type {
+            DataType::Register => {
+                let known = if is_acknowledged { "acknowledged a write of" } else { "already returned" };
+                format!(
+                    "{reader} returned {} {answered}, but {prover} had {known} {written} {proven}",
+                    show(content)
+                )
+            }
+            DataType::Counter { floor } => format!(
+                "{reader} returned {content} {answered}, but after the adds acknowledged before, the sum was at least {floor}"
+            ),
+            DataType::Collection => {
+                let known = if is_acknowledged { "acknowledged adding it" } else { "already returned it" };
+                let collection = collection(content, self.op(miss.write).op.ask().f == "add");
+                format!(
+                    "{reader} returned {collection} {answered}; the element {written} is missing, but {prover} had {known} {proven}"
+                )
+            }
         }
     }
 
-    /// The value that an operation assigns to the key of a miss, if that key is a register.
-    fn assigned_by(&self, op: &Attempt<O, O::Ret>, miss: &Miss) -> Option<Value> {
-        if op.key != self.history.attempts[miss.write].key || (op.ret().is_some() && succeeded(op).is_none())
-        {
-            return None;
-        }
-        changes(op).into_iter().rev().find_map(|(place, change)| match change {
-            Change::Assign(value) if place == miss.place => Some(value),
-            _ => None,
-        })
+    /// Describes a miss and its fate in one line.
+    pub(super) fn detail_of_miss(&self, miss: &Miss, clock: Clock) -> String {
+        let key = key_of(&miss.place).map_or_else(String::new, |key| format!(" of {key}"));
+        let node = self.op(miss.read).node.map_or_else(String::new, |node| format!(" from {node}"));
+        let [answered, known] = [miss.read, miss.proof].map(|op| self.at_end(op, clock.precise()));
+        let how = if miss.proof == miss.write { "acknowledged" } else { "read" };
+        let fate = match miss.fate {
+            Fate::Lost => "the final reads don't have that write",
+            Fate::Survived => "a later op shows that the write survived",
+            Fate::Overwritten | Fate::ShownEarlier | Fate::Unknown => {
+                "the history can't tell whether the write was lost or the read was stale"
+            }
+            Fate::Disputed { .. } => {
+                "the history can't tell whether the write was lost or the earlier read was stale"
+            }
+        };
+        format!("a read{key}{node} {answered} misses a write that was {how} {known}; {fate}")
     }
 
     fn count_of_lost_writes(&self) -> String {
-        let mut loss = Loss::assessed(self.history, true, self.fates);
-        if let Some(totals) = self.totals {
+        let mut loss =
+            Loss::assessed(self.history, true, self.assessment.fates.as_ref(), &self.assessment.initial);
+        if let Some(totals) = &self.assessment.totals {
             loss = totals.complete(loss);
         }
         if loss.lost == 0 {
@@ -214,7 +303,7 @@ impl<O: Operation> Evidence<'_, O> {
         }
         let at_least = if loss.is_exact() { "" } else { "at least " };
         let Loss { lost, acknowledged, .. } = loss;
-        let noun = if self.witness.by.engine == By::MESSAGES { "message" } else { "write" };
+        let noun = if self.by().engine == By::MESSAGES { "message" } else { "write" };
         let plural = if acknowledged == 1 { "" } else { "s" };
         let verb = if lost == 1 { "was" } else { "were" };
         format!("In all, {at_least}{lost} of {acknowledged} acknowledged {noun}{plural} {verb} lost.")
@@ -250,6 +339,12 @@ fn ending(op: &WitnessOp, end: Option<String>) -> String {
         (Standing::Failed, _) => "failed".to_owned(),
         _ => "outcome unknown".to_owned(),
     }
+}
+
+/// A number alone would look like a value, as in `stale read of 2`.
+fn show_key(key: &Key) -> String {
+    let noun = if key.as_str().parse::<i64>().is_ok() { "key " } else { "" };
+    format!("{noun}{}", shortened(key.as_str(), MAX_VALUE))
 }
 
 fn show(value: &Value) -> String {

@@ -1,239 +1,278 @@
-//! Names the anomalies of an invalid history. A wrong name is worse than none.
+//! Names each kind of anomaly in an invalid history, with one example. A wrong name is worse than none.
 //!
-//! | Name | The history shows |
+//! | Name, most harmful first | The history shows |
 //! |---|---|
 //! | lost write | a write that the final reads miss, and that no later write replaced |
-//! | stale read | a read that misses a write, and another read which shows that the write survived |
-//! | missed write | a read that misses a write, and nothing that says which of the two it is |
-//! | aborted read | a read of a value that only a failed op has written |
 //! | lost update | two compare-and-sets that have replaced a value which was written once |
+//! | aborted read | a read of a value that only a failed op has written |
 //! | `G1c` and others | an anomaly of transactions |
+//! | stale read | a read that misses a write, and a later op which shows that the write survived |
+//! | missed write | a read that misses a write, and nothing that says whether it was lost |
 //!
-//! The witness is only the first contradiction, so the first three names come from the whole history. A lost write is
-//! always reported, and always first: it must not hide behind a stale read that happened earlier.
+//! One bug must not hide another, so the names come from the whole history. But one bug shouldn't be reported many times
+//! either, so a contradiction without a name counts only if it is independent of the named anomalies.
 
-use history::{Asked, Attempt, History, Moment, Operation};
+use history::{Attempt, Key, Operation};
 use rustc_hash::FxHashSet;
-use serde_json::Value;
 
-use super::clock::Clock;
-use super::misses::{self, Fate, Miss};
+use super::bad_results::{BadResult, Flaw};
+use super::evidence::{Evidence, Objection};
+use super::figure::Figure;
+use super::misses::{Fate, Miss};
 use crate::assessment::Fates;
-use crate::evidence::draw::html::Totals;
-use crate::evidence::draw::impact::{Loss, key_of, succeeded};
-use crate::evidence::isolation::IsolationAnomaly;
-use crate::evidence::names::Names;
+use crate::evidence::draw::impact::{Change, Place, changes, places_read, succeeded};
 use crate::shared_sort::SharedSort as _;
-use crate::verdict::{By, Witness};
 
 pub(crate) const LOST_WRITE: &str = "lost write";
-pub(crate) const STALE_READ: &str = "stale read";
+const STALE_READ: &str = "stale read";
 /// `--ignore` matches substrings, so this name must contain neither of the other two.
 pub(crate) const MISSED_WRITE: &str = "missed write";
+const LOST_UPDATE: &str = "lost update";
+const ABORTED_READ: &str = "aborted read";
 
-type Op<O> = Attempt<O, <O as Operation>::Ret>;
+/// The number of misses whose figures we try for one name. Each try scans the history, and the first rarely fails.
+const MAX_FIGURES: usize = 16;
 
-pub(super) struct Anomaly {
-    pub(super) name: String,
-    /// The label of the anomaly of transactions that this one explains.
-    pub(super) former_name: Option<String>,
-    /// What happened, unless the sentence of the witness says it all.
-    pub(super) detail: Option<String>,
-    /// When the op with the wrong result began, if it is not the culprit of the witness.
-    pub(super) culprit: Option<Moment>,
-    /// When the op began that the culprit contradicts, if one stands out.
-    pub(super) contradicted: Option<Moment>,
-    /// The read and the write, if the anomaly is about a missed write.
-    pub(super) miss: Option<Miss>,
+type Keys<'a> = FxHashSet<&'a Option<Key>>;
+
+pub(super) struct Anomaly<'e> {
+    pub(super) name: Option<&'e str>,
+    pub(super) example: Example<'e>,
 }
 
-impl Anomaly {
-    fn named(name: &str) -> Anomaly {
-        Anomaly {
-            name: name.to_owned(),
-            former_name: None,
-            detail: None,
-            culprit: None,
-            contradicted: None,
-            miss: None,
-        }
-    }
+pub(super) enum Example<'e> {
+    Miss(Figure),
+    BadResult(&'e BadResult),
+    Objection(&'e Objection),
 }
 
-/// An invalid history, with everything that its checker has found.
-pub(super) struct Evidence<'a, O: Operation> {
-    pub(super) history: &'a History<O, O::Ret>,
-    pub(super) witness: &'a Witness,
-    /// The ops of the witness.
-    pub(super) ops: &'a [&'a Op<O>],
-    /// The op whose result can't be explained.
-    pub(super) culprit: Option<&'a Op<O>>,
-    pub(super) fates: Option<&'a Fates>,
-    pub(super) isolation: Option<&'a IsolationAnomaly>,
-    pub(super) totals: Option<&'a Totals>,
-    pub(super) names: &'a Names,
-    pub(super) clock: Clock,
-}
-
-impl<'a, O: Operation> Evidence<'a, O> {
-    /// The anomalies that the history proves, with the main one first.
-    pub(super) fn anomalies(&self) -> Vec<Anomaly> {
-        // Only the user knows what the ops of an application mean.
-        if self.witness.by.engine == By::INVARIANT {
-            return Vec::new();
+impl<O: Operation> Evidence<'_, O> {
+    /// Returns the anomalies that the history proves, with the most harmful first. There is at least one.
+    pub(super) fn anomalies(&self) -> Vec<Anomaly<'_>> {
+        if !self.violated_rules().is_empty() {
+            let rules = self.violated_rules().iter().zip(&self.objections);
+            return rules
+                .map(|((rule, _), objection)| Anomaly {
+                    name: Some(rule),
+                    example: Example::Objection(objection),
+                })
+                .collect();
         }
-        if let Some(fates) = self.fates {
-            return self.loss_found_by_checker(fates).into_iter().collect();
+        let first = &self.objections[0];
+        let unnamed = |objection| Anomaly { name: None, example: Example::Objection(objection) };
+        if let Some(Fates { lost, .. }) = &self.assessment.fates {
+            let name = if lost.is_empty() { None } else { Some(LOST_WRITE) };
+            let main = Anomaly { name, example: Example::Objection(first) };
+            return [main].into_iter().chain(self.objections.get(1).map(unnamed)).collect();
         }
 
-        // Some models allow stale reads, so a miss is an anomaly only if it is what the checker has objected to.
-        let misses = misses::find(self.history);
-        let of_witness = self.anomaly_of_witness();
-        let is_about_misses = self.is_about_misses(&misses, of_witness.is_some());
-        let loss = self.loss(&misses, is_about_misses);
-        if !is_about_misses {
-            return loss.into_iter().chain(of_witness).collect();
-        }
+        let loss = self.loss();
+        let other_misses = self.other_misses(loss.is_some());
+        let has_misses = loss.is_some() || !other_misses.is_empty();
+        let mut anomalies = Vec::from_iter(loss);
+        anomalies.extend([LOST_UPDATE, ABORTED_READ].into_iter().filter_map(|name| self.bad_result(name)));
+        anomalies.extend(self.isolation_anomalies(has_misses));
+        let before_misses = anomalies.len();
+        anomalies.extend(other_misses);
 
-        // If a loss is proven, misses with an unknown fate are most likely a part of it, and add nothing.
-        let stale = self.best(misses.iter().filter(|miss| miss.fate == Fate::Survived));
-        let undecided = if loss.is_some() { None } else { self.undecided(&misses) };
-        let mut others: Vec<&Miss> = stale.into_iter().chain(undecided).collect();
-        others.shared_sort_by_key(|miss| (!self.is_in_witness(miss), miss.read));
-        if self.isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {
-            others.clear();
-        }
-
-        let mut anomalies: Vec<Anomaly> = loss.into_iter().collect();
-        anomalies.extend(others.into_iter().map(|miss| self.describe(miss)));
-        for anomaly in &mut anomalies {
-            anomaly.former_name = self.former_name(&anomaly.name, &misses);
+        // A value that nobody wrote is worse than an outdated one. We don't know the harm of other contradictions.
+        let mut unlabeled = self.objections.iter().filter(|objection| objection.isolation.is_none());
+        if anomalies.is_empty() {
+            anomalies.push(unnamed(first));
+        } else if let Some(garbage) =
+            unlabeled.clone().find(|objection| self.flaw_of(objection) == Some(Flaw::Garbage))
+        {
+            anomalies.insert(before_misses, unnamed(garbage));
+        } else {
+            let is_explained = self.explained_ops(&anomalies, &Keys::default());
+            let is_independent = |objection: &&Objection| {
+                let mut ops = objection.witness.ops.iter().filter_map(|op| self.position(op.invoked));
+                let is_symptom =
+                    (has_misses && self.is_about_misses(objection)) || ops.any(|op| is_explained[op]);
+                !is_symptom && !objection.witness.ops.is_empty()
+            };
+            anomalies.extend(unlabeled.find(is_independent).map(unnamed));
         }
         anomalies
     }
 
-    /// The anomaly of a witness whose rule the checker has named.
-    pub(super) fn violation(&self, rule: &str) -> Anomaly {
-        let fates = if rule == LOST_WRITE { self.fates } else { None };
-        fates.and_then(|fates| self.loss_found_by_checker(fates)).unwrap_or_else(|| Anomaly::named(rule))
-    }
-
-    /// The anomaly that the ops of the witness show by themselves.
-    fn anomaly_of_witness(&self) -> Option<Anomaly> {
-        if let Some(isolation) = self.isolation {
-            return Some(Anomaly::named(&isolation.label));
+    /// Returns the keys on which a wrong read is most likely another missed write, if these anomalies include one.
+    pub(super) fn lagging_keys(&self, anomalies: &[Anomaly<'_>]) -> Keys<'_> {
+        if !anomalies.iter().any(|anomaly| matches!(anomaly.example, Example::Miss(_))) {
+            return Keys::default();
         }
-        let register = self.register()?;
-        register.aborted_read().or_else(|| register.lost_update())
+        let mut keys: Keys<'_> = self.misses.iter().map(|miss| &miss.place.0).collect();
+
+        // Reads of a register can disagree on the order of concurrent writes without showing which of them missed one.
+        // Many keys may have that problem, and we can't afford to find them one at a time.
+        let is_dispute =
+            |objection: &Objection| !keys.contains(&objection.witness.key) && self.is_about_misses(objection);
+        if self.objections.iter().any(is_dispute) {
+            keys.extend(self.history.attempts.iter().filter(|op| is_assignment(op)).map(|op| &op.key));
+        }
+        keys
     }
 
-    /// True if missed writes explain the witness. `has_name` says whether the witness has a name of its own.
-    fn is_about_misses(&self, misses: &[Miss], has_name: bool) -> bool {
-        let mut in_witness = misses.iter().filter(|miss| self.is_in_witness(miss));
-        if let Some(isolation) = self.isolation {
+    /// Returns, for each op, whether these anomalies could explain a wrong result. That includes all reads of `lagging` keys.
+    pub(super) fn explained_ops(&self, anomalies: &[Anomaly<'_>], lagging: &Keys<'_>) -> Vec<bool> {
+        let has = |name| anomalies.iter().any(|anomaly| anomaly.name == name);
+        let attempts = &self.history.attempts;
+
+        // After a lost write or update, every result on that key is in doubt. Other misses affect only reads.
+        let mut damaged = Keys::default();
+        if has(Some(LOST_WRITE)) {
+            damaged.extend(self.losses().map(|miss| &miss.place.0));
+        }
+        if has(Some(LOST_UPDATE)) {
+            let updates = self.bad_results.iter().filter(|result| result.flaw.name() == Some(LOST_UPDATE));
+            damaged.extend(updates.map(|result| &attempts[result.culprit].key));
+        }
+        // In other models, a key without writes stands for all keys, such as `$all` in an event store.
+        let has_doubts = !damaged.is_empty() || !lagging.is_empty();
+        if has_doubts && !self.assessment.has_standard_model {
+            let written: Keys<'_> = attempts.iter().filter(|op| op.op.is_write()).map(|op| &op.key).collect();
+            damaged.extend(attempts.iter().map(|op| &op.key).filter(|key| !written.contains(key)));
+        }
+
+        let explained = attempts.iter().map(|op| match op.ret() {
+            // The acknowledgment of a blind write can't be wrong by itself.
+            Some(ret) if !op.op.is_read() => damaged.contains(&op.key) && op.op.answer(ret).result.is_some(),
+            Some(_) => damaged.contains(&op.key) || lagging.contains(&op.key),
+            None => false,
+        });
+        let mut is_explained: Vec<bool> = explained.collect();
+        for result in &self.bad_results {
+            is_explained[result.culprit] = has(result.flaw.name());
+        }
+        is_explained
+    }
+
+    fn flaw_of(&self, objection: &Objection) -> Option<Flaw> {
+        self.bad_results
+            .iter()
+            .find(|result| Some(result.culprit) == objection.culprit)
+            .map(|result| result.flaw)
+    }
+
+    /// Returns the first bad result with this name. Unless we know the model, the checker must have objected to it.
+    fn bad_result(&self, name: &'static str) -> Option<Anomaly<'_>> {
+        let mut results = self.bad_results.iter().filter(|result| result.flaw.name() == Some(name));
+        let result = results.find(|result| {
+            self.assessment.has_standard_model || self.objection_to(result.culprit).is_some()
+        })?;
+        Some(Anomaly { name: Some(name), example: Example::BadResult(result) })
+    }
+
+    /// Returns the anomalies of transactions. If missed writes are reported, this leaves out their symptoms.
+    fn isolation_anomalies(&self, has_misses: bool) -> Vec<Anomaly<'_>> {
+        let damaged: FxHashSet<&Place> = self.losses().map(|miss| &miss.place).collect();
+        let reads_damaged_key =
+            |op: &usize| places_read(self.op(*op)).iter().any(|place| damaged.contains(place));
+        let mut anomalies = Vec::new();
+        for (rank, objection) in self.objections.iter().enumerate() {
+            let Some(isolation) = &objection.isolation else { continue };
+            // A lost write causes almost every kind of cycle. Only the worst anomaly gets the benefit of the doubt.
+            let follows_loss = rank > 0
+                && isolation.can_follow_from_missed_write
+                && objection.ops.iter().any(reads_damaged_key);
+            let is_symptom = has_misses && (follows_loss || self.is_about_misses(objection));
+            if !is_symptom {
+                anomalies
+                    .push(Anomaly { name: Some(&isolation.label), example: Example::Objection(objection) });
+            }
+        }
+        anomalies
+    }
+
+    /// True if missed writes explain a contradiction.
+    pub(super) fn is_about_misses(&self, objection: &Objection) -> bool {
+        let mut involved = self.misses.iter().filter(|miss| objection.ops.contains(&miss.read));
+        if let Some(isolation) = &objection.isolation {
             let is_forbidden = |miss: &Miss| isolation.forbids_stale_reads || miss.fate == Fate::Lost;
-            return isolation.can_follow_from_missed_write && in_witness.any(is_forbidden);
+            return isolation.can_follow_from_missed_write && involved.any(is_forbidden);
         }
-        // Reads that disagree on the order of concurrent writes don't show which of them has missed one.
-        let reads_old_value = || self.register().is_some_and(|register| register.reads_written_value());
-        !has_name && (in_witness.next().is_some() || reads_old_value())
+        let blames_read = objection.culprit.is_some_and(|op| !places_read(self.op(op)).is_empty());
+        let has_assignment = objection.ops.iter().any(|&op| is_assignment(self.op(op)));
+        self.flaw_of(objection).is_none() && (involved.next().is_some() || (blames_read && has_assignment))
     }
 
-    fn is_in_witness(&self, miss: &Miss) -> bool {
-        let read = self.history.attempts[miss.read].invoked;
-        self.ops.iter().any(|op| op.invoked == read)
+    /// True if a miss is an anomaly. Some models allow stale reads, so in doubt the checker must have objected to one.
+    fn are_misses_anomalies(&self) -> bool {
+        let isolation = self.assessment.isolation_anomaly.as_ref();
+        self.assessment.has_standard_model
+            || isolation.is_some_and(|isolation| isolation.forbids_stale_reads)
+            || self.objections.iter().any(|objection| self.is_about_misses(objection))
     }
 
-    /// The miss to describe: one from the witness if possible, since the user sees those ops.
-    fn best<'m>(&self, misses: impl Iterator<Item = &'m Miss>) -> Option<&'m Miss> {
-        misses.min_by_key(|miss| !self.is_in_witness(miss))
+    /// Describes one of these misses, preferably one that the checker has objected to.
+    fn best<'m>(&self, misses: impl Iterator<Item = &'m Miss>) -> Option<Figure> {
+        let (objected, others): (Vec<&Miss>, Vec<&Miss>) =
+            misses.partition(|miss| self.objection_to(miss.read).is_some());
+        objected.into_iter().chain(others).take(MAX_FIGURES).find_map(|miss| self.figure(miss))
     }
 
-    /// The lost write, if there is one. A write that was read but never acknowledged counts only if `is_about_misses`.
-    fn loss(&self, misses: &[Miss], is_about_misses: bool) -> Option<Anomaly> {
-        let lost = misses.iter().filter(|miss| miss.fate == Fate::Lost);
-        let is_acknowledged = |miss: &&Miss| succeeded(&self.history.attempts[miss.write]).is_some();
-        if let Some(miss) = self.best(lost.clone().filter(is_acknowledged)) {
-            return Some(self.describe(miss));
+    /// Returns a lost write, preferably an acknowledged one.
+    fn loss(&self) -> Option<Anomaly<'_>> {
+        let lost = self.misses.iter().filter(|miss| miss.fate == Fate::Lost);
+        let acknowledged = lost.clone().filter(|miss| succeeded(self.op(miss.write)).is_some());
+        let mut figure = self.best(acknowledged).or_else(|| self.best(self.counted_losses.iter()));
+        if figure.is_none() && self.are_misses_anomalies() {
+            figure = self.best(lost);
         }
-        // The count of lost writes also understands event streams and counters that go down.
-        if Loss::of(self.history, true).lost > 0 {
-            let detail = Some("the final reads miss an acknowledged write".to_owned());
-            return Some(Anomaly { detail, ..Anomaly::named(LOST_WRITE) });
-        }
-        if is_about_misses { self.best(lost).map(|miss| self.describe(miss)) } else { None }
+        figure.map(Anomaly::from)
     }
 
-    fn loss_found_by_checker(&self, fates: &Fates) -> Option<Anomaly> {
-        if fates.lost.is_empty() {
-            return None;
+    /// Returns a stale read and a miss with an unknown fate, as far as the history has them.
+    fn other_misses(&self, has_loss: bool) -> Vec<Anomaly<'_>> {
+        let isolation = self.assessment.isolation_anomaly.as_ref();
+        if !self.are_misses_anomalies() || isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {
+            return Vec::new();
         }
-        let write = self.ops.iter().find(|op| op.completed.is_some_and(|at| fates.lost.contains(&at)));
-        Some(Anomaly { contradicted: write.map(|op| op.invoked), ..Anomaly::named(LOST_WRITE) })
+        // If a loss is proven, misses with an unknown fate are most likely a part of it, and add nothing.
+        let stale = self.best(self.misses.iter().filter(|miss| miss.fate == Fate::Survived));
+        let undecided = if has_loss { None } else { self.undecided() };
+        let mut figures: Vec<Figure> = stale.into_iter().chain(undecided).collect();
+        figures.shared_sort_by_key(|Figure { miss, .. }| (self.objection_to(miss.read).is_none(), miss.read));
+        // Where stale reads can be legal, the checker has objected to only one.
+        if self.by().allows_stale_reads() {
+            figures.truncate(1);
+        }
+        figures.into_iter().map(Anomaly::from).collect()
     }
 
     /// A miss that may be a loss.
     ///
     /// On a busy register, most missed writes are overwritten before anyone reads them again. If the same node has
     /// provably served a stale read, we count those misses as more of the same.
-    fn undecided<'m>(&self, misses: &'m [Miss]) -> Option<&'m Miss> {
-        let node = |op: usize| self.history.attempts[op].node;
-        let stale_nodes: FxHashSet<_> =
-            misses.iter().filter(|miss| miss.fate == Fate::Survived).map(|miss| node(miss.read)).collect();
-        self.best(misses.iter().filter(|miss| match miss.fate {
+    fn undecided(&self) -> Option<Figure> {
+        let stale = self.misses.iter().filter(|miss| miss.fate == Fate::Survived);
+        let stale_nodes: FxHashSet<_> = stale.map(|miss| self.op(miss.read).node).collect();
+        self.best(self.misses.iter().filter(|miss| match miss.fate {
             Fate::Unknown | Fate::Disputed { spans_fault: true } => true,
-            Fate::Overwritten => !stale_nodes.contains(&node(miss.read)),
+            Fate::Overwritten | Fate::ShownEarlier => !stale_nodes.contains(&self.op(miss.read).node),
             // Here, the read that may be stale is the one that showed the write.
-            Fate::Disputed { spans_fault: false } => !stale_nodes.contains(&node(miss.proof)),
+            Fate::Disputed { spans_fault: false } => !stale_nodes.contains(&self.op(miss.proof).node),
             Fate::Lost | Fate::Survived => false,
         }))
     }
 
-    /// The label of the transactions in the witness, if the anomaly with this name is the cause.
-    fn former_name(&self, name: &str, misses: &[Miss]) -> Option<String> {
-        let is_cause = misses.iter().any(|miss| miss.fate.name() == name && self.is_in_witness(miss));
-        if is_cause { self.isolation.map(|isolation| isolation.label.clone()) } else { None }
+    /// Returns the label of the transactions in the verdict's witness, if the misses with this name are its cause.
+    pub(super) fn former_name(&self, name: &str) -> Option<String> {
+        let first = &self.objections[0];
+        let label = &first.isolation.as_ref()?.label;
+        let is_involved =
+            self.misses.iter().any(|miss| miss.fate.name() == name && first.ops.contains(&miss.read));
+        (is_involved && self.is_about_misses(first)).then(|| label.clone())
     }
+}
 
-    fn describe(&self, miss: &Miss) -> Anomaly {
-        let read = &self.history.attempts[miss.read];
-        let write = &self.history.attempts[miss.write];
-        let proof = &self.history.attempts[miss.proof];
+fn is_assignment<O: Operation>(op: &Attempt<O, O::Ret>) -> bool {
+    op.op.is_write() && matches!(changes(op).pop(), Some((_, Change::Assign(_))))
+}
 
-        let key = key_of(&miss.place).map_or_else(String::new, |key| format!(" of {key}"));
-        let node = read.node.map_or_else(String::new, |node| format!(" from {node}"));
-        let answered = self.clock.precise().at(read.completed.unwrap_or(read.invoked));
-        let how = if miss.proof == miss.write { "acknowledged" } else { "read" };
-        let known = self.clock.precise().at(proof.completed.unwrap_or(proof.invoked));
-        let fate = match miss.fate {
-            Fate::Lost => "the final reads don't have that write",
-            Fate::Survived => "another read shows that the write survived",
-            Fate::Overwritten | Fate::Unknown => {
-                "the history can't tell whether the write was lost or the read was stale"
-            }
-            Fate::Disputed { .. } => {
-                "the history can't tell whether the write was lost or the earlier read was stale"
-            }
-        };
-        Anomaly {
-            detail: Some(format!(
-                "a read{key}{node} {answered} misses a write that was {how} {known}; {fate}"
-            )),
-            culprit: Some(read.invoked),
-            contradicted: Some(write.invoked),
-            miss: Some(miss.clone()),
-            ..Anomaly::named(miss.fate.name())
-        }
-    }
-
-    /// The ops on the culprit's key, if that key is a register.
-    fn register(&self) -> Option<Register<'a, O>> {
-        let culprit = self.culprit?;
-        let answered = succeeded(culprit)?;
-        let same_key: Vec<_> = self.history.attempts.iter().filter(|op| op.key == culprit.key).collect();
-        let is_register =
-            same_key.iter().all(|op| ["read", "write", "cas"].contains(&op.op.ask().f.as_str()));
-        is_register.then_some(Register { same_key, ops: self.ops, culprit, answered })
+impl From<Figure> for Anomaly<'_> {
+    fn from(figure: Figure) -> Self {
+        Anomaly { name: Some(figure.miss.fate.name()), example: Example::Miss(figure) }
     }
 }
 
@@ -243,67 +282,17 @@ impl Fate {
         match self {
             Fate::Lost => LOST_WRITE,
             Fate::Survived => STALE_READ,
-            Fate::Overwritten | Fate::Disputed { .. } | Fate::Unknown => MISSED_WRITE,
+            Fate::Overwritten | Fate::ShownEarlier | Fate::Disputed { .. } | Fate::Unknown => MISSED_WRITE,
         }
     }
 }
 
-/// A contradiction on one register.
-struct Register<'a, O: Operation> {
-    same_key: Vec<&'a Op<O>>,
-    ops: &'a [&'a Op<O>],
-    culprit: &'a Op<O>,
-    answered: Moment,
-}
-
-impl<O: Operation> Register<'_, O> {
-    fn aborted_read(&self) -> Option<Anomaly> {
-        let value = read(self.culprit)?;
-        let failed = self.ops.iter().find(|op| op.failed() && assigned(op).as_ref() == Some(&value))?;
-        let anomaly = Anomaly { contradicted: Some(failed.invoked), ..Anomaly::named("aborted read") };
-        (self.writers_of(&value) == 0).then_some(anomaly)
+impl Flaw {
+    pub(super) fn name(self) -> Option<&'static str> {
+        match self {
+            Flaw::LostUpdate { .. } => Some(LOST_UPDATE),
+            Flaw::AbortedRead { .. } => Some(ABORTED_READ),
+            Flaw::Garbage => None,
+        }
     }
-
-    fn lost_update(&self) -> Option<Anomaly> {
-        let value = replaced(self.culprit)?;
-        let mut others = self.ops.iter().filter(|op| op.invoked != self.culprit.invoked);
-        let other = others.find(|op| replaced(op).as_ref() == Some(&value))?;
-        let contradicted = Some(other.invoked.min(self.culprit.invoked));
-        (self.writers_of(&value) == 1).then(|| Anomaly { contradicted, ..Anomaly::named("lost update") })
-    }
-
-    /// True if the culprit has read a value that the register may once have held.
-    fn reads_written_value(&self) -> bool {
-        read(self.culprit).is_some_and(|value| self.writers_of(&value) > 0)
-    }
-
-    /// How many ops may have written this value before the culprit ended.
-    fn writers_of(&self, value: &Value) -> usize {
-        let in_time = self.same_key.iter().filter(|op| op.invoked < self.answered);
-        let possible = in_time.filter(|op| op.is_open() || succeeded(op).is_some());
-        possible.filter(|op| assigned(op).as_ref() == Some(value)).count()
-    }
-}
-
-/// The value that a read has returned.
-fn read<O: Operation>(op: &Op<O>) -> Option<Value> {
-    let ret = op.ret().filter(|_| op.op.ask().f == "read")?;
-    let answer = op.op.answer(ret);
-    answer.result.is_none().then_some(answer.value)
-}
-
-/// The value that an op tries to put into a register.
-fn assigned<O: Operation>(op: &Op<O>) -> Option<Value> {
-    let Asked { f, value } = op.op.ask();
-    match f.as_str() {
-        "write" => Some(value),
-        "cas" => value.get(1).cloned(),
-        _ => None,
-    }
-}
-
-/// The value that a compare-and-set has replaced by another.
-fn replaced<O: Operation>(op: &Op<O>) -> Option<Value> {
-    let Asked { f, value } = op.op.ask();
-    (f == "cas" && succeeded(op).is_some() && value[0] != value[1]).then(|| value[0].clone())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use history::{History, Moment, Operation};
 use serde::Serialize;
 
-use crate::evidence::draw::charts::{length, start};
+use crate::evidence::draw::charts::length;
 
 /// Times are shown with this many decimals, unless two of them would then look the same.
 const DECIMALS: usize = 2;
@@ -14,8 +14,8 @@ const MAX_DECIMALS: usize = 6;
 /// Formats the times of one history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Clock {
-    /// The time that is shown as 0. `None` for a history without times.
-    origin: Option<u64>,
+    has_times: bool,
+    has_indexes: bool,
     decimals: usize,
 }
 
@@ -30,16 +30,15 @@ pub(crate) struct Period {
 
 impl Clock {
     /// A clock for evidence without a history. It gives line indexes instead of times.
-    pub(super) const UNTIMED: Clock = Clock { origin: None, decimals: DECIMALS };
+    pub(super) const UNTIMED: Clock = Clock { has_times: false, has_indexes: true, decimals: DECIMALS };
 
-    /// Times of our own runs start at 0, like those in their logs. Other histories count from their first operation.
+    /// Times are those of the history. An imported history also gets indexes, with which the user can find a line.
     pub(super) fn new<O: Operation>(history: &History<O, O::Ret>, is_own_run: bool) -> Clock {
-        let origin = length(history).map(|_| if is_own_run { 0 } else { start(history) });
-        Clock { origin, decimals: DECIMALS }
+        Clock { has_times: length(history).is_some(), has_indexes: !is_own_run, decimals: DECIMALS }
     }
 
     pub(super) fn has_times(self) -> bool {
-        self.origin.is_some()
+        self.has_times
     }
 
     /// Returns a clock with enough decimals to tell these times apart.
@@ -59,15 +58,16 @@ impl Clock {
 
     /// For example, `4.01 s`.
     pub(super) fn time(self, time: u64) -> String {
-        let seconds = seconds(time.saturating_sub(self.origin.unwrap_or_default()));
+        let seconds = seconds(time);
         format!("{seconds:.*} s", self.decimals)
     }
 
     /// For example, `at 4.01 s`, or `at index 41` without times.
     pub(super) fn at(self, moment: Moment) -> String {
-        match self.origin {
-            Some(_) => format!("at {}", self.time(moment.time)),
-            None => format!("at index {}", moment.index),
+        match (self.has_times, self.has_indexes) {
+            (true, true) => format!("at {} (index {})", self.time(moment.time), moment.index),
+            (true, false) => format!("at {}", self.time(moment.time)),
+            (false, _) => format!("at index {}", moment.index),
         }
     }
 }

@@ -1,3 +1,4 @@
+use history::NodeId;
 use serde_json::{Value, json};
 
 use super::*;
@@ -11,7 +12,7 @@ fn diagnosis<O: Operation>(
     history: &History<O, O::Ret>,
     leadership: &Leadership,
 ) -> Diagnosis {
-    let assessment = checker.assess(history, &Budget::default());
+    let assessment = Assessment::complete(checker, history, &Budget::default());
     Diagnosis::from_assessment(history, &assessment, Some(leadership)).expect("the history is invalid")
 }
 
@@ -74,6 +75,9 @@ fn register_anomaly_is_named_only_if_the_history_proves_it() {
         ("write 1, info write 2, read 2, read 1, read 2", "stale read"),
         ("write 1, info write 2, read 2, recover, read 1", "lost write"),
         ("write 1, info write 3, write 2, read 1, recover, read 3", "missed write"),
+        // If the value was also written earlier, the register may have lost two writes.
+        ("write 2, write 1, write 2, read 1, read 2", "missed write"),
+        ("write 1, write 2, read 1, cas [2,3]", "stale read"),
         ("write 1, fail write 2, read 2", "aborted read"),
         ("write 1, cas [1,2], cas [1,3]", "lost update"),
         ("write 1, write 2, cas [1,3]", ""),
@@ -101,19 +105,92 @@ fn loss_is_found_on_any_key_and_comes_first() {
 }
 
 #[test]
+fn one_anomaly_does_not_hide_another() {
+    let cases = [
+        ("write 1, write 2, read 1, read 2, cas [2,3], cas [2,4]", "lost update, stale read"),
+        ("write 1, cas [1,2], cas [1,3], write 4, read 3, read 4", "lost update, stale read"),
+        ("write 1, write 2, read 1, read 2, fail write 3, read 3", "aborted read, stale read"),
+        ("write 1, write 2, read 1, read 2, read 7", "impossible result, stale read"),
+        ("write 1, write 2, read 1, read 2, write 3, cas [2,4]", "stale read, impossible result"),
+        ("write 1, write 2, cas [1,3], write 4, read 3, read 4", "stale read, impossible result"),
+        (
+            "on a, write 1, on b, write 2, cas [3,4], recover, read 4, on a, read null",
+            "lost write, impossible result",
+        ),
+    ];
+    assert_names(&register::cas_register(), &cases);
+}
+
+#[test]
+fn limit_that_ends_the_search_for_other_anomalies_is_reported() {
+    // The second key has repeated values and overlapping writes, so it needs a search.
+    let mut script = script("on a, write 1, read null, on b");
+    for time in 100..400 {
+        script.op([time, time + 6], "ok", "write", &json!(time % 3));
+    }
+    add_steps(&mut script, "read 1", 500);
+    let remarks = |time| {
+        Assessment::complete(&register::register(), &script.history(), &Budget { time, ..Budget::default() })
+            .remarks
+    };
+    assert!(
+        remarks(Duration::ZERO)[0].starts_with("the checker ran out of time before it had checked every key")
+    );
+    assert!(remarks(Duration::MAX).is_empty());
+}
+
+#[test]
+fn stale_read_does_not_explain_a_wrong_cas_on_another_key() {
+    let history = after_concurrent_writes("read 1, cas [2,3], on b, write 1, read null, read 1").history();
+    let found = diagnosis(&register::cas_register(), &history, &Leadership::default());
+    assert_eq!(found.anomalies, ["stale read", "impossible result"]);
+}
+
+#[test]
+fn initial_value_does_not_affect_names() {
+    let cases = [
+        ("write 1, read 0, read 1", "stale read"),
+        ("write 1, recover, read 0", "lost write"),
+        ("cas [0,1], cas [0,2]", "lost update"),
+    ];
+    assert_names(&register::cas_register().starting_from(Some(0)), &cases);
+    let cases = [("add 1, read 10, read 11", "stale read"), ("add 1, recover, read 10", "lost write")];
+    assert_names(&counter::counter().starting_from(10), &cases);
+}
+
+#[test]
+fn each_anomaly_has_its_own_operations_and_faults() {
+    // The newest lost write has timed out, so only the count of lost writes knows the acknowledged one.
+    let steps = "on a, write 1, read null, read 1, on b, write 5, info write 6, read 6, pause, heal, recover, read null";
+    let found = diagnosis(&register::register(), &script(steps).history(), &Leadership::default());
+    let [loss, stale] = found.synopses().collect::<Vec<_>>()[..] else { panic!("{found:?}") };
+    assert_eq!([&loss.headline, &stale.headline], ["lost write to b", "stale read of a"]);
+    assert!(loss.figure.contains("write 5") && loss.sentences.concat().contains("n1 was paused"), "{loss:?}");
+    assert_eq!(stale.sentences.last().unwrap(), "No fault had been injected yet.");
+}
+
+#[test]
+fn figure_of_a_counter_counts_the_adds_that_it_omits() {
+    let steps = script("add 1, add 1, add 1, add 1, add 1, add 3, read 7");
+    let text = synopsis_of(&counter::counter(), &steps, Names::default());
+    assert!(text.contains("the sum was at least 8") && text.contains("… and 2 more"), "{text}");
+}
+
+#[test]
 fn set_loses_an_add_only_if_the_final_reads_miss_it_at_every_node() {
     let cases = [
         ("add 1, add 2, read [2], recover, read [1,2]", "stale read"),
         ("add 1, add 2, recover, read [2]", "lost write"),
         ("add 1, add 2, read [1], read [1,2], recover, read [2]", "lost write, stale read"),
         ("info add 1, read [1], recover, read []", "lost write"),
-        ("at n1, add 1, recover, read [1], at n2, read []", "stale read"),
+        ("at n1, add 1, recover, read [1], at n2, read []", "missed write"),
         ("at n1, add 1, recover, at n2, read [], read [1]", "stale read"),
         ("at n1, add 1, recover, read [], at n2, read []", "lost write"),
         ("add 1, read [], stuck, read []", "missed write"),
         ("add 1, read [], recover, read [], interrupt", "missed write"),
         ("add 1, recover, read [], add 2", "missed write"),
         ("add 1, read [1,7]", ""),
+        ("fail add 1, read [1]", "aborted read"),
     ];
     assert_names(&set::set(), &cases);
 }
@@ -204,14 +281,17 @@ fn sentence_about_concurrent_writes_contrasts_two_reads() {
         sentences("at n3, read 2, recover, at n1, read 1"),
         [
             "missed write to a",
-            "n1 returned 1 at 51.00 s, but n3 had already returned 2 at 21.00 s.",
+            "n1 returned 1 at 51.00 s (index 8), but n3 had already returned 2 at 21.00 s (index 5).",
             "The two writes overlapped, so the history can't tell whether the write of 2 was lost or the read that \
              returned it was stale."
         ]
     );
     assert_eq!(
         sentences("at n3, read 1, at n2, read 2, recover, read 1")[..2],
-        ["stale read of a", "n2 returned 2 at 41.00 s, but n3 had already returned 1 at 21.00 s."]
+        [
+            "stale read of a",
+            "n2 returned 2 at 41.00 s (index 7), but n3 had already returned 1 at 21.00 s (index 5)."
+        ]
     );
 }
 
@@ -266,7 +346,7 @@ fn leader_is_described_as_it_was_observed() {
             seen.iter().map(|&(time, node)| (Duration::from_secs(time), (node > 0).then_some(NodeId(node))));
         let found = diagnosis(&register::register(), &history, &seen.collect());
         assert_eq!(found.lines()[1], format!("leader: {sentence}"));
-        assert_eq!(found.deposed, sentence.contains("deposed"));
+        assert_eq!(found.context.deposed, sentence.contains("deposed"));
     }
 }
 
@@ -289,16 +369,19 @@ fn sentence_and_timeline_describe_the_same_write() {
     assert_eq!(lines[0], "lost write to b");
     assert_eq!(
         lines[1],
-        "db (n2) returned 2 at 81.00 s, but db (n2) had acknowledged a write of 3 at 61.00 s."
+        "db (n2) returned 2 at 101.00 s (index 12), but db (n2) had acknowledged a write of 3 at 81.00 s (index 9)."
     );
-    assert!(lines.iter().any(|line| line.contains("write 3") && line.ends_with("done at 61.00 s")), "{text}");
+    assert!(
+        lines.iter().any(|line| line.contains("write 3") && line.ends_with("done at 81.00 s (index 9)")),
+        "{text}"
+    );
     assert!(!text.contains("write 1") && !text.contains("process"), "{text}");
 }
 
 #[test]
 fn missing_element_is_named() {
     let text = synopsis_of(&set::set(), &script("at n1, add 12, read [], read [12]"), Names::default());
-    let sentence = "n1 returned an empty set at 11.00 s; the element 12 is missing, but n1 had acknowledged adding it at 1.00 s.";
+    let sentence = "n1 returned an empty set at 21.00 s (index 3); the element 12 is missing, but n1 had acknowledged adding it at 11.00 s (index 1).";
     assert_eq!(text.lines().take(2).collect::<Vec<_>>(), ["stale read", sentence]);
 }
 

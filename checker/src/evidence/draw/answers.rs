@@ -30,9 +30,9 @@ const MAX_NAMED: usize = 2;
 /// The measurements of a run. All times are on the clock of its history.
 pub(super) struct Answers<'a> {
     is_valid: bool,
-    witness: Option<&'a Witness>,
+    pub(super) witness: Option<&'a Witness>,
     pub(super) names: &'a Names,
-    /// The time that is shown as 0; `None` for a history without times.
+    /// The time at which the charts begin; `None` for a history without times.
     pub(super) start: Option<u64>,
     pub(super) diagnosis: Diagnosis,
     pub(super) loss: Loss,
@@ -82,7 +82,7 @@ impl<'a> Answers<'a> {
         }
 
         let totals = assessment.totals.as_deref();
-        let loss = Loss::assessed(history, word == "invalid", assessment.fates.as_ref());
+        let loss = Loss::assessed(history, word == "invalid", assessment.fates.as_ref(), &assessment.initial);
         let (loss, outage) = match totals {
             Some(totals) => (totals.complete(loss), totals.longest_outage()),
             None => (loss, Outage::longest(history)),
@@ -155,7 +155,7 @@ impl<'a> Answers<'a> {
             let _ = write!(
                 text,
                 " {they_were} acknowledged {}{}.",
-                self.period(first, last),
+                Self::period(first, last),
                 self.during(first, last)
             );
         }
@@ -194,7 +194,7 @@ impl<'a> Answers<'a> {
 
     fn stopped_writes(&self, outage: Outage) -> Answer {
         let is_long = outage.duration() >= LONG_OUTAGE;
-        let (from, to) = (self.time(outage.from), self.time(outage.to));
+        let [from, to] = [outage.from, outage.to].map(time);
         let during = self.during(outage.from, outage.to);
         let mut detail = if is_long {
             format!("From {from} to {to}{during}.")
@@ -236,14 +236,9 @@ impl<'a> Answers<'a> {
         }
     }
 
-    fn time(&self, time: u64) -> String {
-        let since_start = Duration::from_nanos(time.saturating_sub(self.start.unwrap_or_default()));
-        format!("{:.1} s", since_start.as_secs_f64())
-    }
-
     /// Returns "at 4.0 s" or "between 4.0 s and 9.5 s".
-    fn period(&self, from: u64, to: u64) -> String {
-        let (from, to) = (self.time(from), self.time(to));
+    fn period(from: u64, to: u64) -> String {
+        let [from, to] = [from, to].map(time);
         if from == to { format!("at {from}") } else { format!("between {from} and {to}") }
     }
 }
@@ -252,4 +247,8 @@ impl<'a> Answers<'a> {
 fn with_role_names(label: &str, names: &Names) -> String {
     let word = |word: &str| word.split('→').map(|id| names.node(id)).collect::<Vec<_>>().join("→");
     label.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn time(nanoseconds: u64) -> String {
+    format!("{:.1} s", Duration::from_nanos(nanoseconds).as_secs_f64())
 }

@@ -3,12 +3,13 @@
 use history::{History, Operation};
 use serde_json::{Value, json};
 
+use crate::evidence::diagnosis::AnomalyReport;
 use crate::evidence::draw::text::label;
 use crate::evidence::draw::timeline::tip;
 use crate::evidence::draw::words::client_at;
 use crate::evidence::names::Names;
 use crate::shared_sort::SharedSort as _;
-use crate::verdict::{Standing, Witness, WitnessOp};
+use crate::verdict::{Standing, WitnessOp};
 
 /// More ops would push the faults and log lines off the first screen.
 const MAX_OPS: usize = 6;
@@ -16,13 +17,12 @@ const MAX_OPS: usize = 6;
 /// How many characters of a value are shown.
 const MAX_VALUE: usize = 48;
 
-/// `start` is the time that is shown as 0.
 pub(super) fn figure<O: Operation>(
     history: &History<O, O::Ret>,
-    witness: &Witness,
+    anomaly: &AnomalyReport,
     names: &Names,
-    start: u64,
 ) -> Value {
+    let witness = anomaly.witness();
     // Keep the ops that the contradiction needs, and of those the latest.
     let culprit = witness.culprit().map(|op| op.invoked);
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
@@ -42,8 +42,8 @@ pub(super) fn figure<O: Operation>(
             "to": attempt.completed.filter(|_| op.standing != Standing::Open),
             "failed": op.standing == Standing::Failed,
             "culprit": Some(op.invoked) == culprit,
-            "tip": tip(attempt, start, names),
+            "tip": tip(attempt, names),
         }))
     });
-    json!({ "ops": rows.collect::<Vec<_>>(), "omitted": omitted })
+    json!({ "ops": rows.collect::<Vec<_>>(), "omitted": omitted + anomaly.omitted() })
 }

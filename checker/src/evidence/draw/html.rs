@@ -13,7 +13,6 @@ use history::{History, Operation, printable_lines};
 use serde_json::{Value, json};
 
 use crate::assessment::{Assessment, Fates};
-use crate::evidence::diagnosis::{LOST_WRITE, MISSED_WRITE, STALE_READ};
 use crate::evidence::draw::answers::Answers;
 use crate::evidence::draw::charts::{charts, start};
 use crate::evidence::draw::opening::{Opening, Outcome};
@@ -109,19 +108,19 @@ pub fn report<O: Operation>(
     let start = answers.start.unwrap_or_else(|| start(history));
     let cycle = cycle::Figure::of(assessment);
     let drawn = timeline::choose(history, witness, opening.time());
-    let described = answers.diagnosis.described_ops().filter(|described| !described.ops.is_empty());
+    let described = answers.diagnosis.reports().first().filter(|main| !main.witness().ops.is_empty());
     let (top_figure, lower_figures) = figures(&opening, &answers, described.is_some(), cycle.is_some());
     let mut scene = json!({
         "start": start,
         "finding": opening.mark(),
         "faults": answers.faults,
         "leaders": answers.leaders,
-        "contradiction": described.map(|ops| contradiction::figure(history, ops, answers.names, start)),
+        "contradiction": described.map(|main| contradiction::figure(history, main, answers.names)),
         "cycle": cycle,
         "locks": locks::figure(&answers.holds, witness, answers.names),
         "charts": charts(history, &answers),
-        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers, start),
         "isApplication": history.nemesis.iter().any(|line| line.f == INVARIANTS),
+        "timeline": timeline::figure(history, verdict, witness, &drawn, &answers),
         "logs": logs(more, answers.names),
     });
     make_printable(&mut scene);
@@ -165,10 +164,11 @@ pub fn report<O: Operation>(
 fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: bool) -> (String, String) {
     let placeholder = |id: &str| format!("<figure id=\"{id}\" class=\"card\" hidden></figure>\n");
     // A missed write also causes a cycle, but that is only a symptom.
-    let is_about_miss = [LOST_WRITE, STALE_READ, MISSED_WRITE].iter().any(|name| answers.diagnosis.has(name));
+    let is_about_witness =
+        answers.diagnosis.reports().first().is_none_or(|main| Some(main.witness()) == answers.witness);
     let top = if opening.main.kind != FindingKind::Contradiction || !has_ops {
         None
-    } else if has_cycle && !is_about_miss {
+    } else if has_cycle && is_about_witness {
         Some("cycle")
     } else if answers.is_held_twice() {
         Some("locks")

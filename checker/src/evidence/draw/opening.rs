@@ -1,14 +1,14 @@
 //! The top of a report: the headline, the sentences that explain it, and the figure that proves it.
 //!
-//! A run brings its findings, and the first one opens the report. A bare history has at most a contradiction, which its
-//! diagnosis explains. Either way, the words are those of the terminal summary.
+//! A run brings its findings, and the first one opens the report. A bare history has the anomalies of its
+//! diagnosis. Either way, the words are those of the terminal summary.
 
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
 use crate::assessment::Assessment;
-use crate::evidence::diagnosis::Diagnosis;
+use crate::evidence::diagnosis::{AnomalyReport, Diagnosis};
 use crate::evidence::draw::details::{FindingKind, ReportedFinding};
 use crate::evidence::draw::text::abridged;
 use crate::evidence::draw::words::{capitalized, counted, escaped, sentence};
@@ -43,7 +43,7 @@ impl Opening {
             .iter()
             .any(|finding| matches!(finding.kind, FindingKind::Contradiction | FindingKind::Invariant));
         if outcome.verdict == "invalid" && !has_witness_finding {
-            findings.splice(..0, finding_of_witness(assessment, diagnosis));
+            findings.splice(..0, diagnosis.reports().iter().map(finding_of_anomaly));
         }
         if findings.is_empty() {
             return Opening { main: finding_of_verdict(outcome, &assessment.verdict), others: findings };
@@ -99,14 +99,14 @@ impl Opening {
     }
 }
 
-fn finding_of_witness(assessment: &Assessment, diagnosis: &Diagnosis) -> Option<ReportedFinding> {
-    let witness = assessment.witness()?;
+fn finding_of_anomaly(anomaly: &AnomalyReport) -> ReportedFinding {
+    let witness = anomaly.witness();
     let kind =
         if witness.by.engine == By::INVARIANT { FindingKind::Invariant } else { FindingKind::Contradiction };
-    let mut finding = ReportedFinding::new(kind, diagnosis.synopsis());
-    finding.at = diagnosis.period().map(|(_, end)| end);
+    let mut finding = ReportedFinding::new(kind, anomaly.synopsis().clone());
+    finding.at = anomaly.period().map(|(_, end)| end);
     finding.nodes = witness.ops.iter().filter_map(|op| Some(op.node?.to_string())).collect();
-    Some(finding)
+    finding
 }
 
 fn finding_of_verdict(outcome: &Outcome<'_>, of_history: &Verdict) -> ReportedFinding {

@@ -46,25 +46,27 @@ const SENTENCE_END: usize = 500;
 /// Draws the ops of a witness. Marks the op whose answer cannot be explained (`→`), and the others that are
 /// needed to contradict it (`•`).
 pub fn draw(witness: &Witness) -> String {
-    let style = Style { names: &Names::default(), note: &lines_of, max_rows: ROWS, width: WIDTH };
+    let style = Style { names: &Names::default(), note: &lines_of, omitted: 0, max_rows: ROWS, width: WIDTH };
     draw_with(witness, &style)
 }
 
-/// Draws the timeline of a summary. `note` is the text at the end of an op's row.
+/// Draws the timeline of a summary. `omitted` counts the ops that the witness lacks. `note` ends an op's row.
 pub(crate) fn small_timeline(
     witness: &Witness,
+    omitted: usize,
     names: &Names,
     note: &dyn Fn(&WitnessOp) -> String,
 ) -> String {
     // The mark for this line would need a caption.
     let witness = Witness { since: None, ..witness.clone() };
-    draw_with(&witness, &Style { names, note, max_rows: SUMMARY_ROWS, width: SUMMARY_WIDTH })
+    draw_with(&witness, &Style { names, note, omitted, max_rows: SUMMARY_ROWS, width: SUMMARY_WIDTH })
 }
 
 /// The labels and the size of a picture.
 struct Style<'a> {
     names: &'a Names,
     note: &'a dyn Fn(&WitnessOp) -> String,
+    omitted: usize,
     max_rows: usize,
     width: usize,
 }
@@ -82,6 +84,7 @@ fn draw_with(witness: &Witness, style: &Style<'_>) -> String {
     let narrow = ways.find(|rows| rows.width() <= style.width);
     let rows = narrow.unwrap_or_else(|| Rows::new(witness, &ops, style, Labels::Beside, 1));
     let mut out = String::new();
+    let left_out = left_out + style.omitted;
     if left_out > 0 {
         let _ = writeln!(out, "  … and {left_out} more, which ended earlier");
     }

@@ -104,7 +104,6 @@ pub(super) fn figure<O: Operation>(
     witness: Option<&Witness>,
     drawn: &Drawn,
     answers: &Answers<'_>,
-    start: u64,
 ) -> Value {
     let lanes = Lanes::of(history, drawn, answers.names);
     let shown = witness.map_or(&[][..], |witness| &witness.ops);
@@ -130,7 +129,7 @@ pub(super) fn figure<O: Operation>(
             "label": label(&witness_op(&span, false, false), VALUE),
             "name": witness.zip(known).and_then(|(witness, op)| witness.name_of(op)),
             "hold": holds.get(&from).map(|hold| json!({ "to": hold.to })),
-            "tip": tip(attempt, start, answers.names),
+            "tip": tip(attempt, answers.names),
             "needed": needed,
             "named": known.is_some_and(|op| op.named),
             "culprit": needed && culprit == Some(from),
@@ -215,8 +214,7 @@ fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
 }
 
 /// The text that appears when the mouse is over an op.
-pub(super) fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, start: u64, names: &Names) -> String {
-    let seconds = |time: u64| seconds(time.saturating_sub(start));
+pub(super) fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, names: &Names) -> String {
     let shown = witness_op(&span(attempt), false, false);
     let client = client_at(names, attempt.process, attempt.node);
     let key = attempt.key.as_ref().map_or_else(String::new, |key| format!(", key {key}"));

@@ -21,8 +21,9 @@ pub(super) fn explain(refuted: &Refuted<'_, Counter>) -> Explanation {
 fn contradicts_adds(refuted: &Refuted<'_, Counter>, found: &OutOfBounds) -> Explanation {
     let OutOfBounds { certain, least, greatest, .. } = found;
     let initial = if refuted.initial == 0 { "" } else { "the initial value and " };
+    let failed = suspected_failed_add(refuted, *certain);
     let reach = if least == greatest {
-        "there was no other add".to_owned()
+        "no other add can have changed that".to_owned()
     } else {
         format!("with the other adds it can be between {least} and {greatest}")
     };
@@ -30,13 +31,27 @@ fn contradicts_adds(refuted: &Refuted<'_, Counter>, found: &OutOfBounds) -> Expl
     let last_of_them = last.map_or_else(String::new, |last| {
         format!("; the last one acknowledged: {}", op_name(&refuted.spans[last]))
     });
+    let failure = failed.map_or_else(String::new, |add| format!("; {} failed", op_name(&refuted.spans[add])));
     Explanation {
         sentence: format!(
-            "{}, but {initial}the adds acknowledged before that read began make {certain}, and {reach}{last_of_them}",
+            "{}, but {initial}the adds acknowledged before that read began make {certain}, and {reach}{failure}{last_of_them}",
             statement(refuted.culprit())
         ),
-        named: [refuted.culprit].into_iter().chain(last).collect(),
+        named: [refuted.culprit].into_iter().chain(last).chain(failed).collect(),
     }
+}
+
+/// Returns a failed add that would have moved the sum from `expected` toward the culprit's result. It prefers an add that
+/// makes up the whole difference, and then the latest.
+fn suspected_failed_add(refuted: &Refuted<'_, Counter>, expected: i128) -> Option<usize> {
+    let Some(Ret::Value(sum)) = refuted.culprit().ret() else { return None };
+    let excess = i128::from(*sum) - expected;
+    let failed = refuted.spans.iter().enumerate().filter_map(|(position, span)| match span.attempt.op {
+        Op::Add(delta) if span.attempt.failed() => Some((position, i128::from(delta))),
+        _ => None,
+    });
+    let suspects = failed.filter(|(_, delta)| delta.signum() == excess.signum());
+    suspects.max_by_key(|(_, delta)| *delta == excess).map(|(position, _)| position)
 }
 
 /// Explains a sum that is too far from the sum of an earlier read.

@@ -143,6 +143,7 @@ pub fn counter() -> Linearizable<Counter> {
         since: "only the sum of the adds before each read matters".into(),
     };
     Linearizable::new("counter", Counter)
+        .read_as(|sum| json!(sum))
         .prechecked_by(&bounds::PRECHECK)
         .searching_by(OwnSearch { by, decide: sums::decide })
 }
@@ -200,7 +201,7 @@ mod tests {
         assert_eq!(
             check_lines("0 add 3\n0 ! 3\n1 read\n1 ! 0"),
             "process 1 read 0 (index 3), but the adds acknowledged before that read began make 3, \
-             and there was no other add; the last one acknowledged: process 0's add of 3 (index 1)"
+             and no other add can have changed that; the last one acknowledged: process 0's add of 3 (index 1)"
         );
         assert_eq!(
             check_lines("0 add 3\n0 ! 3\n1 add 2\n2 read\n2 ! 6"),

@@ -43,14 +43,14 @@ fn never_asked(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
         (Some(refused), _) => {
             let refused = op_name(&refuted.spans[refused]);
             format!(
-                "{refused} certainly did not happen, and no other op tried to write a string that it ends with"
+                "{refused} certainly did not happen, and no other op had tried to write a string that it ends with"
             )
         }
         (None, Some(last)) => {
             let last = statement(&refuted.spans[last]);
-            format!("no op tried to write a string that it ends with; last known before: {last}")
+            format!("no op had tried to write a string that it ends with; last known before: {last}")
         }
-        (None, None) => "no op tried to write a string that it ends with".to_owned(),
+        (None, None) => "no op had tried to write a string that it ends with".to_owned(),
     };
     Some(Explanation { sentence: format!("{answer}, but {why}"), named: also(refuted, other) })
 }

@@ -201,10 +201,17 @@ impl Model for Register {
 
 /// Checks registers that are read and written.
 pub fn register() -> Linearizable<Register> {
-    Linearizable::new("register", Register).ruled_by(&rules::REGISTER).prechecked_by(&precheck::PRECHECK)
+    named("register")
 }
 
 /// Checks registers that are also compared-and-set. The model is the same, under the name of its workload.
 pub fn cas_register() -> Linearizable<Register> {
-    Linearizable::new("cas-register", Register).ruled_by(&rules::REGISTER).prechecked_by(&precheck::PRECHECK)
+    named("cas-register")
+}
+
+fn named(name: &'static str) -> Linearizable<Register> {
+    Linearizable::new(name, Register)
+        .read_as(|state| state.map_or(Value::Null, interned::value))
+        .ruled_by(&rules::REGISTER)
+        .prechecked_by(&precheck::PRECHECK)
 }

@@ -44,11 +44,13 @@ fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explana
     let (answer, shown) = (statement(refuted.culprit()), Shown(value));
     let failed: Vec<usize> = (0..spans.len()).filter(|&op| adds(&spans[op], value)).collect();
     let sentence = if failed.is_empty() {
-        format!("{answer}, but no op tried to add {shown}")
+        format!("{answer}, but no op had tried to add {shown} by then")
     } else {
         let attempts: Vec<String> = failed.iter().map(|&op| op_name(&spans[op])).collect();
         let attempts = attempts.join(" and ");
-        format!("{answer}, but {attempts} certainly did not happen, and no other op tried to add {shown}")
+        format!(
+            "{answer}, but {attempts} certainly did not happen, and no other op had tried to add {shown} by then"
+        )
     };
     Some(Explanation { sentence, named: [refuted.culprit].into_iter().chain(failed).collect() })
 }

@@ -189,7 +189,10 @@ impl Model for Set {
 
 /// Checks sets.
 pub fn set() -> Linearizable<Set> {
-    Linearizable::new("set", Set).ruled_by(&RULES).prechecked_by(&precheck::PRECHECK)
+    Linearizable::new("set", Set)
+        .read_as(|state| state.iter().copied().map(interned::value).collect())
+        .ruled_by(&RULES)
+        .prechecked_by(&precheck::PRECHECK)
 }
 
 // --- the rule ---------------------------------------------------------------------------------------
@@ -430,12 +433,12 @@ mod tests {
     fn failed_or_missing_adds_are_not_shown() {
         assert_eq!(
             check_lines("0 add 1\n0 ! 1\n1 read\n1 ! [1,7]"),
-            "process 1 read {1, 7} (index 3), but no op tried to add 7"
+            "process 1 read {1, 7} (index 3), but no op had tried to add 7 by then"
         );
         assert_eq!(
             check_lines("0 add 1\n0 x\n1 read\n1 ! [1]"),
             "process 1 read {1} (index 3), but process 0's add of 1 (index 0, failed) certainly did not \
-             happen, and no other op tried to add 1"
+             happen, and no other op had tried to add 1 by then"
         );
     }
 

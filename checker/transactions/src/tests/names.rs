@@ -61,7 +61,19 @@ fn anomaly_keeps_its_label_if_the_level_allows_stale_reads() {
 #[test]
 fn anomaly_that_no_missed_write_explains_keeps_its_label() {
     let garbage = r#"[["r","x",[]],["r","y",[7]]]"#;
-    assert_eq!(names("strict-serializable", &serial(&[APPEND, garbage, SHOWS])), ["garbage read"]);
+    assert_eq!(
+        names("strict-serializable", &serial(&[APPEND, garbage, SHOWS])),
+        ["garbage read", "stale read"]
+    );
     let with_loss = with_final_read(&[APPEND, garbage, MISSES]);
     assert_eq!(names("strict-serializable", &with_loss), ["lost write", "garbage read"]);
+}
+
+#[test]
+fn independent_anomalies_are_all_named_with_the_worst_first() {
+    let write_skew = [r#"[["r","b",[]],["append","a",1]]"#, r#"[["r","a",[]],["append","b",2]]"#];
+    let history =
+        serial(&[write_skew[0], write_skew[1], r#"[["r","a",[1]],["r","b",[2]]]"#, r#"[["r","y",[7]]]"#]);
+    assert_eq!(names("serializable", &history), ["garbage read", "G2-item"]);
+    assert_eq!(names("snapshot-isolation", &history), ["garbage read"]);
 }

@@ -131,7 +131,7 @@ pub(super) fn at_once<O: Operation>(
         if args.together {
             ties::assess_merged(checker, history, budget)
         } else {
-            checker.assess(history, budget)
+            Assessment::complete(checker, history, budget)
         }
     };
     let as_read = (args.together && times != TimeUse::None).then(|| history.clone());
@@ -152,12 +152,13 @@ pub(super) fn at_once<O: Operation>(
             assess,
         )?;
     }
-    let mut of_checker = std::mem::take(&mut assessment.remarks);
     if remarks.impossible_answer.is_some() {
-        // They describe the history without that answer.
-        of_checker.clear();
-        assessment.isolation_anomaly = None;
+        // The rest of the assessment describes the history without that answer.
+        let Assessment { verdict, initial, .. } = assessment;
+        assessment = Assessment::new(verdict, Vec::new());
+        assessment.initial = initial;
     }
+    let mut of_checker = std::mem::take(&mut assessment.remarks);
     of_checker.extend(run.and_then(RunRecord::note_on_service));
     assessment.verdict = with_impossible_answer(assessment.verdict, &remarks);
     assessment.names = run.map(RunRecord::names).unwrap_or_default();

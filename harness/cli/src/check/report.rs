@@ -186,6 +186,11 @@ pub(super) fn details(checked: &Checked) -> String {
     if matches!(verdict, Verdict::Invalid { .. }) {
         out.add_evidence_after("first contradiction: ", verdict);
     }
+    // The summary has only one line for each further anomaly.
+    for other in checked.found.diagnosis.iter().flat_map(|diagnosis| diagnosis.synopses().skip(1)) {
+        out.add(format_args!("{}: {}", other.headline, other.sentences.join(" ")));
+        other.figure.lines().for_each(|line| out.add(format_args!("  {line}")));
+    }
     out.to_string()
 }
 
@@ -230,6 +235,7 @@ pub(super) fn object(name: &str, checked: &Checked) -> Value {
     if let Some(diagnosis) = &checked.found.diagnosis {
         object["diagnosis"] = json!(diagnosis);
         object["synopsis"] = json!(diagnosis.synopsis());
+        object["findings"] = json!(diagnosis.reports());
     }
     if let Verdict::Unknown { .. } = verdict {
         object["verified"] = json!(checked.found.verified);

@@ -23,7 +23,7 @@ pub(super) fn assess_merged<O: Operation>(
     history: &mut History<O, O::Ret>,
     budget: &Budget,
 ) -> Assessment {
-    let merged = checker.assess(history, budget);
+    let merged = Assessment::complete(checker, history, budget);
     let Verdict::Invalid { witness } = &merged.verdict else { return merged };
     let Some(widened) = widen(history, witness) else { return merged };
 
@@ -33,14 +33,16 @@ pub(super) fn assess_merged<O: Operation>(
         return Assessment::new(valid, Vec::new());
     }
 
-    let mut assessment = checker.assess(&widened, &half);
+    let mut assessment = Assessment::complete(checker, &widened, &half);
     if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
         // Widening also hides a violation that depends on the order within two clients.
         if matches!(exact, Some(Verdict::Unknown { .. })) {
             exact = checker.check_by_time(history, &half);
         }
         if let Some(verdict) = exact {
-            return Assessment::new(verdict, Vec::new());
+            let mut exact = Assessment::new(verdict, Vec::new());
+            exact.initial = assessment.initial;
+            return exact;
         }
         let remark =
             "ops with equal timestamps were treated as concurrent; a finer clock can reveal more violations";

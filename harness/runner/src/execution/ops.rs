@@ -464,10 +464,8 @@ impl<W: Workload> Checkable for Complete<W> {
     }
 
     fn assess(&self, checker: usize, before: Option<u64>, budget: &Budget) -> Assessment {
-        match before {
-            Some(line) => self.checkers[checker].assess(&self.history.before(line), budget),
-            None => self.checkers[checker].assess(&self.history, budget),
-        }
+        let part = before.map(|line| self.history.before(line));
+        Assessment::complete(&*self.checkers[checker], part.as_ref().unwrap_or(&self.history), budget)
     }
 
     fn lost_commit(&self, agreed_from: u64) -> Option<Witness> {

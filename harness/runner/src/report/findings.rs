@@ -1,9 +1,8 @@
 //! Collects the findings of a run, and adds the time and the faults to each.
 
-use std::iter;
 use std::time::{Duration, Instant};
 
-use checker::{Circumstances, Diagnosis, Names, Witness};
+use checker::{AnomalyReport, Circumstances, Diagnosis, Names};
 use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
 use nemesis::Time;
@@ -78,47 +77,43 @@ impl Timeline<'_> {
         findings.collect()
     }
 
-    /// Returns the findings of a check that has found this contradiction.
-    pub(super) fn of_contradiction(
-        &self,
-        check: &Check,
-        witness: &Witness,
-        diagnosis: &Diagnosis,
-    ) -> Vec<Finding> {
-        let named = |name: &str| {
-            let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
-            let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
-            finding
-                .former_signatures
-                .extend(diagnosis.former_name(name).map(|former| format!("history: {former}")));
-            // Earlier releases named these anomalies after their checkers.
-            let has_rules = ["watch", "topic", "queue", "lock", "lease"].contains(&check.name);
-            if check.name == "counter" || (has_rules && name != "lost write") {
-                finding.former_signatures.push(format!("history: {}", check.name));
-            }
-            finding
-        };
+    /// Returns a finding for each kind of anomaly that a check has found.
+    pub(super) fn of_contradiction(&self, check: &Check, diagnosis: &Diagnosis) -> Vec<Finding> {
+        diagnosis.reports().iter().map(|anomaly| self.of_anomaly(check, diagnosis, anomaly)).collect()
+    }
 
-        // The diagnosis has the circumstances of its main anomaly only.
-        let mut main = named(diagnosis.anomaly().unwrap_or(check.name));
-        // A bug report lists these operations below the synopsis, which may describe others than the witness does.
-        main.ops = diagnosis.op_indexes().next().unwrap_or_default();
-        main.nodes =
-            witness.ops.iter().filter_map(|op| op.node).unique().map(|node| node.to_string()).collect();
-        let mut synopsis = diagnosis.synopsis();
-        if let Some((from, to)) = diagnosis.period() {
-            self.list_faults(&mut main, from, to);
-            self.damage(&main, from, to).iter().for_each(|message| synopsis.add_sentence(message));
+    fn of_anomaly(&self, check: &Check, diagnosis: &Diagnosis, anomaly: &AnomalyReport) -> Finding {
+        let name = anomaly.name().unwrap_or(check.name);
+        let witness = anomaly.witness();
+        let sentence = diagnosis.detail(name).unwrap_or(&witness.sentence);
+        let mut finding = Finding::new(Kind::History, format!("history: {name}"), sentence);
+        finding
+            .former_signatures
+            .extend(diagnosis.former_name(name).map(|former| format!("history: {former}")));
+        if name != check.name && was_unnamed(name, check.name) {
+            finding.former_signatures.push(format!("history: {}", check.name));
         }
-        main.synopsis = Some(synopsis);
+        finding.checker = Some(check.name.to_owned());
+        finding.ops = witness.ops.iter().map(|op| op.invoked).collect();
+        finding.nodes =
+            witness.ops.iter().filter_map(|op| op.node).unique().map(|node| node.to_string()).collect();
 
-        let accounts = diagnosis.anomalies().zip(diagnosis.synopses()).zip(diagnosis.op_indexes());
-        let others = accounts.skip(1).map(|((name, synopsis), ops)| {
-            let mut finding = named(name);
-            finding.ops = ops;
-            finding.synopsis = Some(synopsis.clone());
-            finding
-        });
-        iter::once(main).chain(others).collect()
+        let mut synopsis = anomaly.synopsis().clone();
+        if let Some((from, to)) = anomaly.period() {
+            self.list_faults(&mut finding, from, to);
+            self.damage(&finding, from, to).iter().for_each(|message| synopsis.add_sentence(message));
+        }
+        finding.synopsis = Some(synopsis);
+        finding
+    }
+}
+
+/// True if earlier releases named this anomaly after its checker.
+fn was_unnamed(anomaly: &str, checker: &str) -> bool {
+    match checker {
+        "counter" => true,
+        "watch" | "topic" | "queue" | "lock" | "lease" => anomaly != "lost write",
+        "register" | "cas-register" => false,
+        _ => anomaly == "aborted read",
     }
 }

@@ -189,10 +189,8 @@ impl Facts<'_> {
                 };
                 findings.extend(timeline.of_invariants(&invariants, history));
             } else {
-                for mut finding in timeline.of_contradiction(check, witness, &diagnosis) {
-                    finding.checker = Some(check.name.to_owned());
-                    findings.push((finding, Some(index)));
-                }
+                let of_check = timeline.of_contradiction(check, &diagnosis);
+                findings.extend(of_check.into_iter().map(|finding| (finding, Some(index))));
             }
             first_diagnosis.get_or_insert(diagnosis);
         }

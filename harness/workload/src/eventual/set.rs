@@ -164,10 +164,14 @@ impl Checker<Op, Ret> for EventualSets {
 
     fn assess(&self, history: &History<Op, Ret>, _: &Budget) -> Assessment {
         let mut fates = Fates::default();
-        let mut assessment = assess_keys(&history.attempts, |ops| {
-            let missing = find_missing(ops, &mut fates);
-            find_invented(ops).or(missing)
-        });
+        let mut assessment = assess_keys(&history.attempts, |ops| find_missing(ops, &mut fates));
+        if let Verdict::Invalid { witness } = assess_keys(&history.attempts, find_invented).verdict {
+            if fates.lost.is_empty() {
+                assessment.verdict = Verdict::Invalid { witness };
+            } else {
+                assessment.add_witness(*witness, None);
+            }
+        }
         assessment.fates = Some(fates);
         assessment
     }

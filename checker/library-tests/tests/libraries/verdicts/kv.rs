@@ -63,7 +63,7 @@ fn contradictions_are_explained_in_one_sentence() {
     );
     assert_eq!(
         sentence(&[A, get(r#""ax""#)]),
-        r#"process 3 got "ax" (index 3), but no op tried to write a string that it ends with; last known before: process 0's append of "a" (index 1) was acknowledged"#
+        r#"process 3 got "ax" (index 3), but no op had tried to write a string that it ends with; last known before: process 0's append of "a" (index 1) was acknowledged"#
     );
     assert_eq!(
         sentence(&[A, get(r#""aa""#)]),

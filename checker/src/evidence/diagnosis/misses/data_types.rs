@@ -37,8 +37,13 @@ impl Proof {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Written {
     Initially,
-    /// The latest write of that value began at the first line, and all of them had taken effect by the second.
-    Between(u64, u64),
+    /// The writes of that value began from the line `first` to the line `last`, and had all taken effect by the line `by`.
+    /// `first` is `None` if the register also began with that value.
+    Between {
+        first: Option<u64>,
+        last: u64,
+        by: u64,
+    },
     /// No write explains the value, or a write with an unknown outcome may have set it at any time.
     Unknown,
 }
@@ -48,17 +53,19 @@ impl Written {
     fn precedes(self, write: &Write) -> bool {
         match self {
             Written::Initially => true,
-            Written::Between(_, by) => by < write.invoked,
+            Written::Between { by, .. } => by < write.invoked,
             Written::Unknown => false,
         }
     }
 
-    /// True if this value was certainly written after the `older` one, and before the line `before`.
+    /// True if this value was only ever written after the `older` one, and before the line `before`. If it was also
+    /// written earlier, a register that shows it may just have lost even more writes.
     fn is_between(self, older: Written, before: u64) -> bool {
-        match (older, self) {
-            (Written::Initially, Written::Between(_, by)) => by < before,
-            (Written::Between(_, older), Written::Between(from, by)) => older < from && by < before,
-            _ => false,
+        let Written::Between { first: Some(first), by, .. } = self else { return false };
+        match older {
+            Written::Initially => by < before,
+            Written::Between { by: older, .. } => older < first && by < before,
+            Written::Unknown => false,
         }
     }
 }
@@ -96,19 +103,21 @@ impl KeyHistory<'_> {
         for (read, value) in contents {
             let all = writers.get(&value).map_or(&[][..], Vec::as_slice);
             let in_time = &all[..all.partition_point(|&write| self.writes[write].invoked < read.ended)];
+            let is_initial = self.is_initial(&value);
             if let [only] = *in_time
-                && !value.is_null()
+                && !is_initial
+                && !read.is_cas
             {
                 Proof::of_read(read).offer_to(&mut proofs[only]);
             }
             reads.push(read);
-            sources.push((in_time.last().copied(), value.is_null()));
+            sources.push((in_time.last().copied(), is_initial));
         }
         let reads = self.index_reads(reads);
         let written_up_to = self.written_up_to(&writers, &proofs);
-        let written = sources.into_iter().map(|(latest_writer, is_null)| match latest_writer {
+        let written = sources.iter().map(|&(latest_writer, is_initial)| match latest_writer {
             Some(write) => written_up_to[write],
-            None if is_null => Written::Initially,
+            None if is_initial => Written::Initially,
             None => Written::Unknown,
         });
         let written: Vec<Written> = written.collect();
@@ -120,7 +129,7 @@ impl KeyHistory<'_> {
         let mut proven = proven_writes.iter().copied().peekable();
         let mut newest: Option<(usize, Proof)> = None;
         let mut misses = Vec::new();
-        for (position, read) in reads.all.iter().enumerate() {
+        for (position, read) in reads.all.iter().enumerate().filter(|(_, read)| !read.is_cas) {
             while let Some(next) = proven.next_if(|(_, proof)| proof.line < read.invoked) {
                 newest = newest.max(Some(next));
             }
@@ -132,7 +141,18 @@ impl KeyHistory<'_> {
                     shown if shown.is_between(written[position], read.invoked) => Sight::Shows,
                     _ => Sight::Unclear,
                 };
-                misses.push(self.miss(&reads, position, write, proof.op, &sight));
+                let mut miss = self.miss(&reads, position, write, proof.op, &sight);
+                // Of several concurrent writes that the read has missed, name the one that survived.
+                if miss.fate == Fate::Survived
+                    && let Some(later) = self.proof_of_survival(&reads, position, write, &sight)
+                    && let (Some(survivor), _) = sources[later]
+                    && let Some(proof) = proofs[survivor]
+                {
+                    miss.write = self.writes[survivor].op;
+                    miss.value = self.writes[survivor].value.clone();
+                    miss.proof = proof.op;
+                }
+                misses.push(miss);
             } else if let Some(last) = &last_write
                 && last.proof.line < read.invoked
                 && written[position] != last.value
@@ -143,6 +163,10 @@ impl KeyHistory<'_> {
         misses
     }
 
+    fn is_initial(&self, value: &Value) -> bool {
+        value.is_null() || value == self.initial
+    }
+
     /// Explains a `read` that began after the `last` write had taken effect, but returned a concurrent write.
     fn miss_of_concurrent_writes(
         &self,
@@ -151,24 +175,27 @@ impl KeyHistory<'_> {
         last: &LastWrite<'_>,
         proven_writes: &[(usize, Proof)],
     ) -> Option<Miss> {
-        let Written::Between(_, proven) = shown else { return None };
+        let Written::Between { by: proven, .. } = shown else { return None };
+        let later = last.first_read_after(read.ended);
 
         // The read is stale if the last value was read both before and after it, when both writes had taken effect.
         if let Some(earlier) = last.first_read_after(proven).filter(|earlier| earlier.ended < read.invoked) {
+            let has_one_write =
+                matches!(last.value, Written::Between { first, last, .. } if first == Some(last));
             return Some(Miss {
                 place: self.place.clone(),
                 read: read.op,
                 write: last.write.op,
                 value: last.write.value.clone(),
                 proof: earlier.op,
-                fate: Fate::Survived,
+                fate: if later.is_some() && has_one_write { Fate::Survived } else { Fate::ShownEarlier },
             });
         }
 
         // Otherwise this read alone is legal, and only a later read contradicts it.
         // Several writes may have the value. The one that was proven last is certain to overlap the last write.
         let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
-        Some(self.disputed(&self.writes[proven_writes[rival].0], read, last.first_read_after(read.ended)?))
+        Some(self.disputed(&self.writes[proven_writes[rival].0], read, later?))
     }
 
     /// The write that all final reads show, unless a later write is lost.
@@ -179,14 +206,14 @@ impl KeyHistory<'_> {
         proofs: &[Option<Proof>],
     ) -> Option<LastWrite<'_>> {
         let value = written[*reads.finals.first()?];
-        let Written::Between(invoked, line) = value else { return None };
+        let Written::Between { last: invoked, by: line, .. } = value else { return None };
         let mut proven = self.writes.iter().zip(proofs).filter_map(|(write, proof)| Some((write, (*proof)?)));
         let is_agreed = reads.finals.iter().all(|&read| written[read] == value);
         if !is_agreed || proven.clone().any(|(write, _)| value.precedes(write)) {
             return None;
         }
         let (write, proof) = proven.find(|(write, proof)| write.invoked == invoked && proof.line == line)?;
-        let showing = reads.all.iter().zip(written).filter(|(_, shown)| **shown == value);
+        let showing = reads.all.iter().zip(written).filter(|(read, shown)| !read.is_cas && **shown == value);
         let reads: Vec<Read> = showing.map(|(read, _)| *read).collect();
         let mut first_to_end = reads.clone();
         for position in (1..reads.len()).rev() {
@@ -204,12 +231,13 @@ impl KeyHistory<'_> {
         proofs: &[Option<Proof>],
     ) -> Vec<Written> {
         let mut written = vec![Written::Unknown; self.writes.len()];
-        for of_value in writers.values() {
+        for (value, of_value) in writers {
+            let first = if self.is_initial(value) { None } else { Some(self.writes[of_value[0]].invoked) };
             let mut by = 0;
             for &write in of_value {
                 let Some(proof) = proofs[write] else { break };
                 by = by.max(proof.line);
-                written[write] = Written::Between(self.writes[write].invoked, by);
+                written[write] = Written::Between { first, last: self.writes[write].invoked, by };
             }
         }
         written
@@ -230,10 +258,14 @@ impl KeyHistory<'_> {
         // An element is identified by its first add.
         let mut elements: FxHashMap<&Value, usize> = FxHashMap::default();
         let mut proofs: Vec<Option<Proof>> = vec![None; self.writes.len()];
-        let mut last_added = vec![0; self.writes.len()];
+        // For an element with several adds, the last line at which one of them may take effect.
+        let mut repeated_until = vec![0; self.writes.len()];
         for (position, write) in self.writes.iter().enumerate() {
             let first = *elements.entry(&write.value).or_insert(position);
-            last_added[first] = write.invoked;
+            if position != first {
+                let ends = [first, position].map(|add| self.writes[add].acknowledged.unwrap_or(u64::MAX));
+                repeated_until[first] = ends.into_iter().fold(repeated_until[first], u64::max);
+            }
             if let Some(proof) = Proof::of_write(write) {
                 proof.offer_to(&mut proofs[first]);
             }
@@ -266,16 +298,24 @@ impl KeyHistory<'_> {
             let mut missing = due.iter().filter(|(add, _)| !shows(position, *add));
             // A read may miss thousands of elements. The oldest is the most likely to be lost, the newest to be late.
             for &(add, proof) in [missing.next(), missing.next_back()].into_iter().flatten() {
-                let is_added_again = last_added[add] > read.invoked;
+                let is_added_again = repeated_until[add] > read.invoked;
                 let sight = |other: usize| match (shows(other, add), is_added_again) {
                     (false, _) => Sight::Misses,
                     (true, false) => Sight::Shows,
                     (true, true) => Sight::Unclear,
                 };
-                misses.push(self.miss(&reads, position, &self.writes[add], proof.op, &sight));
+                misses.push(self.miss(&reads, position, self.proven_add(add, proof), proof.op, &sight));
             }
         }
         misses
+    }
+
+    /// Returns the add that `proof` acknowledges, or else the `first` add of the same element.
+    fn proven_add(&self, first: usize, proof: Proof) -> &Write {
+        let first = &self.writes[first];
+        let start = self.writes.partition_point(|add| add.op < proof.op);
+        let mut of_proof = self.writes[start..].iter().take_while(|add| add.op == proof.op);
+        of_proof.find(|add| add.value == first.value).unwrap_or(first)
     }
 
     /// A read of a counter misses a write if its sum is below that of the acknowledged adds. The sum doesn't say which
@@ -284,7 +324,9 @@ impl KeyHistory<'_> {
         // A negative add could explain a low sum.
         let amounts: Option<Vec<u64>> = self.writes.iter().map(|write| write.value.as_u64()).collect();
         let Some(amounts) = amounts else { return Vec::new() };
-        let sums = contents.filter_map(|(read, sum)| Some((read, u128::from(sum.as_u64()?))));
+        let initial = i128::from(self.initial.as_i64().unwrap_or(0));
+        let added = |sum: Value| u128::try_from(i128::from(sum.as_i64()?) - initial).ok();
+        let sums = contents.filter_map(|(read, sum)| Some((read, added(sum)?)));
         let (reads, sums): (Vec<Read>, Vec<u128>) = sums.unzip();
         let reads = self.index_reads(reads);
 

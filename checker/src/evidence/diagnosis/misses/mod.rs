@@ -4,7 +4,8 @@
 //! it. The miss alone doesn't say whether the write was lost or the read was stale. The rest of the history decides:
 //!
 //! - The write is *lost* if the [final reads](final_reads_start) miss it at every node that they ask.
-//! - It *survived* if a final read or a later read shows it. In a split brain, the losing side keeps showing writes
+//! - It *survived* if a later read or compare-and-set shows it. An earlier read proves nothing, because the write may
+//!   have been lost since. In a split brain, the losing side keeps showing writes
 //!   that are about to be discarded. So if the node that missed the write was accepting writes during a fault, a later
 //!   read counts only if it went to that same node.
 //! - Otherwise its fate is unknown.
@@ -21,6 +22,7 @@ use history::{Attempt, History, NodeId, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
+use super::bad_results::replaced;
 use crate::evidence::draw::impact::{
     Change, MAX_UNNAMED_FINAL_READS, Place, changes, contents_read, final_reads_start, places_read, succeeded,
 };
@@ -50,6 +52,8 @@ pub(super) enum Fate {
     Survived,
     /// A later write replaced it, and no fault began between the write and the read that missed it.
     Overwritten,
+    /// A final read shows it, but that read didn't come after the miss.
+    ShownEarlier,
     /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the read that
     /// showed it may also have been stale.
     Disputed {
@@ -66,6 +70,8 @@ struct Read {
     invoked: u64,
     ended: u64,
     node: Option<NodeId>,
+    /// True for a successful compare-and-set. It can show that a write survived, but its errors are not missed writes.
+    is_cas: bool,
 }
 
 /// A write to one key that took effect, or may have.
@@ -94,7 +100,7 @@ struct FaultWindow {
 }
 
 /// All misses of a history, in the order in which their reads ended.
-pub(super) fn find<O: Operation>(history: &History<O, O::Ret>) -> Vec<Miss> {
+pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<Miss> {
     let faults = fault_windows(history);
     let final_start = final_reads_start(history);
 
@@ -103,7 +109,7 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>) -> Vec<Miss> {
     for (place, ops) in ops_by_place(history) {
         let Some((writes, is_register)) = writes_to(history, &place, &ops) else { continue };
         let mut contents = ops.iter().flat_map(|&op| reads_of(history, &place, op));
-        let key = KeyHistory { place: &place, faults: &faults, final_start, writes: &writes };
+        let key = KeyHistory { place: &place, initial, faults: &faults, final_start, writes: &writes };
         misses.extend(if is_register {
             key.register_misses(&mut contents)
         } else {
@@ -168,7 +174,11 @@ fn writes_to<O: Operation>(
 fn reads_of<O: Operation>(history: &History<O, O::Ret>, place: &Place, op: usize) -> Vec<(Read, Value)> {
     let attempt = &history.attempts[op];
     let Some(ended) = succeeded(attempt) else { return Vec::new() };
-    let read = Read { op, invoked: attempt.invoked.index, ended: ended.index, node: attempt.node };
+    let read =
+        Read { op, invoked: attempt.invoked.index, ended: ended.index, node: attempt.node, is_cas: false };
+    if let Some(replaced) = replaced(attempt) {
+        return vec![(Read { is_cas: true, ..read }, replaced)];
+    }
     let steps = places_read(attempt).into_iter().zip(contents_read(attempt));
     steps.filter(|(other, _)| other == place).map(|(_, content)| (read, content)).collect()
 }
@@ -189,6 +199,7 @@ fn fault_windows<O: Operation>(history: &History<O, O::Ret>) -> Vec<FaultWindow>
 /// The writes to one key, and the circumstances that decide their fates.
 struct KeyHistory<'a> {
     place: &'a Place,
+    initial: &'a Value,
     faults: &'a [FaultWindow],
     final_start: Option<u64>,
     /// In the order of their invocations.
@@ -238,28 +249,38 @@ impl KeyHistory<'_> {
 
     fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {
         // The final reads have the last word. One node that still has the write is enough, since others may lag.
-        if reads.finals.iter().any(|&read| sight(read) == Sight::Shows) {
-            return Fate::Survived;
-        }
         if !reads.finals.is_empty() && reads.finals.iter().all(|&read| sight(read) == Sight::Misses) {
             return Fate::Lost;
         }
+        if self.proof_of_survival(reads, position, write, sight).is_some() {
+            return Fate::Survived;
+        }
+        if reads.finals.iter().any(|&read| sight(read) == Sight::Shows) {
+            return Fate::ShownEarlier;
+        }
+        let is_replaced = sight(reads.all.len() - 1) == Sight::Unclear;
+        if is_replaced && !self.spans_fault(write, reads.all[position]) {
+            Fate::Overwritten
+        } else {
+            Fate::Unknown
+        }
+    }
 
-        // The final reads don't tell, so look for an earlier read that shows the write.
+    /// Returns a read that shows `write` after the read at `position` has missed it.
+    fn proof_of_survival(
+        &self,
+        reads: &Reads,
+        position: usize,
+        write: &Write,
+        sight: &dyn Fn(usize) -> Sight,
+    ) -> Option<usize> {
         let read = reads.all[position];
         let last = reads.all.len() - 1;
         let may_be_split = self.may_be_split_brain(read, write);
-        let is_proof = |other: usize| {
-            let later = reads.all[other];
-            let is_trusted = later.node == read.node || !may_be_split;
-            later.invoked > read.ended && is_trusted && sight(other) == Sight::Shows
-        };
-        if (position + 1..last).take(MAX_LATER_READS).chain([last]).any(is_proof) {
-            return Fate::Survived;
-        }
-
-        let is_overwritten = sight(last) == Sight::Unclear && !self.spans_fault(write, read);
-        if is_overwritten { Fate::Overwritten } else { Fate::Unknown }
+        let following = (position + 1..last).take(MAX_LATER_READS).chain([last]);
+        let trusted = following.filter(|&other| reads.all[other].node == read.node || !may_be_split);
+        let mut candidates = reads.finals.iter().copied().chain(trusted);
+        candidates.find(|&other| reads.all[other].invoked > read.ended && sight(other) == Sight::Shows)
     }
 
     /// Describes a `write` that the read `showing` returned, although the `later` read returned a concurrent write.

@@ -141,10 +141,12 @@ if (scene.charts) {
   }
 
   function addTimeAxis(svg, x, y, width) {
-    const step = roundUp(last / Math.max((width - LEFT - RIGHT) / 80, 2));
-    for (let tick = 0; tick * step <= last; tick++) {
-      const text = `${+(tick * step / 1e9).toPrecision(6)} s`;
-      const left = Math.min(x(scene.start + tick * step) - textWidth(text) / 2, width - textWidth(text));
+    // The clock of an imported history may count from 1970, which makes for long labels.
+    const room = Math.max(textWidth(seconds(scene.start + last, 3)), 80);
+    const step = roundUp(last / Math.max((width - LEFT - RIGHT) / room, 2));
+    for (let tick = Math.ceil(scene.start / step); tick * step <= scene.start + last; tick++) {
+      const text = `${+(tick * step / 1e9).toFixed(5)} s`;
+      const left = Math.min(x(tick * step) - textWidth(text) / 2, width - textWidth(text));
       addSvg(svg, "text", { x: left, y, class: "axis" }, text);
     }
   }

@@ -56,7 +56,7 @@ function fitted(text, width) {
 
 // A time of the history, counted from its first op.
 function seconds(time, digits) {
-  return `${(Math.max(time - scene.start, 0) / 1e9).toFixed(digits)} s`;
+  return `${(time / 1e9).toFixed(digits)} s`;
 }
 
 const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;

@@ -209,12 +209,11 @@ fn report_says_what_was_lost_and_how_long_writes_stopped() {
     let run = RunSummary { leaders: vec![leader(20.0, "n2"), leader(35.0, "n3")], ..RunSummary::default() };
     let page = run_page("a run", &history, &set::set().check(&history, &Budget::default()), &run);
 
-    // Times count from the first op.
     for text in [
         "<h1>Lost write</h1>",
-        "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 4.0 s, during partition n1.",
+        "Of 3 acknowledged writes, 1 is missing from the final reads. It was acknowledged at 5.0 s, during partition n1.",
         ">16.0 s<",
-        "From 4.0 s to 20.0 s, during partition n1. Meanwhile 1 read succeeded.",
+        "From 5.0 s to 21.0 s, during partition n1. Meanwhile 1 read succeeded.",
     ] {
         assert!(page.contains(text), "{text}");
     }

@@ -39,6 +39,19 @@ pub(crate) struct Loss {
     pub(crate) lacks_final_reads: bool,
 }
 
+/// An acknowledged write, and a final read that misses it. Both are given by the lines that invoke them.
+pub(crate) struct LostWrite {
+    pub(crate) place: Place,
+    pub(crate) write: u64,
+    pub(crate) value: Value,
+    pub(crate) read: u64,
+}
+
+/// Returns one lost write for each key of an invalid history that has any.
+pub(crate) fn lost_writes<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<LostWrite> {
+    Loss::count(history, true, initial).1
+}
+
 /// What became of a change. Of several changes of one op, the greatest counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
@@ -54,8 +67,11 @@ impl Loss {
         history: &History<O, O::Ret>,
         is_invalid: bool,
         fates: Option<&Fates>,
+        initial: &Value,
     ) -> Loss {
-        let Some(Fates { acknowledged, kept, lost }) = fates else { return Loss::of(history, is_invalid) };
+        let Some(Fates { acknowledged, kept, lost }) = fates else {
+            return Loss::count(history, is_invalid, initial).0;
+        };
         let mut moments = lost.clone();
         moments.sort_unstable();
         Loss { acknowledged: *acknowledged, kept: *kept, lost: lost.len(), moments, ..Loss::default() }
@@ -63,11 +79,21 @@ impl Loss {
 
     /// `is_invalid` says whether the run that recorded the history is invalid.
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
+        Loss::count(history, is_invalid, &Value::Null).0
+    }
+
+    /// Counts the writes of keys that began as `initial`. Also returns one lost write for each key that has any.
+    fn count<O: Operation>(
+        history: &History<O, O::Ret>,
+        is_invalid: bool,
+        initial: &Value,
+    ) -> (Loss, Vec<LostWrite>) {
         let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
-        let end = End::of(history, &writes, is_invalid);
+        let end = End::of(history, &writes, is_invalid, initial);
         let mut loss =
             Loss { lacks_final_reads: !end.reads.values().any(LastRead::is_final), ..Loss::default() };
         let mut lossy: FxHashSet<Place> = FxHashSet::default();
+        let mut examples = Vec::new();
 
         for write in writes {
             let Some(acknowledged) = succeeded(write) else { continue };
@@ -76,8 +102,12 @@ impl Loss {
             for (place, change) in changes(write) {
                 let fate = end.fate(&place, &change, write.invoked.index, acknowledged.index);
                 worst = worst.max(Some(fate));
-                if fate == Fate::Lost {
-                    lossy.insert(place);
+                if fate == Fate::Lost
+                    && lossy.insert(place.clone())
+                    && let Some(read) = end.last_read(&place)
+                    && let Change::Add(value) | Change::Assign(value) = change
+                {
+                    examples.push(LostWrite { place, write: write.invoked.index, value, read: read.began });
                 }
             }
             match worst {
@@ -99,11 +129,18 @@ impl Loss {
             } else if missing > 0 && is_invalid && read.is_final() {
                 loss.lost += missing;
                 loss.keys += 1;
+                let (write, amount) = counter.last_add;
+                examples.push(LostWrite {
+                    place: place.clone(),
+                    write,
+                    value: amount.into(),
+                    read: read.began,
+                });
             } else {
                 loss.doubtful += missing;
             }
         }
-        loss
+        (loss, examples)
     }
 
     /// Whether every acknowledged write is known to be kept or lost.
@@ -120,7 +157,7 @@ pub(crate) fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> BTre
         return keys;
     }
     let writes: Vec<_> = history.attempts.iter().filter(|attempt| attempt.op.is_write()).collect();
-    let end = End::of(history, &writes, true);
+    let end = End::of(history, &writes, true, &Value::Null);
     for write in writes {
         let Some(acknowledged) = succeeded(write) else { continue };
         for (place, change) in changes(write) {
@@ -142,6 +179,7 @@ struct End {
     /// The stream of an event store that has the events of all streams.
     all_streams: Place,
     is_invalid: bool,
+    initial: Value,
     /// Streams of which clients have hidden events.
     hidden: FxHashSet<Place>,
     /// For each register, the last line at which the value of its last read may have been written.
@@ -154,11 +192,13 @@ impl End {
         history: &History<O, O::Ret>,
         writes: &[&Attempt<O, O::Ret>],
         is_invalid: bool,
+        initial: &Value,
     ) -> End {
         let mut end = End {
             reads: last_reads(history, final_reads_start(history)),
             all_streams: (Some(Key::new("$all")), None),
             is_invalid,
+            initial: initial.clone(),
             hidden: FxHashSet::default(),
             written_until: FxHashMap::default(),
             counters: FxHashMap::default(),
@@ -168,7 +208,7 @@ impl End {
             let is_refused = write.ret().is_some() && acknowledged.is_none();
             if !is_refused {
                 for (place, change) in changes(write) {
-                    end.note(place, &change, acknowledged);
+                    end.note(place, &change, write.invoked.index, acknowledged);
                 }
             }
         }
@@ -176,7 +216,7 @@ impl End {
     }
 
     /// Notes a change that took effect, or may have if it was not acknowledged.
-    fn note(&mut self, place: Place, change: &Change, acknowledged: Option<u64>) {
+    fn note(&mut self, place: Place, change: &Change, invoked: u64, acknowledged: Option<u64>) {
         match (change, self.reads.get(&place)) {
             (Change::Hide, _) => {
                 self.hidden.insert(place);
@@ -187,22 +227,28 @@ impl End {
             }
             (Change::Add(amount), Some(read)) if sum(read).is_some() => {
                 let is_before_read = acknowledged.is_some_and(|line| line < read.began);
-                self.counters.entry(place).or_default().add(amount.as_i64().unwrap_or(0), is_before_read);
+                let floor = self.initial.as_i64().unwrap_or(0).into();
+                let counter = self.counters.entry(place).or_insert(Counter { floor, ..Counter::default() });
+                counter.add(invoked, amount.as_i64().unwrap_or(0), is_before_read);
             }
             _ => {}
         }
     }
 
+    fn last_read(&self, place: &Place) -> Option<&LastRead> {
+        let reads = [place, &self.all_streams].into_iter().filter_map(|place| self.reads.get(place));
+        reads.max_by_key(|read| read.began)
+    }
+
     /// The fate of a change whose op was invoked and acknowledged at these lines.
     fn fate(&self, place: &Place, change: &Change, invoked: u64, acknowledged: u64) -> Fate {
-        let reads = [place, &self.all_streams].into_iter().filter_map(|place| self.reads.get(place));
-        let Some(read) = reads.max_by_key(|read| read.began) else { return Fate::Unchecked };
+        let Some(read) = self.last_read(place) else { return Fate::Unchecked };
         let is_missing = match change {
             Change::Add(element) if read.elements.contains(element) => return Fate::Kept,
             Change::Add(_) => !self.hidden.contains(place) && sum(read).is_none(),
             Change::Assign(_) => match self.written_until.get(place) {
                 Some(&until) => until < invoked,
-                None => read.values.iter().all(Value::is_null),
+                None => read.values.iter().all(|value| value.is_null() || *value == self.initial),
             },
             Change::Hide => false,
         };
@@ -234,14 +280,17 @@ struct Counter {
     /// The lowest sum that the last read may show.
     floor: i128,
     largest: i64,
+    /// The line that invokes the last of those adds, and its amount.
+    last_add: (u64, i64),
     /// Whether an add could make up for the loss of another: one that is negative, or that the read may omit.
     can_mask: bool,
 }
 
 impl Counter {
-    fn add(&mut self, amount: i64, is_before_read: bool) {
+    fn add(&mut self, invoked: u64, amount: i64, is_before_read: bool) {
         if is_before_read {
             self.adds += 1;
+            self.last_add = (invoked, amount);
             self.largest = self.largest.max(amount);
         }
         if is_before_read || amount < 0 {

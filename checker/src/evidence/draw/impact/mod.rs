@@ -14,7 +14,7 @@ use history::{Attempt, Moment, Operation};
 pub(crate) use accesses::{Change, Place, changes, contents_read, element, key_of, places_read};
 pub(crate) use final_reads::{MAX_UNNAMED_FINAL_READS, final_reads_start};
 pub(crate) use holds::{Hold, Holds};
-pub(crate) use loss::{Loss, unsettled_keys};
+pub(crate) use loss::{Loss, LostWrite, lost_writes, unsettled_keys};
 pub(crate) use outage::Outage;
 
 /// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.

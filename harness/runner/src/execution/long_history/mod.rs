@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use std::{fs, mem};
 
 use checker::draw::html::Totals;
-use checker::{Assessment, Budget, Checker, Writes};
+use checker::{Assessment, Budget, Checker, Diagnosis, Writes};
 use history::{Attempt, History, Key, Kind, Line, Operation, Outcome, Pairing, Process, Unreadable, Untyped};
 use itertools::Itertools as _;
 use read_back::{OpCounts, Overview, PlainOp, ReadBackError, read_keys};
@@ -216,7 +216,7 @@ impl LongHistory {
         let (from_file, in_memory) = self.select(&memory.untyped(), &|from_file, in_memory, budget| {
             let attempts = join(from_file, in_memory, memory)?;
             let history = History { attempts, nemesis: last_nemesis.to_vec(), lines, torn: None };
-            Ok((checker.assess(&history, budget), Box::new(history)))
+            Ok((Assessment::complete(checker, &history, budget), Box::new(history)))
         });
         let attempts = join(from_file, &in_memory, memory).expect("the pass has already converted these ops");
         History { attempts, nemesis: memory.nemesis.clone(), lines: lines.max(memory.lines), torn: None }
@@ -261,7 +261,14 @@ impl LongHistory {
 
             let history = history.untyped();
             let is_unsettled = !Writes::unsettled_keys(&history).is_empty();
-            let result = KeyResult { key, assessment: &assessment, is_unsettled, is_shown };
+            let diagnosis = Diagnosis::from_assessment(&history, &assessment, None).unwrap_or_default();
+            let result = KeyResult {
+                key,
+                assessment: &assessment,
+                anomalies: diagnosis.reports(),
+                is_unsettled,
+                is_shown,
+            };
             if selection.add(&result, dropped.until) {
                 ops.extend(from_file);
             } else {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use checker::{Assessment, Verdict};
+use checker::{AnomalyReport, Assessment, Verdict};
 use history::Key;
 
 /// The most keys that are kept for each [`Reason`].
@@ -25,12 +25,15 @@ pub(super) struct Selection {
     /// The number of keys for each [`Reason`], whether they were kept or not.
     counts: [usize; 4],
     valid: usize,
+    /// The names of the anomalies so far.
+    anomalies: HashSet<Option<String>>,
 }
 
 /// The facts about one key, after its check.
 pub(super) struct KeyResult<'a> {
     pub(super) key: &'a Option<Key>,
     pub(super) assessment: &'a Assessment,
+    pub(super) anomalies: &'a [AnomalyReport],
     pub(super) is_unsettled: bool,
     /// True if the report needs the key whatever its verdict.
     pub(super) is_shown: bool,
@@ -52,6 +55,10 @@ impl Selection {
         if let Some(reason) = reason {
             self.counts[reason as usize] += 1;
             is_kept |= self.counts[reason as usize] <= MAX_KEYS;
+        }
+        // A frequent anomaly fills the quota, but it must not hide a rare one.
+        for anomaly in result.anomalies {
+            is_kept |= self.anomalies.insert(anomaly.name().map(str::to_owned));
         }
         if is_kept {
             self.kept.insert(result.key.clone());

@@ -1,0 +1,108 @@
+//! Looks for violations that the first one hides.
+//!
+//! A checker stops at the first contradiction. So we pretend that the ops which the known anomalies explain have timed
+//! out, and run the checker again on all keys. A timeout is never wrong, so any contradiction that remains is real, and
+//! it has a different cause.
+
+use std::time::Instant;
+
+use history::{Attempt, History, Operation, Outcome, Untyped};
+
+use super::evidence::Evidence;
+use crate::assessment::Assessment;
+use crate::interface::{Budget, Checker};
+use crate::verdict::{By, Verdict, Why, Witness};
+
+impl Assessment {
+    /// Checks a history. If it is invalid, this spends the rest of the budget on further kinds of anomaly, which its
+    /// [`Diagnosis`](super::Diagnosis) then reports. If the budget runs out, a remark says so.
+    pub fn complete<O: Operation>(
+        checker: &dyn Checker<O, O::Ret>,
+        history: &History<O, O::Ret>,
+        budget: &Budget,
+    ) -> Assessment {
+        let began = Instant::now();
+        let mut assessment = checker.assess(history, budget);
+        assessment.add_hidden_violations(checker, history, budget, began);
+        assessment
+    }
+
+    fn add_hidden_violations<O: Operation>(
+        &mut self,
+        checker: &dyn Checker<O, O::Ret>,
+        history: &History<O, O::Ret>,
+        budget: &Budget,
+        began: Instant,
+    ) {
+        let Some(witness) = self.witness() else { return };
+        // The checker of transactions reports all kinds at once. A checker of last reads would take an earlier read for
+        // the last one.
+        let needs_rerun = self.isolation_anomaly.is_none() && witness.by.engine != By::LAST_READS;
+        let ends = history.attempts.iter().filter_map(|op| op.completed);
+        self.checked_until = ends.max().map_or(0, |end| end.index);
+        if !needs_rerun {
+            return;
+        }
+        let copy_size = size_of_val(history.attempts.as_slice());
+        self.check_repeatedly(&history.untyped(), &|is_ignored| {
+            let Some(memory) = budget.memory.checked_sub(copy_size) else {
+                return Verdict::Unknown { why: Why::OutOfMemory };
+            };
+            let time = budget.time.saturating_sub(began.elapsed());
+            checker.check(&without_results(history, is_ignored), &Budget { time, memory, ..*budget })
+        });
+    }
+
+    /// `check` runs the checker without the results of the marked ops.
+    fn check_repeatedly(&mut self, history: &History<Untyped<'_>, ()>, check: &dyn Fn(&[bool]) -> Verdict) {
+        let Some(witness) = self.witness() else { return };
+        let mut evidence = Evidence::new(history, witness, self);
+        let mut is_ignored = vec![false; history.attempts.len()];
+        let mut found: Vec<Witness> = Vec::new();
+        let limit = loop {
+            // In a standard model, the diagnosis finds the named anomalies without the checker.
+            let anomalies = evidence.anomalies();
+            if self.has_standard_model && anomalies.iter().any(|anomaly| anomaly.name.is_none()) {
+                break None;
+            }
+
+            // Only a new kind of anomaly explains more ops, so this takes a few rounds at most.
+            let mut has_changed = false;
+            for (ignored, explained) in is_ignored
+                .iter_mut()
+                .zip(evidence.explained_ops(&anomalies, &evidence.lagging_keys(&anomalies)))
+            {
+                has_changed |= explained && !*ignored;
+                *ignored |= explained;
+            }
+            if !has_changed {
+                break None;
+            }
+            match check(&is_ignored) {
+                Verdict::Valid { .. } => break None,
+                Verdict::Unknown { why } => break Some(why),
+                Verdict::Invalid { witness } => {
+                    evidence.add_objection((*witness).clone(), None);
+                    found.push(*witness);
+                }
+            }
+        };
+        self.other_witnesses.extend(found.into_iter().map(|witness| (witness, None)));
+        if let Some(why) = limit {
+            self.note_limit(why);
+        }
+    }
+}
+
+/// Returns a copy of the history in which the marked ops have no result.
+fn without_results<O: Operation>(history: &History<O, O::Ret>, is_ignored: &[bool]) -> History<O, O::Ret> {
+    let attempts = history.attempts.iter().zip(is_ignored).map(|(attempt, &is_ignored)| {
+        let outcome = match attempt.ret() {
+            Some(ret) if is_ignored && attempt.op.is_refused(ret) => Outcome::Fail(String::new()),
+            Some(_) if is_ignored => Outcome::Info(String::new()),
+            _ => attempt.outcome.clone(),
+        };
+        Attempt { key: attempt.key.clone(), op: attempt.op.clone(), outcome, ..*attempt }
+    });
+    History { attempts: attempts.collect(), nemesis: history.nemesis.clone(), ..*history }
+}
