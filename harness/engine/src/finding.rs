@@ -53,6 +53,10 @@ pub struct Finding {
     /// True if the only evidence is a missed deadline, which an overloaded machine could also cause.
     #[serde(default)]
     pub is_timeout: bool,
+    /// Damage that preceded the problem, and that many systems don't promise to survive, such as
+    /// `after a flipped bit`. The signature includes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub precondition: Option<String>,
     /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
@@ -98,6 +102,7 @@ impl Finding {
             faults: Vec::new(),
             fault_ids: Vec::new(),
             is_timeout: kind == Kind::Liveness,
+            precondition: None,
             synopsis: None,
             story: None,
         }

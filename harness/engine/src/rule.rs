@@ -141,6 +141,7 @@ impl Rule {
             let smallest = Example {
                 seed,
                 kind: Some(finding.kind),
+                precondition: finding.precondition,
                 sentence: finding.sentence,
                 ops,
                 faults,
@@ -330,5 +331,15 @@ mod tests {
         let totals = totals_with(&doubts);
         assert_eq!(totals.unknown.keys().collect::<Vec<_>>(), ["no agreement"]);
         assert_eq!(totals.inconclusive_runs(), 0);
+    }
+
+    #[test]
+    fn finding_with_a_precondition_is_listed_last() {
+        let mut flipped = Finding::new(Kind::Crash, "crash (after a flipped bit)", "");
+        flipped.precondition = Some("after a flipped bit".to_owned());
+        let mut outcome = Outcome::default();
+        outcome.set_findings([flipped, Finding::new(Kind::History, "lost", "")]);
+        let totals = Rule::default().count(outcome);
+        assert_eq!(totals.ordered_failures().next().unwrap().0, "lost");
     }
 }

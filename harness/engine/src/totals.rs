@@ -107,6 +107,9 @@ pub struct Example {
     /// The kind of its finding. Files of earlier releases have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<Kind>,
+    /// The [precondition](crate::Finding::precondition) of its finding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub precondition: Option<String>,
     /// What went wrong.
     pub sentence: String,
     /// Its number of ops.
@@ -172,6 +175,11 @@ impl Totals {
         self.known_runs += other.known_runs;
         let candidates = [self.first_inconclusive.take(), other.first_inconclusive];
         self.first_inconclusive = candidates.into_iter().flatten().min();
+    }
+
+    /// Returns the failures in the order of a report, in which those with a precondition come last.
+    pub fn ordered_failures(&self) -> impl Iterator<Item = (&String, &Group)> {
+        self.failures.iter().sorted_by_key(|(_, group)| group.smallest.precondition.is_some())
     }
 
     /// The number of invalid runs.

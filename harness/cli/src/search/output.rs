@@ -44,7 +44,7 @@ pub(super) fn print_json(
     let known = |(path, known): (&String, &Known)| json!({ "name": known.name, "path": path, "runs": known.seeds.len() });
     render::json(&json!({
         "verdict": summary.verdict(),
-        "findings": totals.failures.iter().map(finding).collect::<Vec<Value>>(),
+        "findings": totals.ordered_failures().map(finding).collect::<Vec<Value>>(),
         "known": totals.known.iter().map(known).collect::<Vec<Value>>(),
         "calibration": calibration.map(Calibration::to_json),
         "coverage": totals.coverage,

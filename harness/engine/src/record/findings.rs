@@ -34,6 +34,8 @@ struct Keys {
     checker: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_timeout: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    precondition: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -37,7 +37,7 @@ pub struct Summary {
     /// The command that repeats the whole series, if a part has recorded it.
     pub(super) repeat: Option<String>,
     /// Whether a failure has made the remaining seeds needless.
-    ended_at_failure: bool,
+    pub(super) ended_at_failure: bool,
     /// The files and folders that have the results, by their name in the output.
     pub(super) files: Vec<(&'static str, PathBuf)>,
     /// Why a file that a flag names could not be written. That does not keep the verdict from being printed.
@@ -184,9 +184,12 @@ impl Summary {
 
     /// The findings of all runs, grouped by their signature. The failures come first.
     pub(super) fn findings(&self) -> impl Iterator<Item = GroupedFinding<'_>> {
-        let both = [(Verdict::Invalid, &self.totals.failures), (Verdict::Unknown, &self.totals.unknown)];
-        both.into_iter().flat_map(|(verdict, groups)| {
-            groups.iter().map(move |(signature, group)| GroupedFinding { verdict, signature, group })
+        let failures = self.totals.ordered_failures().map(|entry| (Verdict::Invalid, entry));
+        let unknown = self.totals.unknown.iter().map(|entry| (Verdict::Unknown, entry));
+        failures.chain(unknown).map(|(verdict, (signature, group))| GroupedFinding {
+            verdict,
+            signature,
+            group,
         })
     }
 

@@ -142,6 +142,9 @@ impl Facts<'_> {
             }
         }
         findings.extend(failures.into_iter().map(|finding| (finding, None)));
+        for (finding, _) in &mut findings {
+            timeline.name_precondition(finding, self.settings.overrides.disks.rules.names);
+        }
         Judgment {
             verdict,
             reason,

@@ -10,6 +10,7 @@ mod findings;
 mod html;
 mod invariants;
 mod judgment;
+mod preconditions;
 mod record;
 mod startup;
 mod story;

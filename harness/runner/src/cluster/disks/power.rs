@@ -26,6 +26,8 @@ pub(crate) struct PowerLoss {
     pub(crate) number: u32,
     /// The greatest losses, such as "bytes 0 to 1113 of `nodes.conf`".
     pub(crate) lost: String,
+    /// True if a change to a directory was lost, such as a rename.
+    pub(crate) has_lost_names: bool,
 }
 
 impl PowerLoss {
@@ -79,7 +81,13 @@ impl Cluster {
             let more = losses.len().saturating_sub(MAX_LISTED);
             let more = if more == 0 { String::new() } else { format!("; {more} more") };
             let listed = losses.iter().take(MAX_LISTED).join("; ");
-            self.mounted.losses.push(PowerLoss { at: Instant::now(), node, number, lost: listed + &more });
+            self.mounted.losses.push(PowerLoss {
+                at: Instant::now(),
+                node,
+                number,
+                lost: listed + &more,
+                has_lost_names: names > 0,
+            });
         }
         Ok(Loss { bytes, names })
     }

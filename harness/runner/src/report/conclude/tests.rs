@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use checker::{Why, Witness};
 use engine::Finding;
+use faulty_disk::model::NameModel;
 use nemesis::{Fault, Kind, Kinds, Time};
 use serde_json::json;
 use system_file::{Files, OutputPatterns, ParseContext};
@@ -140,6 +141,51 @@ fn crash(scenario: &mut Scenario) {
 
 fn signatures(findings: &[Finding]) -> Vec<&str> {
     findings.iter().map(|finding| finding.signature.as_str()).collect()
+}
+
+#[test]
+fn finding_after_a_flipped_bit_has_its_own_name() {
+    let finding = |began, took_effect| {
+        let mut results = results_after(|run| {
+            let flip = &mut run.ending.played.faults[0];
+            flip.fault = Fault::BitFlip { nodes: nemesis::cluster(1) };
+            flip.began = Time::seconds(began);
+            flip.took_effect = took_effect;
+            run.ending.failings.disagreement = Some("n1 has other data".to_owned());
+        });
+        results.findings.remove(0)
+    };
+    let flipped = finding(0, true);
+    assert_eq!(flipped.signature, "nodes differ (after a flipped bit)");
+    assert_eq!(flipped.synopsis().headline, "after a flipped bit: nodes differ");
+    assert_eq!(flipped.former_signatures, ["nodes differ"]);
+    assert!(!finding(0, false).matches(&flipped.signature), "the bit was never read");
+    assert!(!finding(3600, true).matches(&flipped.signature), "the bit was flipped later");
+}
+
+#[test]
+fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change() {
+    let name = |model, node, has_lost_names| {
+        let mut results = results_after(|run| {
+            run.overrides.disks.rules.names = model;
+            let loss = PowerLoss {
+                at: Instant::now(),
+                node: NodeId(node),
+                number: 1,
+                lost: String::new(),
+                has_lost_names,
+            };
+            run.ending.played.power_losses.push(loss);
+            let mut failure = node_failure(engine::Kind::Restart, "failed restart");
+            failure.finding.nodes.push("n1".to_owned());
+            run.ending.failed_recovery = Some(failure);
+        });
+        results.findings.remove(0).signature
+    };
+    assert_eq!(name(NameModel::Posix, 1, true), "failed restart (in the posix crash model)");
+    assert_eq!(name(NameModel::Posix, 1, false), "failed restart");
+    assert_eq!(name(NameModel::Posix, 2, true), "failed restart");
+    assert_eq!(name(NameModel::Journal, 1, true), "failed restart");
 }
 
 #[test]
@@ -455,6 +501,7 @@ fn failed_restart_names_the_data_that_its_node_has_lost() {
             node: NodeId(node),
             number: 1,
             lost: lost.to_owned(),
+            has_lost_names: false,
         };
         run.ending.played.power_losses =
             vec![loss(1, "bytes 0 to 9 of nodes.conf"), loss(2, "bytes 0 to 5 of log")];

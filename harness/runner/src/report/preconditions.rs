@@ -1,0 +1,73 @@
+//! Renames the findings that follow damage which many systems don't promise to survive.
+//!
+//! A system without checksums serves wrong data after a flipped bit, and a system that relies on ext4 loses files in
+//! the `posix` crash model. If these findings had the usual names, ignoring them would also hide ordinary bugs.
+//!
+//! One run can't prove that the damage caused a finding, so the name only says that the damage came first. An
+//! ordinary bug still gets its plain name in the runs without such damage.
+
+use std::time::{Duration, Instant};
+
+use engine::{Finding, Kind};
+use faulty_disk::model::NameModel;
+use nemesis::{Fault, NodeId, Time};
+
+use super::findings::Timeline;
+
+const FLIPPED_BIT: &str = "after a flipped bit";
+const POSIX_MODEL: &str = "in the posix crash model";
+
+impl Timeline<'_> {
+    /// Adds the precondition to the name and the headline of a finding, if it has one.
+    pub(super) fn name_precondition(&self, finding: &mut Finding, model: NameModel) {
+        let precondition = if self.follows_flipped_bit(finding) {
+            FLIPPED_BIT
+        } else if model == NameModel::Posix && self.follows_lost_directory_change(finding) {
+            POSIX_MODEL
+        } else {
+            return;
+        };
+
+        // Summaries cut off the end of a long headline, so the precondition goes first.
+        let mut synopsis = finding.synopsis();
+        synopsis.headline = format!("{precondition}: {}", synopsis.headline);
+        finding.synopsis = Some(synopsis);
+        finding.former_signatures.push(finding.signature.clone());
+        finding.signature = format!("{} ({precondition})", finding.signature);
+        finding.precondition = Some(precondition.to_owned());
+    }
+
+    /// True if a node read a flipped bit before the finding. A node that detected the bit and exited doesn't count,
+    /// because the harness has then restored the bit.
+    fn follows_flipped_bit(&self, finding: &Finding) -> bool {
+        self.played.faults.iter().any(|report| {
+            let Fault::BitFlip { nodes } = &report.fault else { return false };
+            let period = report.began.since(Time::default())..detected_by(finding);
+            let was_restored = |node: NodeId| {
+                let mut exits = self.played.repairs.iter().filter(|repair| repair.exit.is_some());
+                exits.any(|repair| repair.node == node && period.contains(&self.time_of(repair.at)))
+            };
+            let is_suspect = |node: &NodeId| can_cause(*node, finding) && !was_restored(*node);
+            report.took_effect && !period.is_empty() && nodes.iter().any(is_suspect)
+        })
+    }
+
+    fn follows_lost_directory_change(&self, finding: &Finding) -> bool {
+        let mut losses = self.played.power_losses.iter().filter(|loss| loss.has_lost_names);
+        losses.any(|loss| self.time_of(loss.at) < detected_by(finding) && can_cause(loss.node, finding))
+    }
+
+    fn time_of(&self, instant: Instant) -> Duration {
+        instant.saturating_duration_since(self.origin)
+    }
+}
+
+/// Returns a time by which the finding had been detected. The finding's own time is rounded down.
+fn detected_by(finding: &Finding) -> Duration {
+    finding.at_millis.map_or(Duration::MAX, |millis| Duration::from_millis(millis.saturating_add(1)))
+}
+
+/// True if damage on this node can explain the finding. A crash is only blamed on the crashed node's own disk.
+fn can_cause(node: NodeId, finding: &Finding) -> bool {
+    !matches!(finding.kind, Kind::Crash | Kind::Restart) || finding.nodes.contains(&node.to_string())
+}
