@@ -112,6 +112,9 @@ pub struct Coverage {
     /// For each kind of fault, how often it took effect on each role. Empty if the system has only one role.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     faults_by_role: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The number of runs with each workload. Only a search counts them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    workloads: BTreeMap<String, u64>,
     /// How often each fact was observed, by its name.
     facts: BTreeMap<String, u64>,
     /// How often each situation occurred that only the simulator can see, inside the nodes.
@@ -132,6 +135,16 @@ impl Coverage {
     pub fn add_role_faults(&mut self, role: &str, kind: &str, times: u64) {
         let roles = self.faults_by_role.entry(kind.to_owned()).or_default();
         *roles.entry(role.to_owned()).or_default() += times;
+    }
+
+    /// Counts runs with this workload. With 0, it notes that a search could have chosen the workload.
+    pub fn add_workload(&mut self, name: &str, runs: u64) {
+        *self.workloads.entry(name.to_owned()).or_default() += runs;
+    }
+
+    /// Returns each workload of a search, with its number of runs.
+    pub fn workloads(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.workloads.iter().map(|(name, runs)| (name.as_str(), *runs))
     }
 
     /// Counts observations of a fact. With 0, it notes that the fact was possible.
@@ -156,6 +169,7 @@ impl Coverage {
     /// Adds what other runs have tried.
     pub fn merge(&mut self, other: &Coverage) {
         other.faults().for_each(|(kind, times)| self.add_faults(kind, times));
+        other.workloads().for_each(|(name, runs)| self.add_workload(name, runs));
         other.facts().for_each(|(name, times)| self.add_named(name, times));
         other.situations().for_each(|(name, times)| self.add_situation(name, times));
         for (kind, roles) in &other.faults_by_role {
@@ -242,12 +256,24 @@ impl Coverage {
         }
         missing.extend(self.left_out.iter().cloned());
 
-        // The roles come first, because a summary may cut off the end of a long line.
-        let mut parts = self.spared_roles();
+        // Workloads and roles come first, because a summary may cut off the end of a long line.
+        let mut parts = self.untried_workloads_and_roles();
         if !missing.is_empty() {
             parts.push(missing.join(", "));
         }
         (!parts.is_empty()).then(|| parts.join("; "))
+    }
+
+    /// Returns phrases such as `the workloads lease, watch` and `never killed: worker`.
+    pub fn untried_workloads_and_roles(&self) -> Vec<String> {
+        let untried = self.workloads().filter(|(_, runs)| *runs == 0).map(|(name, _)| name).collect_vec();
+        let mut phrases = match untried[..] {
+            [] => Vec::new(),
+            [name] => vec![format!("the workload {name}")],
+            _ => vec![format!("the workloads {}", untried.join(", "))],
+        };
+        phrases.extend(self.spared_roles());
+        phrases
     }
 
     /// Returns a phrase such as `never killed: worker` for each kind of fault that has hit only some roles.
@@ -373,5 +399,18 @@ mod tests {
             "2 partitions; 2 kills; 2 pauses; 2 power failures; 12 faults of 6 more kinds; 2 leader changes; \
              1 of 2 situations inside the nodes"
         );
+    }
+
+    #[test]
+    fn workload_is_not_tested_until_some_run_has_it() {
+        let mut all = Coverage::default();
+        for used in ["set", "bank"] {
+            let mut run = Coverage::default();
+            for name in ["set", "bank", "watch"] {
+                run.add_workload(name, (name == used).into());
+            }
+            all.merge(&run);
+        }
+        assert_eq!(all.not_tried().unwrap(), "the workload watch");
     }
 }

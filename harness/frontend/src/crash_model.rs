@@ -46,6 +46,12 @@ impl CrashModelArgs {
         CrashModelArgs { sector: Some(bytes), ..self }
     }
 
+    /// Returns these flags with `--crash-model posix`, or without `--crash-model`.
+    #[must_use]
+    pub fn with_posix(self, is_posix: bool) -> CrashModelArgs {
+        CrashModelArgs { crash_model: is_posix.then_some(Names::Posix), ..self }
+    }
+
     /// The model that these flags choose.
     pub fn rules(&self) -> Rules {
         let mut rules = Rules::default();

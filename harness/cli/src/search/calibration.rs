@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
-use nemesis::Kind;
+use nemesis::{Kind, Link, Time};
 use runner::RealRun;
 use serde_json::{Value, json};
 
@@ -32,6 +32,8 @@ const LEADER_FAULTS: [Kind; 5] = [Kind::Partition, Kind::Pause, Kind::Kill, Kind
 #[derive(Clone, Copy, Default, PartialEq, Debug)]
 pub(super) struct Calibration {
     pub(super) startup: Duration,
+    /// The time from the end of the startup to the first fault, which waits for a successful write.
+    pub(super) warmup: Duration,
     pub(super) failover: Failover,
     pub(super) recovery: Option<Duration>,
 }
@@ -54,12 +56,13 @@ pub(super) fn is_needed(mix: &Mix) -> bool {
     !has_fixed_timing && !mix.has_running_nodes() && LEADER_FAULTS.iter().any(|kind| mix.has_fault(*kind))
 }
 
-/// Makes the calibration run. Returns `None` if it has no result, which the runs of the search will then explain.
+/// Makes the calibration run, and returns its times and the calls between its nodes. Returns `None` if it has no
+/// result, which the runs of the search will then explain.
 pub(super) fn calibrate(
     mix: &Mix,
     launcher: &Launcher,
     budget: Duration,
-) -> Result<Option<Calibration>, Refusal> {
+) -> Result<Option<(Calibration, Vec<Link>)>, Refusal> {
     let layout = &mix.settings().layout;
     let timeout = mix.settings().overrides.timeouts.failover.or(layout.failover_timeout());
     let wait = timeout.unwrap_or(budget.clamp(MIN_WAIT, MAX_WAIT));
@@ -84,7 +87,8 @@ pub(super) fn calibrate(
     // The first step is skipped if no leader was ever seen.
     let first_fault = run.faults.first().map(|fault| &fault.kind);
     let has_waited = leader_fault.is_some_and(|kind| first_fault.is_some_and(|name| name == kind.name()));
-    Ok(Some(Calibration::from_run(&run, has_waited.then_some(wait))))
+    let calibration = Calibration::from_run(&run, has_waited.then_some(wait));
+    Ok(Some((calibration, run.details.calls)))
 }
 
 fn schedule(leader_fault: Option<Kind>, wait: Duration, restart: Option<Kind>) -> Option<String> {
@@ -121,6 +125,7 @@ impl Calibration {
         let duration = |seconds: f64| rounded(Duration::try_from_secs_f64(seconds).unwrap_or_default());
         Calibration {
             startup: duration(run.details.startup_s),
+            warmup: run.faults.first().map(|fault| fault.began.since(Time::default())).unwrap_or_default(),
             failover,
             recovery: run.details.recovery_s.map(duration),
         }

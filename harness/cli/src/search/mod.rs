@@ -105,14 +105,16 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     output.print(&(announcement(&mix, budget, &seeds) + &series.announcement()))?;
 
     mix.first_seed = seeds.start;
-    let calibration = if series.unfinished().is_empty() { None } else { calibrate(&mix, &launcher, budget)? };
+    let calibration =
+        if series.unfinished().is_empty() { None } else { calibrate(&mut mix, &launcher, budget)? };
     if calibration::is_needed(&mix) {
         // If calibration failed, assume that the system is fast. The search still tests a slow system, because some of
         // its runs get a long-lasting fault regardless of the calibration.
         mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
     }
 
-    // Run the search, and then reduce its findings.
+    // Run the search, and then reduce its findings. Calibration doesn't count toward `--for`.
+    series.restart_clock();
     let search = Search::new(args, &mix, &launcher, &known, &series, budget);
     let mut novelty = Novelty::default();
     let mut reductions = Reductions::new();
@@ -148,16 +150,17 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
 }
 
 /// Measures the system's speed if the search needs it, and prints the result.
-fn calibrate(mix: &Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, Refusal> {
+fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Option<Calibration>, Refusal> {
     if !calibration::is_needed(mix) {
         return Ok(None);
     }
     let board = Board::new();
     board.phase("calibrating");
-    let calibration = calibration::calibrate(mix, launcher, budget)?;
+    let (calibration, calls) = calibration::calibrate(mix, launcher, budget)?.unzip();
+    mix.calls = calls.unwrap_or_default();
     if let Some(calibration) = calibration {
         let blind = if mix.is_leader_hidden() {
-            "; the leader is not known, so half of the runs get a long fault"
+            "; the leader is not known, so more runs get a long fault"
         } else {
             ""
         };

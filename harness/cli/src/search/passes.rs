@@ -146,12 +146,16 @@ pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
     })
 }
 
-/// Tries to do without the settings, the latency and the kind of disk that a search has sampled.
+/// Tries to do without the settings, the latency, the crash model and the kind of disk that a search has sampled.
 fn drop_sampled_flags(reducer: &mut Reducer<'_, Tries<'_>>) {
     let sampled = reducer.case().base.generated.clone();
     reducer.drop_items(&sampled.settings, |_| 1, |case, kept| case.base.generated.settings = kept.to_vec());
     if sampled.link_delay.is_some_and(|delay| delay > 0) {
         reducer.attempt(1, |case| case.base.generated.link_delay = None);
+    }
+    let without_posix = sampled.crash_model.with_posix(false);
+    if sampled.crash_model != without_posix {
+        reducer.attempt(1, |case| case.base.generated.crash_model = without_posix);
     }
     if sampled.disk.is_some() {
         reducer.attempt(1, |case| case.base.generated.disk = None);

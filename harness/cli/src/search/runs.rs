@@ -23,7 +23,7 @@ use super::process::{Ended, Launcher, discount};
 use super::progress::Announcer;
 use super::reduce::{self, Original};
 use super::tries::Target;
-use super::unsupported::UnsupportedWorkloads;
+use super::unsupported::{Unsupported, lacks_successes};
 use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
 use crate::case::{Case, run_command};
@@ -51,7 +51,7 @@ pub(super) struct Search<'a> {
     known: &'a KnownFindings,
     /// The value of `--keep`.
     keep: KeepArg,
-    unsupported: UnsupportedWorkloads,
+    unsupported: Unsupported,
     /// The cases of the runs that didn't pass, keyed by seed.
     cases: Mutex<BTreeMap<u64, Case>>,
     inconclusive_runs: AtomicU64,
@@ -79,7 +79,7 @@ impl<'a> Search<'a> {
             ignored: &args.ignore,
             known,
             keep: args.run.keep.unwrap_or(KeepArg::Never),
-            unsupported: UnsupportedWorkloads::default(),
+            unsupported: Unsupported::default(),
             cases: Mutex::default(),
             inconclusive_runs: 0.into(),
             is_over: AtomicBool::new(false),
@@ -120,7 +120,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Runs the case for a seed. Retries if the system doesn't support the workload, or if the run timed out while
+    /// Runs the case for a seed. Retries if the system doesn't support a sampled choice, or if the run timed out while
     /// the machine was overloaded.
     fn run_case(
         &self,
@@ -135,10 +135,17 @@ impl<'a> Search<'a> {
         let mut case = self.unsupported.avoid(self.mix.case(seed)?);
         let mut response = run(&case)?;
 
-        // Rerun the seed with the default workload if the system can't run the sampled workload.
+        // Rerun the seed with the defaults if the system can't run the sampled workload, or can't run on one node.
         let board = &self.announcer.board;
-        if self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
+        while self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
             case = self.unsupported.avoid(case);
+            response = run(&case)?;
+        }
+        // An operation can lose every race for a few seconds. That is only suspicious in a run of full length.
+        if let Some(longer) = Mix::lengthened(&case)
+            && lacks_successes(&response.ended)
+        {
+            case = longer;
             response = run(&case)?;
         }
         if let Some(real) = real_time::second_opinion(&case, &response.ended) {
@@ -176,11 +183,17 @@ impl<'a> Search<'a> {
         Ok(ended)
     }
 
-    /// Returns the case that was run for a seed. The case is regenerated from the seed if it is no longer in memory,
-    /// for example in a resumed search.
-    fn case_of(&self, seed: u64) -> Result<Case, Refusal> {
-        let case = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed).cloned();
-        case.map_or_else(|| self.mix.case(seed), Ok)
+    /// Returns the case that was run for a seed. A resumed search no longer has it in memory, and may have a different
+    /// calibration, so it reads the generated flags from the run's directory.
+    fn case_of(&self, seed: u64, folder: Option<&Path>) -> Result<Case, Refusal> {
+        if let Some(case) = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed) {
+            return Ok(case.clone());
+        }
+        let mut case = self.mix.case(seed)?;
+        if let Some(saved) = folder.and_then(|folder| Case::read(folder).ok()) {
+            case.generated = saved.generated;
+        }
+        Ok(case)
     }
 
     fn abort(&self, failure: &Failure) -> Refusal {
@@ -216,11 +229,17 @@ impl<'a> Search<'a> {
         budget: Duration,
         reductions: &mut Reductions,
     ) -> Result<(), Refusal> {
-        let groups = series.totals().failures.clone();
+        let groups = series
+            .totals()
+            .ordered_failures()
+            .map(|(name, group)| (name.clone(), group.clone()))
+            .collect_vec();
         // Reduce crashes and outages first, in case the user stops the search early. They are bugs in any system,
         // while a consistency violation may be a documented weakness.
         let is_violation = |kind| matches!(kind, Some(Kind::History | Kind::Invariant));
-        let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| is_violation(group.smallest.kind));
+        let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| {
+            (group.smallest.precondition.is_some(), is_violation(group.smallest.kind))
+        });
         // If the user interrupts the reducer, each remaining finding still gets the bug report of its original run.
         let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
@@ -235,7 +254,7 @@ impl<'a> Search<'a> {
             let report = series.out().join(format!("finding-{number}"));
             let reduce = |seed, folder: &Path, must_report| {
                 let original = Original {
-                    case: self.case_of(seed)?,
+                    case: self.case_of(seed, Some(folder))?,
                     folder,
                     target: Target::Signature(signature.clone()),
                     must_report,
@@ -286,6 +305,10 @@ impl Engine for Search<'_> {
             let original = outcome.folder.clone();
             let out = folder.join("without-known-faults");
             self.known.separate(seed, &mut case, outcome, &|case| self.repeat(case, &out))?;
+            // List the other workloads too, so that the summary can name those that no run got to.
+            for workload in self.mix.all_workloads() {
+                outcome.coverage.add_workload(&workload, (workload == self.mix.workload_of(&case)).into());
+            }
             if outcome.folder != original {
                 shown = out.join(Folder::LATEST);
             }
@@ -302,11 +325,7 @@ impl Engine for Search<'_> {
         match &mut ended {
             Ended::Outcome(outcome) => {
                 kinds = outcome.folder.as_deref().map(line_kinds).unwrap_or_default();
-                for (workload, reason) in self.unsupported.reasons() {
-                    outcome
-                        .notes
-                        .insert(workload.clone(), format!("skipped the workload {workload}: {reason}"));
-                }
+                outcome.notes.extend(self.unsupported.notes());
                 discount(outcome, "ignored", |finding| self.is_ignored(finding));
                 is_kept = self.is_worth_keeping(outcome);
                 if !is_kept {
@@ -356,7 +375,7 @@ impl Engine for Search<'_> {
         outcome.seed = seed;
         if outcome.finding.is_some() && !matches!(ended, Ended::Interrupted) {
             outcome.repeat = self
-                .case_of(seed)
+                .case_of(seed, None)
                 .map(|case| run_command(&case.with_absolute_paths().words()))
                 .unwrap_or_default();
         }

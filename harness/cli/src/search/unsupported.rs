@@ -1,8 +1,8 @@
-//! Finds out which of the sampled workloads the system can't run.
+//! Finds out which of the sampled choices the system can't run.
 //!
 //! A client knows the protocol, but not the server. For example, a Redis clone may lack `EVAL`. When an operation never
 //! succeeds in a run, either the workload doesn't work there, or the faults have exposed a bug. A short trial without
-//! faults tells the two apart.
+//! faults tells the two apart. Likewise, a system file may accept `--nodes 1` although its server needs a peer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -22,13 +22,20 @@ const TRIAL_SECONDS: f64 = 2.0;
 /// The result of a workload's trial: the reason why it can't run, if there is one.
 type Trial = Arc<OnceLock<Option<String>>>;
 
-/// The trials of workloads, by name.
+/// The results of the trials so far.
 #[derive(Default)]
-pub(super) struct UnsupportedWorkloads(Mutex<BTreeMap<String, Trial>>);
+pub(super) struct Unsupported {
+    workloads: Mutex<BTreeMap<String, Trial>>,
+    /// The reason why the system doesn't work on a single node.
+    single_node: OnceLock<String>,
+}
 
-impl UnsupportedWorkloads {
-    /// Replaces the sampled workload of a case by the system's default, if it is known not to run.
+impl Unsupported {
+    /// Replaces the sampled choices that are known not to run by the system's defaults.
     pub(super) fn avoid(&self, mut case: Case) -> Case {
+        if self.single_node.get().is_some() && has_single_node(&case) {
+            case.generated.common.node_counts.clear();
+        }
         let is_unsupported = |name: &String| self.reasons().contains_key(name);
         if case.generated.common.workload.as_ref().is_some_and(is_unsupported) {
             case.generated.common.workload = None;
@@ -37,8 +44,35 @@ impl UnsupportedWorkloads {
         case
     }
 
-    /// True if the run of this case went wrong only because its sampled workload can't run. Says so the first time.
+    /// True if the run of this case went wrong only because a sampled choice can't run. Says so the first time.
     pub(super) fn explain(
+        &self,
+        case: &Case,
+        ended: &Ended,
+        mix: &Mix,
+        launcher: &Launcher,
+        board: &Board,
+        must_stop: &dyn Fn() -> bool,
+    ) -> bool {
+        if self.explain_workload(case, ended, mix, launcher, board, must_stop) {
+            return true;
+        }
+        // If `vary` lists a single node, it must work.
+        if !has_single_node(case) || !mix.may_vary_nodes() || outage(ended).is_none() {
+            return false;
+        }
+        if self.single_node.get().is_none()
+            && let Some(reason) = try_single_node(case, mix, launcher, must_stop)
+            && self.single_node.set(reason.clone()).is_ok()
+        {
+            board.line(&format!(
+                "note: skipping runs on a single node, which fail even without faults: {reason}"
+            ));
+        }
+        self.single_node.get().is_some()
+    }
+
+    fn explain_workload(
         &self,
         case: &Case,
         ended: &Ended,
@@ -62,32 +96,89 @@ impl UnsupportedWorkloads {
         reason.is_some()
     }
 
+    /// Returns a note for each skipped choice, by the name of the choice.
+    pub(super) fn notes(&self) -> BTreeMap<String, String> {
+        let mut notes = self.reasons();
+        for (workload, reason) in &mut notes {
+            *reason = format!("skipped the workload {workload}: {reason}");
+        }
+        if let Some(reason) = self.single_node.get() {
+            notes.insert("single node".to_owned(), format!("skipped runs on a single node: {reason}"));
+        }
+        notes
+    }
+
     /// The workloads that can't run, each with the reason.
-    pub(super) fn reasons(&self) -> BTreeMap<String, String> {
+    fn reasons(&self) -> BTreeMap<String, String> {
         self.trials().iter().filter_map(|(name, trial)| Some((name.clone(), trial.get()?.clone()?))).collect()
     }
 
     fn trials(&self) -> MutexGuard<'_, BTreeMap<String, Trial>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.workloads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the reason why the workload of a case can't run. If in doubt it returns `None`, so that the run still counts.
 fn try_workload(case: &Case, mix: &Mix, launcher: &Launcher, must_stop: &dyn Fn() -> bool) -> Option<String> {
+    let mut trial = mix.plain_case();
+    trial.generated.common.workload.clone_from(&case.generated.common.workload);
+    trial.generated.workload_flags.clone_from(&case.generated.workload_flags);
+    compare(trial, mix.plain_case(), symptom, launcher, must_stop)
+}
+
+/// Returns the reason why a case works on the default number of nodes, but not on its single node.
+fn try_single_node(
+    case: &Case,
+    mix: &Mix,
+    launcher: &Launcher,
+    must_stop: &dyn Fn() -> bool,
+) -> Option<String> {
+    let mut trial = Case { generated: case.generated.clone(), ..mix.plain_case() };
+    trial.clear_faults();
+    let mut control = trial.clone();
+    control.generated.common.node_counts.clear();
+    compare(trial, control, outage, launcher, must_stop)
+}
+
+/// Runs two cases briefly. Returns the `problem` of the trial, unless the control has a problem too. In that case,
+/// the cause is the system or its setup.
+fn compare(
+    trial: Case,
+    control: Case,
+    problem: fn(&Ended) -> Option<String>,
+    launcher: &Launcher,
+    must_stop: &dyn Fn() -> bool,
+) -> Option<String> {
     let directory = tempfile::tempdir().ok()?;
-    let run = |case: Case| {
+    let run = |mut case: Case| {
+        case.chosen.common.time_limit = Some(TRIAL_SECONDS);
         let job = Job::new(case, directory.path().to_owned(), KeepArg::Never);
         launcher.run(Job { repeats_failures: false, ..job }, must_stop).ok()
     };
-    let mut control = mix.plain_case();
-    control.chosen.common.time_limit = Some(TRIAL_SECONDS);
-    let mut trial = control.clone();
-    trial.generated.common.workload.clone_from(&case.generated.common.workload);
-    trial.generated.workload_flags.clone_from(&case.generated.workload_flags);
+    let reason = problem(&run(trial)?)?;
+    let control = run(control)?;
+    (matches!(control, Ended::Outcome(_)) && outage(&control).is_none()).then_some(reason)
+}
 
-    let reason = symptom(&run(trial)?)?;
-    // If the default workload doesn't pass either, the problem is the system or its setup.
-    matches!(run(control)?, Ended::Outcome(outcome) if outcome.finding.is_none()).then_some(reason)
+fn has_single_node(case: &Case) -> bool {
+    case.generated.common.chosen_nodes() == Some(1)
+}
+
+/// Describes how the system failed to start or to serve. A wrong result is a bug on any number of nodes, so it
+/// doesn't count.
+fn outage(ended: &Ended) -> Option<String> {
+    match ended {
+        Ended::Failure(failure) => Some(failure.why.replace('\n', " ")),
+        Ended::Outcome(outcome) => {
+            let finding = outcome.finding.as_ref()?;
+            match finding.kind {
+                Kind::History => None,
+                Kind::Inconclusive => symptom(ended),
+                _ => Some(finding.sentence.clone()),
+            }
+        }
+        Ended::Interrupted | Ended::NotStarted => None,
+    }
 }
 
 /// Describes how a run failed, if an unsupported workload could fail in that way.
@@ -103,6 +194,13 @@ fn symptom(ended: &Ended) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// True if a run is undecided, and one kind of operation never succeeded in it.
+pub(super) fn lacks_successes(ended: &Ended) -> bool {
+    let Ended::Outcome(outcome) = ended else { return false };
+    outcome.finding.as_ref().is_some_and(|finding| finding.kind == Kind::Undecided)
+        && symptom(ended).is_some()
 }
 
 /// Describes a kind of operation that never succeeded, if there is one.

@@ -130,6 +130,11 @@ impl Series {
         self.record.time_left()
     }
 
+    /// Excludes the time since the last save from the budget. Call this after preparing the first run.
+    pub fn restart_clock(&mut self) {
+        self.saved = Instant::now();
+    }
+
     /// Returns the totals so far.
     pub fn totals(&self) -> &Totals {
         &self.record.totals

@@ -141,7 +141,14 @@ fn all_runs(summary: &Summary, page: &Path) -> String {
         let omitted = count(omitted, "run");
         let _ = writeln!(out, "<p class=\"facts\">This list omits {omitted} without a report.</p>");
     }
-    out.push_str("<div class=\"card runs\"><table>\n<tr><th>Seed<th>Verdict<th>Finding<th>Faults that took effect<th>\n");
+    let has_workloads = runs.iter().any(|run| run.workload.is_some());
+    let workload_cell =
+        |tag: &str, name: &str| if has_workloads { format!("<{tag}>{}", text(name)) } else { String::new() };
+    let _ = writeln!(
+        out,
+        "<div class=\"card runs\"><table>\n<tr><th>Seed<th>Verdict<th>Finding{}<th>Faults that took effect<th>",
+        workload_cell("th", "Workload")
+    );
     for run in runs {
         let class = match run.status {
             Status::Invalid | Status::Valid => run.status.word(),
@@ -150,10 +157,11 @@ fn all_runs(summary: &Summary, page: &Path) -> String {
         let faults = run.faults.iter().flatten().map(|(kind, times)| format!("{times} × {kind}")).join(", ");
         let _ = writeln!(
             out,
-            "<tr><td>{}<td class=\"{class}\">{}<td>{}<td>{}<td>{}",
+            "<tr><td>{}<td class=\"{class}\">{}<td>{}{}<td>{}<td>{}",
             run.seed,
             run.status.word(),
             text(&run.findings),
+            workload_cell("td", run.workload.as_deref().unwrap_or_default()),
             text(&faults),
             link_of(run).unwrap_or_default()
         );

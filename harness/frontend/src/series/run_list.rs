@@ -21,6 +21,9 @@ const MAX_FINDING_LENGTH: usize = 200;
 pub(super) struct ListedRun {
     pub(super) seed: u64,
     pub(super) status: Status,
+    /// Only a search varies the workload, so other series have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) workload: Option<String>,
     /// The headlines of its findings, or the reason why it is inconclusive.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) findings: String,
@@ -82,6 +85,11 @@ impl ListedRun {
         ListedRun {
             seed: outcome.seed,
             status,
+            workload: outcome
+                .coverage
+                .workloads()
+                .find(|(_, runs)| *runs > 0)
+                .map(|(name, _)| name.to_owned()),
             findings: truncate(&findings, MAX_FINDING_LENGTH),
             faults: Some(effective.map(|(kind, times)| (kind.to_owned(), times)).collect()),
             folder: outcome.folder.clone(),
@@ -92,6 +100,7 @@ impl ListedRun {
         ListedRun {
             seed,
             status,
+            workload: None,
             findings: truncate(findings, MAX_FINDING_LENGTH),
             faults: None,
             folder: None,

@@ -55,6 +55,12 @@ impl Summary {
         self.notes().iter().for_each(|note| out.field("note", note));
         if findings.is_empty() {
             out.coverage(&self.totals().coverage);
+        } else if self.subcommand() == "search" && !self.ended_at_failure {
+            // Further bugs may be in the parts of the system that the search didn't get to.
+            let untried = self.totals().coverage.untried_workloads_and_roles();
+            if !untried.is_empty() {
+                out.field("not tested", untried.join("; "));
+            }
         }
         if !has_run_report {
             self.point_to_report(&mut out, "report");

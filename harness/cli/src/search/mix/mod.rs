@@ -1,14 +1,20 @@
 //! Decides which faults, workloads and settings a search may vary, given the user's flags and the system.
 //!
-//! [`sampling`] generates a case from these choices for each seed, and [`pace`] fits its timing to the system.
+//! [`sampling`] and [`faults`] offer these choices to the [`planner`], which first covers the goals of the
+//! [`opening`] and then prefers untried pairs. [`pace`] fits the timing of each case to the system.
 
+mod faults;
+mod opening;
 mod pace;
+mod planner;
 mod sampling;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::Rule;
@@ -16,20 +22,37 @@ use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
 use itertools::Itertools as _;
-use nemesis::{FaultEntry, FaultList, Kind};
+use nemesis::{FaultEntry, FaultList, Kind, Link};
 use runner::system::System;
 use runner::{Plan, Variation};
 use workload::registry;
 
 pub(super) use self::pace::Pace;
+use self::sampling::Batch;
 use super::known::KnownFindings;
-use crate::args::{RunArgs, RunFlags};
+use crate::args::{NodeCount, RunArgs, RunFlags};
 use crate::case::Case;
 use crate::plan::{Settings, resolve};
 use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 
 /// The operations per second in runs that mostly wait.
 const LOW_RATE: f64 = 100.0;
+
+/// The dimensions that goals refer to. Each key of `vary` is a dimension too, including the first two here.
+mod dimension {
+    pub(super) const NODES: &str = "nodes";
+    pub(super) const WORKLOAD: &str = "workload";
+    pub(super) const PATTERN: &str = "fault pattern";
+    pub(super) const FAULT: &str = "fault entry";
+    pub(super) const LINKS: &str = "cut links";
+    pub(super) const LONG_FAULT: &str = "long fault";
+    pub(super) const POSIX: &str = "posix model";
+
+    /// Returns the dimension that says whether a run uses this group of `vary`.
+    pub(super) fn variation(group: usize) -> String {
+        format!("variation {group}")
+    }
+}
 
 /// The choices from which the cases of a search are sampled.
 pub(super) struct Mix {
@@ -41,6 +64,12 @@ pub(super) struct Mix {
     system: Arc<dyn System>,
     /// Entries of `--nemesis`.
     faults: Vec<FaultEntry>,
+    /// The same entries, followed by a copy for each further role that they can hit.
+    aimed_faults: Vec<FaultEntry>,
+    /// The entries for runs that shrink the cluster to one node. Empty if there are no such runs.
+    single_node_faults: Vec<FaultEntry>,
+    /// The groups of `vary` that the user's flags leave open.
+    variations: Vec<Variation>,
     /// The value of `--nemesis`, if it was given.
     named_faults: Option<FaultList>,
     /// The value of `--chain`, if it was given.
@@ -48,10 +77,13 @@ pub(super) struct Mix {
     workloads: Vec<&'static str>,
     /// True if a run ends at its first violation, which saves time.
     pub(super) stops_at_violation: bool,
-    /// The first seed of the search. A seed's position in the search decides whose turn it is among the faults.
+    /// The first seed of the search, where the opening begins.
     pub(super) first_seed: u64,
     /// Present once the system has been calibrated.
     pub(super) pace: Option<Pace>,
+    /// The calls between nodes that calibration has seen.
+    pub(super) calls: Vec<Link>,
+    batch: Mutex<Batch>,
 }
 
 impl Mix {
@@ -79,12 +111,17 @@ impl Mix {
             settings,
             system,
             faults: Vec::new(),
+            aimed_faults: Vec::new(),
+            single_node_faults: Vec::new(),
+            variations: Vec::new(),
             named_faults: named,
             chain,
             workloads: Vec::new(),
             stops_at_violation: true,
             first_seed: 0,
             pace: None,
+            calls: Vec::new(),
+            batch: Mutex::default(),
         };
         mix.faults = match &mix.named_faults {
             Some(list) if list.is_all() => mix.possible_faults(),
@@ -99,17 +136,84 @@ impl Mix {
             ));
         }
         mix.workloads = mix.possible_workloads();
+        mix.variations = mix.system.variations().into_iter().filter(|group| mix.may_vary(group)).collect();
         mix.check_variations()?;
+        mix.aimed_faults = mix.faults_on_each_role();
+        mix.single_node_faults = mix.faults_on_single_node();
         Ok(mix)
     }
 
     /// The faults that the system allows, and that this machine can cause.
     fn possible_faults(&self) -> Vec<FaultEntry> {
         let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
+        let built_in = fair.map(|kind| FaultEntry::new(kind.name(), None));
         let own = self.settings.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
-        let all = fair.map(|kind| FaultEntry::new(kind.name(), None)).chain(own);
-        all.filter(|entry| self.accepts(|flags| flags.common.nemesis = Some(vec![entry.clone()].into())))
+        built_in.chain(own).filter(|entry| self.accepts_fault(entry, None)).collect()
+    }
+
+    fn faults_on_each_role(&self) -> Vec<FaultEntry> {
+        let roles = self.settings.layout.roles();
+        let mut entries = self.faults.clone();
+        for role in roles.as_slice().iter().filter(|role| *role != roles.default_role()) {
+            // User-defined faults and maintenance commands already know their roles.
+            let open = self.faults.iter().filter(|entry| entry.target.is_none() && entry.kind().is_some());
+            let aimed = open.map(|entry| FaultEntry::new(&entry.name, Some(role.name())));
+            entries.extend(
+                aimed.filter(|entry| !self.faults.contains(entry) && self.accepts_fault(entry, None)),
+            );
+        }
+        entries
+    }
+
+    fn faults_on_single_node(&self) -> Vec<FaultEntry> {
+        let is_cluster = self.plan.nodes > 1 && self.settings.layout.roles().as_slice().len() == 1;
+        let is_listed = self.varied_values(dimension::NODES).any(|(_, count)| count == "1");
+        if !is_cluster || !(self.may_vary_nodes() || is_listed) {
+            return Vec::new();
+        }
+        // A cluster may rely on replicas to repair a disk, and a user-defined fault may expect other nodes.
+        let is_fair = |entry: &&FaultEntry| faults::spec(entry).is_some_and(|spec| !spec.may_need_repair);
+        self.faults
+            .iter()
+            .filter(is_fair)
+            .filter(|entry| self.accepts_fault(entry, Some(1)))
+            .cloned()
             .collect()
+    }
+
+    fn accepts_fault(&self, entry: &FaultEntry, nodes: Option<u16>) -> bool {
+        self.accepts(|flags| {
+            flags.common.nemesis = Some(vec![entry.clone()].into());
+            flags.common.node_counts.extend(nodes.map(|count| NodeCount { role: None, count }));
+        })
+    }
+
+    /// True if the search chooses the number of nodes, rather than the user or the system's `vary`.
+    pub(super) fn may_vary_nodes(&self) -> bool {
+        let groups = self.system.variations();
+        let is_varied = groups.iter().flat_map(Variation::settings).any(|(name, _)| name == dimension::NODES);
+        !is_varied && !self.is_fixed("nodes") && !self.has_running_nodes()
+    }
+
+    /// Returns the values that `vary` lists for a key, each with the index of its group.
+    fn varied_values(&self, key: &'static str) -> impl Iterator<Item = (usize, &String)> {
+        self.variations.iter().enumerate().flat_map(move |(index, group)| {
+            let values =
+                group.settings().filter(move |(name, _)| *name == key).flat_map(|(_, values)| values);
+            values.map(move |value| (index, value))
+        })
+    }
+
+    /// Returns the workloads that runs can have, the default first.
+    pub(super) fn all_workloads(&self) -> Vec<String> {
+        let mut names = vec![self.settings.workload.entry().name().to_owned()];
+        names.extend(self.varied_values(dimension::WORKLOAD).map(|(_, name)| name.clone()));
+        names.extend(self.workloads.iter().map(ToString::to_string));
+        names.into_iter().unique().collect()
+    }
+
+    pub(super) fn workload_of<'a>(&self, case: &'a Case) -> &'a str {
+        case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.entry().name())
     }
 
     /// The other workloads that the system serves. A client program may know only its usual one.
@@ -125,7 +229,7 @@ impl Mix {
 
     /// Refuses a value of the system file that no case could have, since it would never be tested.
     fn check_variations(&self) -> Result<(), Refusal> {
-        for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
+        for variation in &self.variations {
             for (name, values) in variation.settings().filter(|(name, _)| !name.contains(':')) {
                 for value in values {
                     let wrong = |error: Refusal| {
@@ -247,9 +351,9 @@ impl fmt::Display for Mix {
     /// Such as `raft, 12 workloads and the faults kill, pause`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, ", self.system.name())?;
-        match self.workloads.len() {
-            0 => write!(f, "the workload {}", self.settings.workload)?,
-            others => write!(f, "{}", count(others as u64 + 1, "workload"))?,
+        match self.all_workloads().len() {
+            1 => write!(f, "the workload {}", self.settings.workload)?,
+            all => write!(f, "{}", count(all as u64, "workload"))?,
         }
         match &self.faults[..] {
             [] if self.is_fixed("schedule") => f.write_str(" and the schedule"),

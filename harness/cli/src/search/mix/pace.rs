@@ -11,22 +11,14 @@ const FAST_FAILOVER: Duration = Duration::from_secs(1);
 const FAST_RECOVERY: Duration = Duration::from_secs(5);
 /// A run should spend this many times as long on faults as on its startup and its final recovery.
 const FAULT_TIME_PER_OVERHEAD: u32 = 3;
-/// The faults of one run should take at most this fraction of the search, so that there is time for several runs.
+/// A run should take at most this fraction of the search, so that there is time for several runs.
 const RUNS_PER_SEARCH: u32 = 5;
-/// However short the search is, the faults of a run may take this long.
-const MIN_FAULT_TIME: Duration = Duration::from_secs(16);
+/// The time that a chain needs to begin its first fault, and to let that fault linger.
+const LEAD_TIME: Duration = Duration::from_secs(3);
 const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
-/// The durations of successive long faults, in seconds. They grow, because the system's timeouts are unknown.
-const LONG_FAULTS: [u64; 6] = [6, 20, 40, 6, 20, 60];
-/// The durations if the leader isn't visible. The longest is among the five runs that a verdict needs.
-const LONG_FAULTS_WITH_HIDDEN_LEADER: [u64; 6] = [6, 60, 20, 6, 40, 20];
-/// One in this many runs has a long fault. If the leader isn't visible, these are the only runs that can cause a slow
-/// failover, so there are more of them.
-const RUNS_PER_LONG_FAULT: u64 = 8;
-const RUNS_PER_LONG_FAULT_WITH_HIDDEN_LEADER: u64 = 2;
-/// The position of a run with a long fault. It must be among the first five runs, which are enough for a verdict.
-const FIRST_LONG_FAULT: u64 = 3;
+/// The durations of long faults in seconds, with their weights. They vary, because the system's timeouts are unknown.
+const LONG_FAULTS: [(u32, u32); 4] = [(6, 4), (20, 3), (40, 1), (60, 1)];
 
 /// The timing of the runs of a search.
 #[derive(Clone, Copy)]
@@ -45,31 +37,56 @@ impl Pace {
         flags.recovery_time = if_slow(self.calibration.recovery, FAST_RECOVERY);
     }
 
-    /// Adjusts the `usual` length of a chain. A slow startup makes it longer, and a slow failover makes it shorter.
+    /// Adjusts the `usual` length of a chain. A slow startup makes it longer, and slow faults make it shorter.
     pub(super) fn chain_length(&self, usual: u32) -> u32 {
-        let per_fault = self.calibration.failover_time().unwrap_or_default().max(FAST_FAILOVER);
-        let faults_in =
-            |time: Duration| u32::try_from(time.as_millis() / per_fault.as_millis()).unwrap_or(u32::MAX);
-        let overhead = self.calibration.startup + self.calibration.recovery.unwrap_or_default();
-
-        let worth_the_overhead = faults_in(overhead * FAULT_TIME_PER_OVERHEAD);
-        let affordable = faults_in((self.budget / RUNS_PER_SEARCH).max(MIN_FAULT_TIME));
-        // Each fault takes longer on a system that fails over slowly, so such a system gets fewer of them.
-        let usual = usual.min(faults_in(FAST_FAILOVER * usual * 2).max(MIN_CHAIN + usual / 8));
-        usual.max(worth_the_overhead).min(affordable).clamp(MIN_CHAIN, MAX_CHAIN)
+        let worth_the_overhead = self.faults_in(self.overhead() * FAULT_TIME_PER_OVERHEAD);
+        let usual = usual.min(self.faults_in(FAST_FAILOVER * usual * 3).max(MIN_CHAIN + usual / 8));
+        usual.max(worth_the_overhead).min(MAX_CHAIN)
     }
 
-    /// Returns the duration of the long fault in the run at this position of the search, if it has one.
-    pub(super) fn long_fault(&self, position: u64, is_leader_hidden: bool) -> Option<Duration> {
-        let period =
-            if is_leader_hidden { RUNS_PER_LONG_FAULT_WITH_HIDDEN_LEADER } else { RUNS_PER_LONG_FAULT };
-        if position % period != FIRST_LONG_FAULT % period {
-            return None;
+    /// Returns the number of faults that fit into a run, next to a long fault of this many seconds. It is at least 1.
+    pub(super) fn max_faults(&self, long_fault: u32) -> u32 {
+        self.faults_in(self.fault_time().saturating_sub(Duration::from_secs(long_fault.into()))).max(1)
+    }
+
+    /// Returns the time limit that keeps a run within its share of the search, unless a single fault needs longer.
+    pub(super) fn time_limit(&self, flags: &RunFlags) -> Duration {
+        // A failover can take longer than it did during calibration.
+        let mut needed = LEAD_TIME + self.time_per_fault() * 2;
+        if let Some(seconds) = flags.long_fault {
+            // Each other kind of fault may come once before the long fault.
+            let entries = u32::try_from(flags.common.nemesis().entries.len()).unwrap_or(MAX_CHAIN);
+            needed = LEAD_TIME + self.time_per_fault() * entries + Duration::from_secs_f64(seconds);
         }
-        let turn = usize::try_from(position / period).unwrap_or_default();
-        let durations = if is_leader_hidden { LONG_FAULTS_WITH_HIDDEN_LEADER } else { LONG_FAULTS };
-        let seconds = durations[turn % durations.len()];
-        Some(Duration::from_secs(seconds.min(self.budget.as_secs() / 2).max(LONG_FAULTS[0])))
+        needed += self.calibration.warmup;
+        Duration::from_secs(self.fault_time().as_secs().max(needed.as_secs() + 1))
+    }
+
+    /// Returns the weighted durations of long faults in seconds, the shortest first. If the leader is hidden, only
+    /// these faults can cause a slow failover, so they may exceed a run's share of the search.
+    pub(super) fn long_faults(&self, is_leader_hidden: bool) -> Vec<(u32, u32)> {
+        let limit = if is_leader_hidden { self.budget / 2 } else { self.fault_time() * 2 / 3 };
+        let limit = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX).max(LONG_FAULTS[0].0);
+        LONG_FAULTS.map(|(seconds, weight)| (seconds.min(limit), weight)).into()
+    }
+
+    /// Returns the part of a run's share that is left for faults.
+    fn fault_time(&self) -> Duration {
+        (self.budget / RUNS_PER_SEARCH).saturating_sub(self.overhead())
+    }
+
+    fn overhead(&self) -> Duration {
+        self.calibration.startup + self.calibration.recovery.unwrap_or_default()
+    }
+
+    /// Estimates the time from one fault to the next. A fault usually waits for either a failover or a recovery.
+    fn time_per_fault(&self) -> Duration {
+        let failover = self.calibration.failover_time().unwrap_or_default().max(FAST_FAILOVER);
+        failover.max(self.calibration.recovery.unwrap_or_default())
+    }
+
+    fn faults_in(&self, time: Duration) -> u32 {
+        u32::try_from(time.as_millis() / self.time_per_fault().as_millis()).unwrap_or(u32::MAX)
     }
 }
 
@@ -80,29 +97,37 @@ mod tests {
 
     fn pace(startup: u64, failover: u64, budget: u64) -> Pace {
         let failover = Failover::After(Duration::from_secs(failover));
-        let calibration = Calibration { startup: Duration::from_secs(startup), failover, recovery: None };
+        let calibration =
+            Calibration { startup: Duration::from_secs(startup), failover, ..Calibration::default() };
         Pace { calibration, budget: Duration::from_secs(budget) }
     }
 
     #[test]
     fn chain_fits_the_system_and_the_budget() {
-        let lengths = |pace: Pace| [4, 8, 16].map(|usual| pace.chain_length(usual));
+        let lengths = |pace: Pace| [4, 8, 16].map(|usual| pace.chain_length(usual).min(pace.max_faults(0)));
         assert_eq!(lengths(pace(0, 1, 600)), [4, 8, 16], "a fast system");
         assert_eq!(lengths(pace(20, 1, 600)), [60, 60, 60], "a slow startup");
-        assert_eq!(lengths(pace(20, 1, 100)), [20, 20, 20], "a slow startup, and a short search");
+        assert_eq!(lengths(pace(20, 1, 200)), [20, 20, 20], "a slow startup, and a short search");
         assert_eq!(lengths(pace(3, 17, 600)), [2, 3, 4], "a slow failover");
     }
 
     #[test]
-    fn long_faults_grow_within_the_budget() {
+    fn long_faults_fit_the_budget() {
         let seconds = |budget, is_leader_hidden| {
-            let faults =
-                (0..16).filter_map(|position| pace(0, 1, budget).long_fault(position, is_leader_hidden));
-            faults.map(|fault| fault.as_secs()).collect::<Vec<_>>()
+            let faults = pace(0, 1, budget).long_faults(is_leader_hidden);
+            faults.into_iter().map(|(seconds, _)| seconds).collect::<Vec<_>>()
         };
-        assert_eq!(seconds(600, true), [6, 60, 20, 6, 40, 20, 6, 60]);
-        assert_eq!(seconds(40, true), [6, 20, 20, 6, 20, 20, 6, 20]);
-        assert_eq!(seconds(600, false), [6, 20]);
+        assert_eq!(seconds(600, false), [6, 20, 40, 60]);
+        assert_eq!(seconds(120, false), [6, 16, 16, 16]);
+        assert_eq!(seconds(60, true), [6, 20, 30, 30]);
+    }
+
+    #[test]
+    fn short_search_still_has_time_for_one_fault() {
+        let mut slow = pace(20, 17, 60);
+        assert_eq!(slow.max_faults(0), 1);
+        slow.calibration.warmup = Duration::from_secs(30);
+        assert!(slow.time_limit(&RunFlags::default()) > Duration::from_secs(30 + 17));
     }
 
     #[test]

@@ -1,373 +1,243 @@
-//! Generates the cases of a search.
+//! Generates the case for each seed, by offering its choices to the [planner](super::planner).
 //!
-//! Each case has a few kinds of fault instead of all, since some bugs need the same fault five times in a row, and other
-//! faults hide them (Groce et al., "Swarm Testing", 2012). Load, latency and the system's own settings vary as well: on
-//! loopback hardly any message is in flight, and only a high rate reaches a snapshot, while a low one keeps a lost write
-//! from being overwritten.
+//! Besides the faults, a case varies the load, the latency and the system's own settings. On loopback hardly any
+//! message is in flight, and only a high rate reaches a snapshot, while a low rate keeps a lost write from being
+//! overwritten.
 
+use std::sync::PoisonError;
 use std::time::Duration;
 
-use faulty_disk::model::Sector;
 use frontend::exit::Refusal;
 use itertools::Itertools as _;
-use nemesis::{FaultEntry, Kind, KindSpec, Roles};
-use rand::seq::IndexedRandom as _;
-use rand::{Rng, RngExt as _, SeedableRng as _};
+use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
-use runner::Variation;
 use workload::registry;
 
+use super::dimension::{NODES, WORKLOAD, variation};
+use super::faults::Pattern;
+use super::planner::{Draft, Planner};
 use super::{LOW_RATE, Mix, varied};
 use crate::args::{NodeCount, RunFlags};
 use crate::case::Case;
 use crate::plan::resolve;
 
 /// The maximum number of attempts to sample a combination that the system accepts.
-const MAX_DRAWS: usize = 50;
-/// The maximum number of kinds of fault in one run.
-const MAX_KINDS: usize = 4;
-/// The [search weight](KindSpec::search_weight) of a user-defined fault.
-const USER_FAULT_WEIGHT: u32 = 2;
-/// The faults that the first run of a search gets, because they find the most bugs. On a slow system, there may be
-/// time for only a few runs.
-const FIRST_FAULTS: [Kind; 3] = [Kind::Power, Kind::Partition, Kind::Kill];
-/// The kinds of fault that `--long-fault` applies to.
-const LONG_FAULTS: [Kind; 3] = [Kind::Partition, Kind::Kill, Kind::Pause];
-/// The pairs of faults that steering combines. A deposed leader returns with stale state in the first pair, and loses
-/// power while it catches up in the second. A run with such a pair always steers its elections.
-const STEERED_PAIRS: [[Kind; 2]; 2] = [[Kind::Partition, Kind::Pause], [Kind::Partition, Kind::Power]];
+const MAX_ATTEMPTS: usize = 100;
+/// The planner starts over after this many seeds. A part that begins at a late seed then only has to plan the
+/// earlier seeds of one batch.
+const BATCH_SIZE: u64 = 64;
+/// In these workloads, no later write hides a lost one.
+pub(super) const LOSS_REVEALING_WORKLOADS: [&str; 2] = ["set", "list-append"];
+/// The length of a run without faults in seconds, during the opening and later.
+const SHORT_CALM_SECONDS: f64 = 4.0;
+const CALM_SECONDS: f64 = 20.0;
+/// At a low rate, a short run is extended so that it has this many operations.
+const MIN_CALM_OPS: f64 = 100.0;
+
+/// The cases that have been generated for consecutive seeds.
+#[derive(Default)]
+pub(super) struct Batch {
+    /// `None` until the first case is needed.
+    first_seed: Option<u64>,
+    planner: Planner,
+    cases: Vec<Case>,
+}
 
 impl Mix {
-    /// Returns the case of the run with this seed.
+    /// Returns the case of the run with this seed. It doesn't depend on the results of other runs.
     pub(in crate::search) fn case(&self, seed: u64) -> Result<Case, Refusal> {
+        let offset = seed.wrapping_sub(self.first_seed) % BATCH_SIZE;
+        let first_seed = seed.wrapping_sub(offset);
+        let mut batch = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
+        if batch.first_seed != Some(first_seed) {
+            // A system with many roles can have more goals than a batch has seeds.
+            let position = usize::try_from(first_seed.wrapping_sub(self.first_seed)).unwrap_or(usize::MAX);
+            let planner = Planner::new(&self.opening(), position);
+            *batch = Batch { first_seed: Some(first_seed), planner, cases: Vec::new() };
+        }
+        for next in batch.cases.len() as u64..=offset {
+            let case = self.generate(first_seed.wrapping_add(next), &mut batch.planner)?;
+            batch.cases.push(case);
+        }
+        Ok(batch.cases[usize::try_from(offset).expect("a batch is small")].clone())
+    }
+
+    /// Returns a case at its full length, if it is one of the short runs without faults.
+    pub(in crate::search) fn lengthened(case: &Case) -> Option<Case> {
+        let mut longer = case.clone();
+        let seconds = longer.generated.common.time_limit.replace(CALM_SECONDS)?;
+        (seconds < CALM_SECONDS && case.generated.common.nemesis.is_none()).then_some(longer)
+    }
+
+    fn generate(&self, seed: u64, planner: &mut Planner) -> Result<Case, Refusal> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        // The run draws its faults from the first stream.
+        // The run generates its faults from the first stream.
         rng.set_stream(u64::MAX);
-        let mut draws = 0;
+        let mut goal = planner.next_goal();
+        let mut attempts = 0;
         loop {
-            // If the system keeps rejecting the faults whose turn it is, sample others.
-            let position = (draws < MAX_DRAWS / 2).then(|| seed.wrapping_sub(self.first_seed));
+            let mut draft = planner.draft(&goal, &mut rng);
             let mut case = self.fixed.clone();
-            case.generated = RunFlags {
-                seed: Some(seed),
-                fail_fast: self.stops_at_violation,
-                fail_on_crash: true,
-                ..self.draw(&mut rng, position)?
-            };
-            draws += 1;
+            case.generated = RunFlags { seed: Some(seed), fail_on_crash: true, ..self.choose(&mut draft)? };
+            let choices = draft.into_choices();
+            attempts += 1;
             match resolve(&case) {
-                Ok(_) => return Ok(case),
-                Err(error) if draws == MAX_DRAWS => return Err(error),
+                Ok((plan, _)) => {
+                    planner.record(&choices);
+                    self.shorten(&mut case.generated, plan.time_limit);
+                    return Ok(case);
+                }
+                Err(error) if attempts == MAX_ATTEMPTS => return Err(error),
+                // The system may reject the goal itself.
+                Err(_) if attempts == MAX_ATTEMPTS / 2 => goal.clear(),
                 Err(_) => {}
             }
         }
     }
 
-    fn draw(&self, rng: &mut impl Rng, position: Option<u64>) -> Result<RunFlags, Refusal> {
-        // Most cases are far from the defaults, where rare paths are common. On average, each variation
-        // applies in about two thirds of the runs.
-        let varied_percent = pick(rng, &[20, 80, 80, 80]);
-        let mut of_system = RunFlags::default();
-        for variation in self.system.variations().iter().filter(|variation| self.may_vary(variation)) {
-            if !rng.random_ratio(varied_percent, 100) {
+    /// Lowers the time limit of a run to its share of the search. A chain can take longer than planned, because its
+    /// steps wait for the system.
+    fn shorten(&self, flags: &mut RunFlags, time_limit: Duration) {
+        let Some(pace) = self.pace else { return };
+        let has_fixed_length =
+            self.chain.is_some() || self.is_fixed("time-limit") || self.is_fixed("long-fault");
+        // An upgrade must reach every node, and virtual time doesn't count toward `--for`.
+        if has_fixed_length || self.is_fixed("upgrade-to") || self.settings.place.has_own_clock() {
+            return;
+        }
+        let share = pace.time_limit(flags);
+        if share < time_limit {
+            flags.common.time_limit = Some(share.as_secs_f64());
+        }
+    }
+
+    fn choose(&self, draft: &mut Draft<'_>) -> Result<RunFlags, Refusal> {
+        let pattern = self.choose_pattern(draft);
+        let mut flags = self.choose_variations(draft)?;
+        self.choose_nodes(draft, pattern, &mut flags);
+        let is_single = flags.common.chosen_nodes() == Some(1) && !self.single_node_faults.is_empty();
+        let pool = if is_single { &self.single_node_faults } else { &self.aimed_faults };
+        self.choose_faults(draft, pattern, pool, &mut flags);
+        self.choose_workload(draft, &mut flags);
+        if !self.has_running_nodes() {
+            self.choose_load(draft, pattern, &mut flags);
+        }
+
+        flags.fail_fast = self.stops_at_violation;
+        // A schedule has a length of its own.
+        if pattern == Pattern::Calm && !self.is_fixed("schedule") {
+            flags.common.time_limit = Some(self.calm_seconds(draft, &flags));
+            // A bug that needs no fault ends the other runs of its workload early, and could hide a second bug.
+            flags.fail_fast &= self.is_fixed("time-limit");
+        }
+        Ok(flags.without(&self.fixed.chosen))
+    }
+
+    fn calm_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
+        // Anomalies of transactions are rare, so their main workload gets a full run from the start.
+        let tests_isolation = self.system.protocol().isolates() && flags.common.workload.is_none();
+        if !draft.has_goal() || tests_isolation {
+            return CALM_SECONDS;
+        }
+        let for_ops = if self.plan.rate > 0.0 { (MIN_CALM_OPS / self.plan.rate).ceil() } else { 0.0 };
+        for_ops.clamp(SHORT_CALM_SECONDS, CALM_SECONDS)
+    }
+
+    /// Chooses from the system's `vary`. Most runs are far from the defaults, where rare paths are common.
+    fn choose_variations(&self, draft: &mut Draft<'_>) -> Result<RunFlags, Refusal> {
+        let mut flags = RunFlags::default();
+        for (index, group) in self.variations.iter().enumerate() {
+            let contradicts_goal = group.settings().any(|(name, values)| {
+                draft.required_count(name) > 0 && !values.iter().any(|value| draft.requires(name, value))
+            });
+            if contradicts_goal || !draft.decide(&variation(index), 3, 1) {
                 continue;
             }
-            for (name, values) in variation.settings() {
-                let Some(value) = values.choose(rng) else { continue };
-                of_system = varied(name, value)?.over(&of_system);
+            for (name, values) in group.settings() {
+                let options = values.iter().map(|value| (value, 1)).collect_vec();
+                if let Some(value) = draft.choose(name, &options) {
+                    flags = varied(name, value)?.over(&flags);
+                }
             }
         }
-
-        let mut flags = RunFlags::default();
-        self.draw_faults(rng, position, &mut flags);
-        self.draw_workload(rng, &mut flags);
-        if !self.has_running_nodes() {
-            self.draw_load(rng, &mut flags);
-            self.draw_nodes(rng, &mut flags);
-            self.draw_chain_style(rng, position, &mut flags);
-        }
-        // The system's variations and the user's flags come first.
-        Ok(of_system.over(&flags).without(&self.fixed.chosen))
+        Ok(flags)
     }
 
-    /// Returns the faults of the run at this position, if it is one of the first runs. Together, those runs try every
-    /// kind once.
-    fn opening_faults(&self, position: u64) -> Option<Vec<&FaultEntry>> {
-        let rank = |entry: &&FaultEntry| {
-            FIRST_FAULTS.iter().position(|kind| entry.is(kind.name())).unwrap_or(usize::MAX)
-        };
-        let ordered = self.faults.iter().sorted_by_key(rank).collect_vec();
-        ordered.chunks(MAX_KINDS).nth(usize::try_from(position).ok()?).map(<[_]>::to_vec)
-    }
-
-    fn sample_faults(&self, rng: &mut impl Rng) -> Vec<&FaultEntry> {
-        // Many bugs need one of these combinations several times, and other faults would get in between.
-        let pair = pick(rng, &STEERED_PAIRS);
-        let is_in_pair = |entry: &&FaultEntry| pair.iter().any(|kind| entry.is(kind.name()));
-        let paired = self.faults.iter().filter(is_in_pair).collect_vec();
-        if paired.len() == pair.len() && self.expects_failover() && rng.random_ratio(2, 5) {
-            return paired;
-        }
-
-        let weight = |entry: &FaultEntry| {
-            let spec = KindSpec::find(&entry.name.to_ascii_lowercase());
-            spec.map_or(USER_FAULT_WEIGHT, |spec| spec.search_weight)
-        };
-        // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
-        // So a third of the runs on SQL databases have no faults.
-        let is_calm =
-            self.system.protocol().isolates() && self.named_faults.is_none() && rng.random_ratio(1, 3);
-        let kinds = if is_calm { 0 } else { pick(rng, &[1, 2, 2, 3, 3, MAX_KINDS]) };
-        self.faults.sample_weighted(rng, kinds, weight).expect("the weights are positive").collect()
-    }
-
-    fn draw_faults(&self, rng: &mut impl Rng, position: Option<u64>, flags: &mut RunFlags) {
-        let opening = position.and_then(|position| self.opening_faults(position));
-        let mut chosen = opening.unwrap_or_else(|| self.sample_faults(rng));
-        let can_last_long =
-            |entry: &&FaultEntry| LONG_FAULTS.iter().any(|kind| self.is_on_default_role(entry, *kind));
-        let has_long_fault = self.long_fault(position).is_some();
-        if has_long_fault {
-            // The chain lengthens its first fault of these kinds, which must not be one that hits another role.
-            let is_long_kind =
-                |entry: &FaultEntry| entry.kind().is_some_and(|kind| LONG_FAULTS.contains(&kind));
-            chosen.retain(|entry| can_last_long(entry) || !is_long_kind(entry));
-            if !chosen.iter().any(can_last_long) {
-                chosen.extend(self.faults.iter().find(can_last_long));
-            }
-        }
-        let may_hit_all_roles = !has_long_fault && self.settings.layout.roles().as_slice().len() > 1;
-        let mut entries = Vec::new();
-        for entry in chosen {
-            let is_for_all_roles = may_hit_all_roles
-                && entry.kind().is_some()
-                && entry.target.is_none()
-                && rng.random_ratio(1, 3);
-            let target = if is_for_all_roles { Some(Roles::ALL) } else { entry.target.as_deref() };
-            entries.push(FaultEntry::new(&entry.name, target));
-        }
-
-        if entries.is_empty() {
-            // A schedule has a length of its own.
-            if !self.is_fixed("schedule") {
-                flags.common.time_limit = Some(20.0);
-            }
+    fn choose_nodes(&self, draft: &mut Draft<'_>, pattern: Pattern, flags: &mut RunFlags) {
+        if !self.may_vary_nodes() {
             return;
         }
-        flags.common.nemesis = Some(entries.clone().into());
-        // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
-        if entries.iter().any(|entry| entry.kind() == Some(Kind::Power)) {
-            flags.crash_model =
-                flags.crash_model.with_sector(pick(rng, &[Sector::Small, Sector::Small, Sector::Page]));
+        let usual = self.plan.nodes;
+        let mut options = vec![(usual, 6)];
+        // With two more nodes, two faults still leave a majority. A smaller system may not be a cluster at all.
+        if usual >= 3 {
+            options.push((usual + 2, 2));
         }
-        if !self.is_fixed("interval") {
-            // A chain has 4 to 16 faults before it is fitted to the system's speed.
-            let usual = pick(rng, &[4, 8, 8, 16]);
-            let fitted = self.pace.map_or(usual, |pace| pace.chain_length(usual));
-            let kinds = u32::try_from(entries.len()).unwrap_or(u32::MAX);
-            flags.chain = Some(self.chain.unwrap_or(fitted.max(kinds)));
+        if !self.single_node_faults.is_empty() && matches!(pattern, Pattern::Calm | Pattern::Mixed) {
+            options.push((1, 3));
+        }
+        if let Some(count) = draft.choose(NODES, &options).filter(|count| *count != usual) {
+            flags.common.node_counts.push(NodeCount { role: None, count });
         }
     }
 
-    /// Fits a chain to the speed of the system, and sometimes adds a long fault or steers its elections.
-    fn draw_chain_style(&self, rng: &mut impl Rng, position: Option<u64>, flags: &mut RunFlags) {
-        if flags.chain.is_none() {
+    /// Chooses a workload, unless `vary` has set one. The default workload needs no flags.
+    fn choose_workload(&self, draft: &mut Draft<'_>, flags: &mut RunFlags) {
+        if flags.common.workload.is_some() {
             return;
         }
-        let has = |kind: Kind| flags.common.nemesis().contains(kind.name());
-        if has(Kind::Partition) && self.expects_failover() {
-            // Always steer the pairs that depend on it, and half of the other runs with partitions.
-            let has_pair = STEERED_PAIRS.iter().any(|pair| pair.iter().copied().all(has));
-            flags.steer_elections = has_pair || rng.random_ratio(1, 2);
-        }
-
-        if let Some(pace) = self.pace {
-            pace.store_times(flags);
-        }
-        flags.long_fault = self.long_fault(position).map(|duration| duration.as_secs_f64());
-        // A minute at full speed would cost more CPU time than many short runs.
-        if flags.long_fault.is_some() && flags.common.rate == Some(0.0) {
-            flags.common.rate = Some(LOW_RATE);
-        }
-    }
-
-    /// Returns the duration of the long fault in the run at this position, if it has one.
-    fn long_fault(&self, position: Option<u64>) -> Option<Duration> {
-        let has_peers = self.settings.layout.roles().nodes().len() > 1;
-        if !has_peers || self.is_fixed("time-limit") || !LONG_FAULTS.iter().any(|kind| self.has_fault(*kind))
-        {
-            return None;
-        }
-        self.pace?.long_fault(position?, self.is_leader_hidden())
-    }
-
-    /// The usual workload needs no flags.
-    fn draw_workload(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
-        // Favor `set` and `list-append`, in which no later write hides a lost one. A quarter of the runs
-        // keep the default workload.
-        let weight = |name: &&str| if ["set", "list-append"].contains(name) { 4 } else { 1 };
-        let Ok(name) = self.workloads.choose_weighted(rng, weight) else { return };
-        if !rng.random_ratio(3, 4) {
-            return;
-        }
-        flags.common.workload = Some((*name).to_owned());
+        let usual = self.settings.workload.entry().name();
+        let weight = |name| if LOSS_REVEALING_WORKLOADS.contains(&name) { 4 } else { 1 };
+        let mut options = vec![(usual, 5)];
+        options.extend(self.workloads.iter().map(|name| (*name, weight(*name))));
+        let Some(name) = draft.choose(WORKLOAD, &options).filter(|name| *name != usual) else { return };
+        flags.common.workload = Some(name.to_owned());
         // Without fencing, a slow client outlasts its lock in every system.
-        if *name == "lock" {
-            flags
-                .workload_flags
-                .0
-                .extend(registry::flags().into_iter().find(|flag| flag.name() == "fencing"));
+        if name == "lock" {
+            let fencing = registry::flags().into_iter().find(|flag| flag.name() == "fencing");
+            flags.workload_flags.0.extend(fencing);
         }
     }
 
-    /// Adds two nodes in a quarter of the runs, so that two faults still leave a majority. A system with
-    /// fewer than three nodes keeps its size, because it may not be a cluster at all.
-    fn draw_nodes(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
-        if self.plan.nodes >= 3 && self.may_vary_nodes() && rng.random_ratio(1, 4) {
-            flags.common.node_counts.push(NodeCount { role: None, count: self.plan.nodes + 2 });
-        }
-    }
-
-    /// True if neither the user nor the system's `vary` chooses the number of nodes.
-    fn may_vary_nodes(&self) -> bool {
-        let variations = self.system.variations();
-        let is_varied = variations.iter().flat_map(Variation::settings).any(|(name, _)| name == "nodes");
-        !is_varied && self.fixed.chosen.common.chosen_nodes().is_none()
-    }
-
-    fn draw_load(&self, rng: &mut impl Rng, flags: &mut RunFlags) {
+    fn choose_load(&self, draft: &mut Draft<'_>, pattern: Pattern, flags: &mut RunFlags) {
         let defaults = self.settings.layout.defaults();
-
-        // A system that names a rate may not take much more.
-        let usual_rate = self.plan.rate;
-        let rate = if defaults.contains_key("rate") {
-            pick(rng, &[usual_rate, 3.0 * usual_rate])
+        // Many clients and slow links keep more operations in flight at a fault. Without faults, they only lower the
+        // number of operations that succeed.
+        let with_faults = u32::from(pattern != Pattern::Calm);
+        let rates = if defaults.contains_key("rate") {
+            // A system that names a rate may not take much more.
+            vec![(self.plan.rate, 1), (3.0 * self.plan.rate, 1)]
         } else if let Some(slow) = self.settings.place.default_rate() {
             // Each op is expensive in this place.
-            pick(rng, &[slow, slow, 2.0 * slow, 4.0 * slow])
+            vec![(slow, 2), (2.0 * slow, 1), (4.0 * slow, 1)]
         } else if self.system.protocol().isolates() {
             // Anomalies need transactions that overlap.
-            pick(rng, &[300.0, 0.0, 0.0])
+            vec![(0.0, 2), (300.0, with_faults)]
+        } else if pattern == Pattern::Calm {
+            // Without faults, only races between operations can show a bug.
+            vec![(400.0, 3), (1000.0, 1)]
         } else {
             // Ops use most of the CPU time, so lower rates allow more concurrent runs.
-            pick(rng, &[100.0, 100.0, 100.0, 100.0, 200.0, 200.0, 200.0, 400.0, 1000.0, 0.0])
+            vec![(100.0, 4), (200.0, 3), (400.0, 1), (1000.0, 1), (0.0, u32::from(!draft.has_goal()))]
         };
-        flags.common.rate = Some(rate);
+        flags.common.rate = draft.choose("rate", &rates);
+        // A minute at full speed would cost more CPU time than many short runs.
+        if pattern == Pattern::Long && flags.common.rate == Some(0.0) {
+            flags.common.rate = Some(LOW_RATE);
+        }
 
         // With many clients, several are cut off together with a leader. Programs and transactions cost too much for that.
         let is_costly = self.system.protocol().starts_programs() || self.system.usual_clients().is_some();
         if !is_costly && !defaults.contains_key("concurrency") {
-            flags.common.concurrency = Some(pick(rng, &["2n", "4n", "10n"]).to_owned());
-        } else if rng.random_ratio(1, 2) {
+            flags.common.concurrency =
+                draft.choose("clients", &[("2n", 1), ("4n", 1), ("10n", with_faults)]).map(str::to_owned);
+        } else if draft.decide("more clients", 1, 1) {
             flags.common.concurrency = Some((2 * self.plan.concurrency()).to_string());
         }
-        if self.settings.layout.roles().nodes().len() > 1 && !defaults.contains_key("link-delay") {
-            flags.link_delay = Some(pick(rng, &[0, 0, 5, 15]));
+        let roles = self.settings.layout.roles();
+        let is_single = roles.as_slice().len() == 1 && flags.common.chosen_nodes() == Some(1);
+        if roles.nodes().len() > 1 && !is_single && !defaults.contains_key("link-delay") {
+            flags.link_delay = draft.choose("link delay", &[(0, 2), (5, 1), (15, with_faults)]);
         }
-    }
-}
-
-fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
-    *choices.choose(rng).expect("there are choices")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-    use crate::args::RunArgs;
-
-    /// Returns some cases of a search with these flags.
-    fn cases(flags: &str) -> Vec<Case> {
-        let words = flags.split_whitespace().map(str::to_owned).collect_vec();
-        let mix = Mix::new(Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap()).unwrap();
-        let cases = (0..60).map(|seed| mix.case(seed).unwrap()).collect_vec();
-        assert_eq!(cases[7], mix.case(7).unwrap(), "a seed decides its case");
-        cases
-    }
-
-    /// Returns the values that a flag has in these cases.
-    fn values(cases: &[Case], flag: &str) -> Vec<String> {
-        let uses = cases.iter().flat_map(|case| case.words().into_iter().tuple_windows());
-        uses.filter(|(name, _)| name == flag).map(|(_, value)| value).sorted().dedup().collect()
-    }
-
-    #[test]
-    fn cases_vary_what_no_flag_fixes() {
-        let cases = cases("--chain 3");
-        assert_eq!(values(&cases, "--chain"), ["3"]);
-        assert_eq!(values(&cases, "--nodes"), ["5"]);
-        for flag in ["--workload", "--nemesis", "--rate", "--link-delay", "--set"] {
-            assert!(values(&cases, flag).len() > 1, "{flag}");
-        }
-    }
-
-    #[test]
-    fn first_runs_try_every_fault() {
-        let kinds = |cases: &[Case]| {
-            values(cases, "--nemesis")
-                .iter()
-                .flat_map(|list| list.split(','))
-                .map(str::to_owned)
-                .collect::<BTreeSet<_>>()
-        };
-        let cases = cases("");
-        assert_eq!(kinds(&cases[..3]), kinds(&cases));
-        assert!(kinds(&cases[..1]).is_superset(&["kill".to_owned(), "partition".to_owned()].into()));
-    }
-
-    #[test]
-    fn elections_are_steered_only_with_partitions() {
-        let steered =
-            |flags| cases(flags).into_iter().filter(|case| case.generated.steer_elections).collect_vec();
-        let with_partitions = steered("--nemesis partition");
-        assert!(with_partitions.len() > 10);
-        let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().0.nodes).collect();
-        assert_eq!(sizes, [3, 5].into());
-        assert_eq!(steered("--nemesis kill,pause").len(), 0);
-    }
-
-    #[test]
-    fn targeted_fault_counts_if_it_can_hit_the_default_role() {
-        let has_partitions = |faults: &str| {
-            let mut case = Case::default();
-            case.chosen.common.nemesis = faults.parse().ok();
-            Mix::new(case).unwrap().has_fault(Kind::Partition)
-        };
-        for faults in ["partition", "kill, partition:node", "partition:node.leader"] {
-            assert!(has_partitions(faults), "{faults}");
-        }
-        for faults in ["kill", "partition:n1->n2"] {
-            assert!(!has_partitions(faults), "{faults}");
-        }
-    }
-
-    #[test]
-    fn generated_locks_are_fenced() {
-        let mix = Mix::new(Case::default()).unwrap();
-        let workloads = (0..100).map(|seed| {
-            let mut flags = RunFlags::default();
-            mix.draw_workload(&mut ChaCha8Rng::seed_from_u64(seed), &mut flags);
-            flags.words().join(" ")
-        });
-        let locks: BTreeSet<String> = workloads.filter(|flags| flags.contains("lock")).collect();
-        assert_eq!(locks, ["--workload lock --fencing".to_owned()].into());
-    }
-
-    #[test]
-    fn flags_of_the_user_stay_apart_from_the_generated_ones() {
-        let cases =
-            cases("-w set --clients 7 --nodes 3 --nemesis kill,pause --set n1:snapshot-count=9 --strict");
-        for case in &cases {
-            let chosen = "--workload set --nodes 3 --concurrency 7 --strict --set n1:snapshot-count=9";
-            assert_eq!(case.chosen.words().join(" "), chosen);
-            assert!(["workload", "nodes", "concurrency"].iter().all(|flag| !case.generated.has(flag)));
-            assert!(case.generated.settings.iter().all(|setting| !setting.name.starts_with("snapshot-")));
-        }
-        let lists = values(&cases, "--nemesis");
-        let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
-        assert_eq!(kinds, ["kill", "pause"].into());
-        assert!(lists.contains(&"kill".to_owned()), "a case takes only some of the named faults");
     }
 }

@@ -1,0 +1,226 @@
+//! Chooses the faults of a run.
+//!
+//! Each run has a few kinds of fault instead of all, since some bugs need the same fault five times in a row, and other
+//! faults hide them (Groce et al., "Swarm Testing", 2012).
+
+use std::fmt;
+
+use faulty_disk::model::Sector;
+use itertools::Itertools as _;
+use nemesis::{FaultEntry, FaultList, Kind, KindSpec, Role};
+
+use super::Mix;
+use super::dimension::{FAULT, LINKS, LONG_FAULT, PATTERN, POSIX};
+use super::planner::Draft;
+use crate::args::RunFlags;
+
+/// The maximum number of kinds of fault in one run.
+pub(super) const MAX_KINDS: usize = 4;
+/// The [search weight](KindSpec::search_weight) of a user-defined fault.
+const USER_FAULT_WEIGHT: u32 = 2;
+/// The length of a chain in the opening runs.
+const SHORT_CHAIN: u32 = 8;
+/// A cut must catch a message in flight, so it is repeated often.
+const LINK_CHAIN: u32 = 16;
+/// The flags with which the user asks for faults in every run, in addition to `--nemesis` and `--chain`.
+const FAULT_FLAGS: [&str; 4] = ["interval", "long-fault", "steer-elections", "upgrade-to"];
+/// The kinds of fault that a chain coordinates. A deposed leader loses power while it catches up, or returns with
+/// stale state. A node crashes while it rewrites its files.
+pub(super) const PAIRS: [[&str; 2]; 4] =
+    [["partition", "power"], ["partition", "pause"], [MAINTENANCE, "power"], [MAINTENANCE, "kill"]];
+pub(super) const MAINTENANCE: &str = "maintenance";
+
+/// The overall shape of a run's faults.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Pattern {
+    /// No generated faults.
+    Calm,
+    /// A few kinds of fault.
+    Mixed,
+    /// One of the [`PAIRS`], without other faults that would get in between.
+    Pair([&'static str; 2]),
+    /// A few kinds of fault, one of which lasts long enough to trigger timeouts that calibration can't see.
+    Long,
+    /// One-way cuts between roles.
+    LinkCuts,
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
+    }
+}
+
+impl Mix {
+    pub(super) fn choose_pattern(&self, draft: &mut Draft<'_>) -> Pattern {
+        let mut options = vec![
+            (Pattern::Mixed, 10),
+            // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
+            (Pattern::Calm, if self.system.protocol().isolates() { 6 } else { 1 }),
+            // If the leader is hidden, no other pattern can cause a slow failover.
+            (Pattern::Long, if self.is_leader_hidden() { 5 } else { 2 }),
+            (Pattern::LinkCuts, 4),
+        ];
+        for pair in PAIRS {
+            let is_steered = self.can_steer() && pair.contains(&Kind::Partition.name());
+            options.push((Pattern::Pair(pair), if is_steered { 4 } else { 2 }));
+        }
+        options.retain(|(pattern, _)| self.allows(*pattern));
+        draft.choose(PATTERN, &options).unwrap_or(Pattern::Calm)
+    }
+
+    /// True if the system and the user's flags allow runs with this pattern.
+    pub(super) fn allows(&self, pattern: Pattern) -> bool {
+        match pattern {
+            Pattern::Calm => {
+                let has_fault_flag = FAULT_FLAGS.iter().any(|flag| self.is_fixed(flag));
+                let asks_for_faults = self.named_faults.is_some() || self.chain.is_some() || has_fault_flag;
+                self.faults.is_empty() || !asks_for_faults
+            }
+            Pattern::Mixed => !self.faults.is_empty(),
+            Pattern::Pair(pair) => pair.iter().all(|name| self.has_untargeted(name)),
+            Pattern::Long => {
+                let has_peers = self.settings.layout.roles().nodes().len() > 1;
+                let has_free_timing = self.pace.is_some() && !self.is_fixed("time-limit");
+                has_peers && has_free_timing && self.aimed_faults.iter().any(can_last_long)
+            }
+            Pattern::LinkCuts => !self.link_cuts().is_empty(),
+        }
+    }
+
+    fn has_untargeted(&self, name: &str) -> bool {
+        self.faults.iter().any(|entry| entry.is(name))
+    }
+
+    fn can_steer(&self) -> bool {
+        self.expects_failover() && !self.has_running_nodes() && !self.is_fixed("interval")
+    }
+
+    /// Returns weighted lists of one-way cuts. Each pair of roles with traffic has its own list. All other pairs
+    /// share one list, because calibration may have missed a rare call.
+    pub(super) fn link_cuts(&self) -> Vec<(FaultList, u32)> {
+        if !self.has_untargeted(Kind::Partition.name()) || self.has_running_nodes() {
+            return Vec::new();
+        }
+        let calls = |from: &Role, to: &Role| {
+            self.calls.iter().any(|link| from.nodes().contains(&link.from) && to.nodes().contains(&link.to))
+        };
+        let cut = |from: &Role, to: &Role| {
+            FaultEntry::new(Kind::Partition.name(), Some(&format!("{}->{}", from.name(), to.name())))
+        };
+
+        let roles = self.settings.layout.roles().as_slice();
+        let roles = roles.iter().filter(|role| role.allows(Kind::Partition) && !role.nodes().is_empty());
+        let mut lists = Vec::new();
+        let mut unused = Vec::new();
+        for pair in roles.combinations(2) {
+            let cuts = vec![cut(pair[0], pair[1]), cut(pair[1], pair[0])];
+            if calls(pair[0], pair[1]) || calls(pair[1], pair[0]) {
+                lists.push((cuts.into(), 8));
+            } else {
+                unused.extend(cuts);
+            }
+        }
+        if !unused.is_empty() {
+            lists.push((unused.into(), 1));
+        }
+        lists
+    }
+
+    /// Returns the weighted durations of a long fault in seconds, the shortest first.
+    pub(super) fn long_faults(&self) -> Vec<(u32, u32)> {
+        self.pace.map(|pace| pace.long_faults(self.is_leader_hidden())).unwrap_or_default()
+    }
+
+    /// Returns the number of faults that fit into one run.
+    pub(super) fn max_faults(&self) -> usize {
+        let limit = self.chain.or(self.pace.map(|pace| pace.max_faults(0)));
+        limit.map_or(usize::MAX, |limit| limit.max(1) as usize)
+    }
+
+    /// Chooses the faults of a run from the `pool`, along with their timing and the crash model.
+    pub(super) fn choose_faults(
+        &self,
+        draft: &mut Draft<'_>,
+        pattern: Pattern,
+        pool: &[FaultEntry],
+        flags: &mut RunFlags,
+    ) {
+        let faults: FaultList = match pattern {
+            Pattern::Calm => return,
+            Pattern::Mixed | Pattern::Long => self.choose_kinds(draft, pattern, pool).into(),
+            Pattern::Pair(pair) => Vec::from(pair.map(|name| FaultEntry::new(name, None))).into(),
+            Pattern::LinkCuts => draft.choose(LINKS, &self.link_cuts()).unwrap_or_default(),
+        };
+        if faults.entries.iter().any(|entry| entry.kind() == Some(Kind::Power)) {
+            // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
+            let sector = if draft.decide("small sectors", 2, 1) { Sector::Small } else { Sector::Page };
+            flags.crash_model = flags.crash_model.with_sector(sector);
+            if draft.decide(POSIX, 1, 2) {
+                flags.crash_model = flags.crash_model.with_posix(true);
+            }
+        }
+        if self.can_steer() && faults.contains(Kind::Partition.name()) {
+            flags.steer_elections = matches!(pattern, Pattern::Pair(_)) || draft.decide("steering", 1, 1);
+        }
+        if !self.is_fixed("interval") {
+            self.choose_chain(draft, pattern, faults.entries.len(), flags);
+        }
+        flags.common.nemesis = Some(faults);
+    }
+
+    fn choose_kinds(&self, draft: &mut Draft<'_>, pattern: Pattern, pool: &[FaultEntry]) -> Vec<FaultEntry> {
+        let count = match draft.required_count(FAULT) {
+            0 => draft.choose("kinds", &[(1, 1), (2, 2), (3, 2), (MAX_KINDS, 1)]).unwrap_or(1),
+            required => required,
+        };
+        let mut chosen = Vec::new();
+        for _ in 0..count.min(self.max_faults()) {
+            let must_last_long = pattern == Pattern::Long && chosen.is_empty();
+            let fits =
+                |entry: &&FaultEntry| !chosen.contains(*entry) && (!must_last_long || can_last_long(entry));
+            let options = pool.iter().filter(fits).map(|entry| (entry.clone(), weight(entry))).collect_vec();
+            chosen.extend(draft.choose(FAULT, &options));
+        }
+        chosen
+    }
+
+    /// Chooses the length of a chain that has this many `entries` in `--nemesis`, and fits it to the system's speed.
+    fn choose_chain(&self, draft: &mut Draft<'_>, pattern: Pattern, entries: usize, flags: &mut RunFlags) {
+        let mut long_fault = None;
+        if pattern == Pattern::Long {
+            long_fault = draft.choose(LONG_FAULT, &self.long_faults());
+        }
+        let mut length = match pattern {
+            Pattern::LinkCuts => LINK_CHAIN,
+            _ if draft.has_goal() => SHORT_CHAIN,
+            _ => draft.choose("chain", &[(4, 1), (8, 2), (16, 1)]).unwrap_or(SHORT_CHAIN),
+        };
+        if let Some(pace) = self.pace {
+            pace.store_times(flags);
+            let fitted = pace.chain_length(length).min(pace.max_faults(long_fault.unwrap_or_default()));
+            // The opening runs stay short even if the system starts slowly.
+            length = if draft.has_goal() { fitted.min(length) } else { fitted };
+        }
+        flags.long_fault = long_fault.map(f64::from);
+        flags.chain = Some(self.chain.unwrap_or(length.max(u32::try_from(entries).unwrap_or(u32::MAX))));
+    }
+}
+
+/// Returns the row of a fault in the table. A user-defined fault has none.
+pub(super) fn spec(entry: &FaultEntry) -> Option<&'static KindSpec> {
+    KindSpec::find(&entry.name.to_ascii_lowercase())
+}
+
+pub(super) fn weight(entry: &FaultEntry) -> u32 {
+    spec(entry).map_or(USER_FAULT_WEIGHT, |spec| spec.search_weight)
+}
+
+pub(super) fn may_need_repair(entry: &FaultEntry) -> bool {
+    spec(entry).is_some_and(|spec| spec.may_need_repair)
+}
+
+/// True if `--long-fault` applies to this fault.
+pub(super) fn can_last_long(entry: &FaultEntry) -> bool {
+    matches!(entry.kind(), Some(Kind::Partition | Kind::Kill | Kind::Pause))
+}

@@ -1,0 +1,116 @@
+//! Lists the goals of the first runs of a search, which try each cheap choice once.
+
+use std::cmp::Reverse;
+
+use itertools::Itertools as _;
+use nemesis::{FaultEntry, Kind};
+
+use super::Mix;
+use super::dimension::{FAULT, LINKS, LONG_FAULT, NODES, PATTERN, POSIX, WORKLOAD, variation};
+use super::faults::{MAINTENANCE, MAX_KINDS, PAIRS, Pattern, can_last_long, may_need_repair, weight};
+use super::planner::{Choice, Goal};
+use super::sampling::LOSS_REVEALING_WORKLOADS;
+
+impl Mix {
+    /// Returns lists of goals that take turns. Five runs are enough for a verdict, so the order matters.
+    pub(super) fn opening(&self) -> Vec<Vec<Goal>> {
+        vec![
+            self.fault_goals(),
+            self.link_goals(),
+            self.workload_goals(),
+            self.long_fault_goals(),
+            self.durability_goals(),
+            self.pair_goals(),
+        ]
+    }
+
+    /// Returns a goal with the default number of nodes, on which every fault works.
+    fn goal<'a>(&self, pattern: Pattern, faults: impl IntoIterator<Item = &'a FaultEntry>) -> Goal {
+        let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(NODES, self.plan.nodes)];
+        goal.extend(faults.into_iter().map(|entry| Choice::new(FAULT, entry)));
+        goal
+    }
+
+    /// Covers every kind of fault on every role. Each role first gets the kinds that find the most bugs.
+    fn fault_goals(&self) -> Vec<Goal> {
+        let mut goals = Vec::new();
+        for target in self.aimed_faults.iter().map(|entry| &entry.target).unique() {
+            let mut entries = self.aimed_faults.iter().filter(|entry| entry.target == *target).collect_vec();
+            entries.sort_by_key(|entry| (may_need_repair(entry), Reverse(weight(entry))));
+            for (rank, chunk) in entries.chunks(self.max_faults().min(MAX_KINDS)).enumerate() {
+                let mut goal = self.goal(Pattern::Mixed, chunk.iter().copied());
+                goal.push(Choice::new(POSIX, false));
+                goals.push((rank, goal));
+            }
+        }
+        goals.into_iter().sorted_by_key(|(rank, _)| *rank).map(|(_, goal)| goal).collect()
+    }
+
+    fn link_goals(&self) -> Vec<Goal> {
+        let goal = |(cuts, _)| vec![Choice::new(PATTERN, Pattern::LinkCuts), Choice::new(LINKS, cuts)];
+        self.link_cuts().into_iter().map(goal).collect()
+    }
+
+    /// Covers every workload, without faults unless the user has asked for faults.
+    fn workload_goals(&self) -> Vec<Goal> {
+        let pattern = if self.allows(Pattern::Calm) { Pattern::Calm } else { Pattern::Mixed };
+        let mut goals = Vec::new();
+        for name in self.all_workloads() {
+            let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(WORKLOAD, &name)];
+            // A workload from `vary` needs the other settings of its group, which may include the nodes.
+            goal.push(match self.varied_values(WORKLOAD).find(|(_, value)| **value == name) {
+                Some((group, _)) => Choice::new(&variation(group), true),
+                None => Choice::new(NODES, self.plan.nodes),
+            });
+            goals.push(goal);
+        }
+        goals
+    }
+
+    fn long_fault_goals(&self) -> Vec<Goal> {
+        if !self.allows(Pattern::Long) {
+            return Vec::new();
+        }
+        // If the leader is hidden, only the longest fault is likely to outlast a slow failover.
+        let durations = self.long_faults();
+        let duration = if self.is_leader_hidden() { durations.last() } else { durations.first() };
+        let mut goal = self.goal(Pattern::Long, self.aimed_faults.iter().find(|entry| can_last_long(entry)));
+        goal.extend(duration.map(|(seconds, _)| Choice::new(LONG_FAULT, seconds)));
+        vec![goal]
+    }
+
+    /// Covers a single node, where no replica hides a lost write, and the `posix` crash model.
+    fn durability_goals(&self) -> Vec<Goal> {
+        let mut goals = Vec::new();
+        if !self.single_node_faults.is_empty() {
+            let mut goal = vec![Choice::new(PATTERN, Pattern::Mixed), Choice::new(POSIX, false)];
+            goal.push(Choice::new(NODES, 1));
+            let group = self.varied_values(NODES).find(|(_, count)| *count == "1");
+            goal.extend(group.map(|(group, _)| Choice::new(&variation(group), true)));
+            let best = self.single_node_faults.iter().sorted_by_key(|entry| Reverse(weight(entry))).take(2);
+            goal.extend(best.map(|entry| Choice::new(FAULT, entry)));
+            goals.push(goal);
+        }
+        let power = self.aimed_faults.iter().find(|entry| entry.kind() == Some(Kind::Power));
+        if power.is_some() && !self.is_fixed("crash-model") {
+            // Without maintenance or special settings, a system hardly creates or renames a file in a short run.
+            let maintenance = self.faults.iter().find(|entry| entry.is(MAINTENANCE));
+            let mut goal = self.goal(Pattern::Mixed, power.into_iter().chain(maintenance));
+            goal.push(Choice::new(POSIX, true));
+            goal.extend((0..self.variations.len()).map(|group| Choice::new(&variation(group), true)));
+            goals.push(goal);
+        }
+
+        let workloads = self.all_workloads();
+        let workload = workloads.iter().find(|name| LOSS_REVEALING_WORKLOADS.contains(&name.as_str()));
+        for goal in &mut goals {
+            goal.extend(workload.map(|name| Choice::new(WORKLOAD, name)));
+        }
+        goals
+    }
+
+    fn pair_goals(&self) -> Vec<Goal> {
+        let goal = |pattern| vec![Choice::new(PATTERN, pattern), Choice::new(POSIX, false)];
+        PAIRS.map(Pattern::Pair).into_iter().filter(|pattern| self.allows(*pattern)).map(goal).collect()
+    }
+}

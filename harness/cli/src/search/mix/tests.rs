@@ -1,0 +1,175 @@
+//! Tests of the cases that a search generates. No node runs here.
+
+use nemesis::{Link, NodeId};
+
+use super::*;
+use crate::search::calibration::Calibration;
+
+fn mix(flags: &str) -> Mix {
+    let words = flags.split_whitespace().map(str::to_owned).collect_vec();
+    Mix::new(Case::from_args(&RunArgs::parse(&words).unwrap()).unwrap()).unwrap()
+}
+
+fn first_cases(mix: &Mix, count: u64) -> Vec<Case> {
+    (0..count).map(|seed| mix.case(seed).unwrap()).collect()
+}
+
+/// Returns some cases of a search with these flags.
+fn cases(flags: &str) -> Vec<Case> {
+    first_cases(&mix(flags), 60)
+}
+
+/// Returns the mix for a system file with these keys, and the file.
+fn described(keys: &str) -> (Mix, tempfile::NamedTempFile) {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    std::fs::write(file.path(), format!("protocol = 'command'\nclient = ['sh']\n{keys}")).unwrap();
+    (mix(&format!("--system {}", file.path().display())), file)
+}
+
+fn faults(cases: &[Case]) -> BTreeSet<String> {
+    let entries = cases.iter().flat_map(|case| case.flags().common.nemesis().entries);
+    entries.map(|entry| entry.to_string()).collect()
+}
+
+/// Returns the values that a flag has in these cases.
+fn values(cases: &[Case], flag: &str) -> Vec<String> {
+    let uses = cases.iter().flat_map(|case| case.words().into_iter().tuple_windows());
+    uses.filter(|(name, _)| name == flag).map(|(_, value)| value).sorted().dedup().collect()
+}
+
+#[test]
+fn cases_vary_what_no_flag_fixes() {
+    let cases = cases("--chain 3");
+    assert_eq!(values(&cases, "--chain"), ["3"]);
+    assert_eq!(values(&cases, "--nodes"), ["1", "5"]);
+    for flag in ["--workload", "--nemesis", "--rate", "--link-delay", "--set"] {
+        assert!(values(&cases, flag).len() > 1, "{flag}");
+    }
+}
+
+#[test]
+fn case_does_not_depend_on_which_seeds_ran_before() {
+    let whole = first_cases(&mix(""), 68);
+    let part = mix("");
+    assert_eq!(part.case(67).unwrap(), whole[67]);
+    assert_eq!(part.case(7).unwrap(), whole[7]);
+}
+
+#[test]
+fn opening_tries_every_cheap_choice() {
+    let mix = mix("");
+    let cases = first_cases(&mix, mix.opening().concat().len() as u64);
+    assert_eq!(faults(&cases), mix.faults.iter().map(ToString::to_string).collect());
+    assert!(faults(&cases[..1]).is_superset(&["kill".to_owned(), "partition".to_owned()].into()));
+    assert!(values(&cases[..5], "--nodes").contains(&"1".to_owned()));
+    assert_eq!(values(&cases, "--crash-model") == ["posix"], mix.has_fault(Kind::Power));
+
+    assert_eq!(Mix::lengthened(&cases[0]), None);
+    let calm = cases.into_iter().filter(|case| !case.generated.has("nemesis")).collect_vec();
+    assert_eq!(calm.iter().map(|case| mix.workload_of(case)).collect_vec(), mix.all_workloads());
+    assert_eq!(values(&calm, "--time-limit"), ["4"]);
+    assert_eq!(values(&[Mix::lengthened(&calm[0]).unwrap()], "--time-limit"), ["20"]);
+}
+
+#[test]
+fn opening_hits_every_role_and_cuts_every_link() {
+    let role = |name| format!("[role.{name}]\nnodes = 1\nstart = ['sh']\nfaults = ['kill', 'partition']\n");
+    let (mut mix, _file) = described(&format!("connect-to = 'a'\n{}", ["a", "b", "c"].map(role).concat()));
+    mix.calls = vec![Link::new(NodeId(3), NodeId(2))];
+    let cases = first_cases(&mix, mix.opening().concat().len() as u64);
+    let tried = faults(&cases);
+    for fault in ["kill", "kill:b", "kill:c", "partition:c", "partition:a->b", "partition:c->a"] {
+        assert!(tried.contains(fault), "{fault} is not in {tried:?}");
+    }
+    assert_eq!(values(&cases[1..2], "--nemesis"), ["partition:b->c,partition:c->b"]);
+}
+
+#[test]
+fn vary_decides_the_nodes_and_keeps_its_groups_together() {
+    let vary = "vary = [{ nodes = [3, 4] }, { workload = 'set', mode = 'b' }]";
+    let (mix, _file) =
+        described(&format!("start = ['sh']\noptions.mode = {{ default = 'a', about = '' }}\n{vary}"));
+    let cases = first_cases(&mix, 40);
+    assert_eq!(values(&cases, "--nodes"), ["3", "4"]);
+    assert_eq!(values(&cases[..6], "--workload"), ["set"]);
+    assert!(cases.iter().all(|case| case.generated.has("workload") == case.generated.has("set")));
+}
+
+#[test]
+fn single_node_gets_no_fault_that_needs_a_replica() {
+    let mut cases = cases("");
+    cases.retain(|case| case.flags().common.chosen_nodes() == Some(1));
+    let tried = faults(&cases);
+    assert!(tried.contains("kill"));
+    assert!(["bit-flip", "failed-sync", "full-disk"].iter().all(|kind| !tried.contains(*kind)), "{tried:?}");
+}
+
+#[test]
+fn requested_faults_and_crash_model_apply_to_every_run() {
+    for flags in ["--nemesis all", "--chain 2", "--interval 1,1", "--steer-elections"] {
+        let cases = first_cases(&mix(&format!("{flags} --crash-model journal")), 8);
+        assert!(cases.iter().all(|case| case.generated.has("nemesis")), "{flags}");
+        assert_eq!(values(&cases, "--crash-model"), ["journal"]);
+    }
+}
+
+#[test]
+fn run_with_slow_recoveries_fits_into_a_fifth_of_the_search() {
+    let mut mix = mix("");
+    let recovery = Duration::from_secs(10);
+    let calibration = Calibration { recovery: Some(recovery), ..Calibration::default() };
+    mix.pace = Some(Pace { calibration, budget: Duration::from_mins(4) });
+    for case in first_cases(&mix, 30).iter().filter(|case| !case.generated.has("long-fault")) {
+        let limit = resolve(case).unwrap().0.time_limit;
+        assert!(limit + recovery <= Duration::from_secs(48), "{:?}", case.words());
+        assert!(case.generated.chain <= Some(3), "{:?}", case.words());
+    }
+}
+
+#[test]
+fn elections_are_steered_only_with_partitions() {
+    let steered =
+        |flags| cases(flags).into_iter().filter(|case| case.generated.steer_elections).collect_vec();
+    let with_partitions = steered("--nemesis partition");
+    assert!(with_partitions.len() > 10);
+    let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().0.nodes).collect();
+    assert_eq!(sizes, [3, 5].into());
+    assert_eq!(steered("--nemesis kill,pause").len(), 0);
+}
+
+#[test]
+fn targeted_fault_counts_if_it_can_hit_the_default_role() {
+    let has_partitions = |faults: &str| {
+        let mut case = Case::default();
+        case.chosen.common.nemesis = faults.parse().ok();
+        Mix::new(case).unwrap().has_fault(Kind::Partition)
+    };
+    for faults in ["partition", "kill, partition:node", "partition:node.leader"] {
+        assert!(has_partitions(faults), "{faults}");
+    }
+    for faults in ["kill", "partition:n1->n2"] {
+        assert!(!has_partitions(faults), "{faults}");
+    }
+}
+
+#[test]
+fn generated_locks_are_fenced() {
+    let words = cases("").iter().map(|case| case.words().join(" ")).collect_vec();
+    let locks = words.iter().filter(|words| words.contains("--workload lock")).collect_vec();
+    assert!(!locks.is_empty() && locks.iter().all(|words| words.contains("--fencing")));
+}
+
+#[test]
+fn flags_of_the_user_stay_apart_from_the_generated_ones() {
+    let cases = cases("-w set --clients 7 --nodes 3 --nemesis kill,pause --set n1:snapshot-count=9 --strict");
+    for case in &cases {
+        let chosen = "--workload set --nodes 3 --concurrency 7 --strict --set n1:snapshot-count=9";
+        assert_eq!(case.chosen.words().join(" "), chosen);
+        assert!(["workload", "nodes", "concurrency"].iter().all(|flag| !case.generated.has(flag)));
+        assert!(case.generated.settings.iter().all(|setting| !setting.name.starts_with("snapshot-")));
+    }
+    let lists = values(&cases, "--nemesis");
+    let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
+    assert_eq!(kinds, ["kill", "pause"].into());
+    assert!(lists.contains(&"kill".to_owned()), "a case takes only some of the named faults");
+}
