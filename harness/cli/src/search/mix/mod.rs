@@ -168,11 +168,14 @@ impl Mix {
     fn faults_on_single_node(&self) -> Vec<FaultEntry> {
         let is_cluster = self.plan.nodes > 1 && self.settings.layout.roles().as_slice().len() == 1;
         let is_listed = self.varied_values(dimension::NODES).any(|(_, count)| count == "1");
-        if !is_cluster || !(self.may_vary_nodes() || is_listed) {
+        // A system that keeps its data in memory needs a replica to survive any crash.
+        if !is_cluster || self.system.loses_data() || !(self.may_vary_nodes() || is_listed) {
             return Vec::new();
         }
-        // A cluster may rely on replicas to repair a disk, and a user-defined fault may expect other nodes.
-        let is_fair = |entry: &&FaultEntry| faults::spec(entry).is_some_and(|spec| !spec.may_need_repair);
+        // A cluster may rely on replicas to repair a disk, and a target or a user-defined fault may expect other nodes.
+        let is_fair = |entry: &&FaultEntry| {
+            entry.target.is_none() && faults::spec(entry).is_some_and(|spec| !spec.may_need_repair)
+        };
         self.faults
             .iter()
             .filter(is_fair)

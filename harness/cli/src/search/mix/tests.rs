@@ -97,6 +97,9 @@ fn vary_decides_the_nodes_and_keeps_its_groups_together() {
 
 #[test]
 fn single_node_gets_no_fault_that_needs_a_replica() {
+    for flags in ["--system cache", "--nemesis kill:node.minority"] {
+        assert_eq!(mix(flags).single_node_faults, [], "{flags}");
+    }
     let mut cases = cases("");
     cases.retain(|case| case.flags().common.chosen_nodes() == Some(1));
     let tried = faults(&cases);
