@@ -3,6 +3,7 @@
 //! Each run has a few kinds of fault instead of all, since some bugs need the same fault five times in a row, and other
 //! faults hide them (Groce et al., "Swarm Testing", 2012).
 
+use std::cmp::Reverse;
 use std::fmt;
 
 use faulty_disk::model::Sector;
@@ -20,8 +21,11 @@ pub(super) const MAX_KINDS: usize = 4;
 const USER_FAULT_WEIGHT: u32 = 2;
 /// The length of a chain in the opening runs.
 const SHORT_CHAIN: u32 = 8;
-/// A cut must catch a message in flight, so it is repeated often.
-const LINK_CHAIN: u32 = 16;
+/// The `--interval` of one-way cuts. A chain would continue as soon as the clients are served, although a role behind
+/// a queue may not have reconnected yet. The next cut would then catch no message in flight.
+const LINK_INTERVAL: &str = "1,1";
+/// The flags that don't work with `--interval`, in addition to `--chain`.
+const CHAIN_FLAGS: [&str; 3] = ["long-fault", "steer-elections", "failover-timeout"];
 /// The flags with which the user asks for faults in every run, in addition to `--nemesis` and `--chain`.
 const FAULT_FLAGS: [&str; 4] = ["interval", "long-fault", "steer-elections", "upgrade-to"];
 /// The kinds of fault that a chain coordinates. A deposed leader loses power while it catches up, or returns with
@@ -96,7 +100,7 @@ impl Mix {
         self.expects_failover() && !self.has_running_nodes() && !self.is_fixed("interval")
     }
 
-    /// Returns weighted lists of one-way cuts. Each pair of roles with traffic has its own list. All other pairs
+    /// Returns weighted lists of one-way cuts. Each link with traffic has its own list. All other links
     /// share one list, because calibration may have missed a rare call.
     pub(super) fn link_cuts(&self) -> Vec<(FaultList, u32)> {
         if !self.has_untargeted(Kind::Partition.name()) || self.has_running_nodes() {
@@ -113,14 +117,20 @@ impl Mix {
         let roles = roles.iter().filter(|role| role.allows(Kind::Partition) && !role.nodes().is_empty());
         let mut lists = Vec::new();
         let mut unused = Vec::new();
-        for pair in roles.combinations(2) {
-            let cuts = vec![cut(pair[0], pair[1]), cut(pair[1], pair[0])];
-            if calls(pair[0], pair[1]) || calls(pair[1], pair[0]) {
-                lists.push((cuts.into(), 8));
+        for pair in roles.permutations(2) {
+            let entry = cut(pair[0], pair[1]);
+            if calls(pair[1], pair[0]) {
+                // A lost response is harder to handle than a lost request, because the call has taken effect.
+                // A role without clients can't even pass the error on, and has to recover by itself.
+                let is_background = pair[1].nodes().is_disjoint(self.settings.layout.client_nodes());
+                lists.push((vec![entry].into(), if is_background { 12 } else { 8 }));
+            } else if calls(pair[0], pair[1]) {
+                lists.push((vec![entry].into(), 3));
             } else {
-                unused.extend(cuts);
+                unused.push(entry);
             }
         }
+        lists.sort_by_key(|(_, weight)| Reverse(*weight));
         if !unused.is_empty() {
             lists.push((unused.into(), 1));
         }
@@ -163,7 +173,10 @@ impl Mix {
         if self.can_steer() && faults.contains(Kind::Partition.name()) {
             flags.steer_elections = matches!(pattern, Pattern::Pair(_)) || draft.decide("steering", 1, 1);
         }
-        if !self.is_fixed("interval") {
+        let needs_chain = self.chain.is_some() || CHAIN_FLAGS.iter().any(|flag| self.is_fixed(flag));
+        if pattern == Pattern::LinkCuts && !needs_chain {
+            flags.interval = Some(LINK_INTERVAL.to_owned());
+        } else if !self.is_fixed("interval") {
             self.choose_chain(draft, pattern, faults.entries.len(), flags);
         }
         flags.common.nemesis = Some(faults);
@@ -191,11 +204,8 @@ impl Mix {
         if pattern == Pattern::Long {
             long_fault = draft.choose(LONG_FAULT, &self.long_faults());
         }
-        let mut length = match pattern {
-            Pattern::LinkCuts => LINK_CHAIN,
-            _ if draft.has_goal() => SHORT_CHAIN,
-            _ => draft.choose("chain", &[(4, 1), (8, 2), (16, 1)]).unwrap_or(SHORT_CHAIN),
-        };
+        let lengths: &[_] = if draft.has_goal() { &[(SHORT_CHAIN, 1)] } else { &[(4, 1), (8, 2), (16, 1)] };
+        let mut length = draft.choose("chain", lengths).unwrap_or(SHORT_CHAIN);
         if let Some(pace) = self.pace {
             pace.store_times(flags);
             let fitted = pace.chain_length(length).min(pace.max_faults(long_fault.unwrap_or_default()));

@@ -58,6 +58,8 @@ mod dimension {
 pub(super) struct Mix {
     /// The user's flags, except `--nemesis` and `--chain`.
     fixed: Case,
+    /// The same flags as a JSON object, because each generated case looks up many of them.
+    fixed_flags: serde_json::Value,
     /// The run that these flags alone would make.
     plan: Plan,
     settings: Settings,
@@ -106,6 +108,7 @@ impl Mix {
         let named = fixed.chosen.common.nemesis.take();
 
         let mut mix = Mix {
+            fixed_flags: fixed.chosen.to_object(),
             fixed,
             plan,
             settings,
@@ -260,7 +263,7 @@ impl Mix {
 
     /// True if the user has given this flag.
     pub(super) fn is_fixed(&self, flag: &str) -> bool {
-        self.fixed.chosen.has(flag)
+        self.fixed_flags.get(flag).is_some()
     }
 
     /// True if the system file lists the workloads to try, so that each of them must work.

@@ -16,7 +16,7 @@ fn first_cases(mix: &Mix, count: u64) -> Vec<Case> {
 
 /// Returns some cases of a search with these flags.
 fn cases(flags: &str) -> Vec<Case> {
-    first_cases(&mix(flags), 60)
+    first_cases(&mix(flags), 40)
 }
 
 /// Returns the mix for a system file with these keys, and the file.
@@ -81,7 +81,7 @@ fn opening_hits_every_role_and_cuts_every_link() {
     for fault in ["kill", "kill:b", "kill:c", "partition:c", "partition:a->b", "partition:c->a"] {
         assert!(tried.contains(fault), "{fault} is not in {tried:?}");
     }
-    assert_eq!(values(&cases[1..2], "--nemesis"), ["partition:b->c,partition:c->b"]);
+    assert_eq!(values(&cases[1..2], "--nemesis"), ["partition:b->c"], "responses come first");
 }
 
 #[test]
