@@ -1,6 +1,6 @@
 //! Compares what watches have received with the changes, and with each other.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
 use history::Key;
@@ -46,6 +46,13 @@ struct Fact {
     deleted: bool,
 }
 
+/// Consecutive watches of one process, each of which resumes where the previous one ended.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Stream {
+    first_op: usize,
+    from: u64,
+}
+
 /// Ops are known by their numbers.
 struct Claims<'a, 'b> {
     spans: &'a [Span<'b, Op>],
@@ -57,12 +64,16 @@ struct Claims<'a, 'b> {
     by_value: HashMap<u64, (Fact, usize)>,
     by_revision: HashMap<u64, (Fact, usize)>,
     by_group: BTreeMap<(Option<&'a Key>, u64), (Fact, usize)>,
+    /// The revisions in a conflict. Either side may be wrong, so no watch is blamed for missing them.
+    disputed: HashSet<u64>,
+    /// The revisions that each stream has delivered. They only tell rules apart, so a check of all rules omits them.
+    delivered: HashSet<(Stream, u64)>,
 }
 
 /// Returns the first violation of the rule `only`, or of any rule.
 pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Clash> {
-    let (changes, by_value, by_revision, by_group) = Default::default();
-    let mut claims = Claims { spans, only, changes, by_value, by_revision, by_group };
+    let (changes, by_value, by_revision, by_group, disputed, delivered) = Default::default();
+    let mut claims = Claims { spans, only, changes, by_value, by_revision, by_group, disputed, delivered };
     for (op, span) in spans.iter().enumerate() {
         if let Op::Change(change) = &span.attempt.op {
             let earlier = claims.changes.get(&change.value).map(|(_, by)| spans[*by].attempt);
@@ -76,21 +87,29 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
     }
 
     // After an early progress note, the stream is behind the client. Its late events, or its compaction, are the same bug.
-    let is_explained = matches!(only, Some(Rule::RepeatedEvent | Rule::FalseCompaction))
-        && check(spans, Some(Rule::EarlyProgress)).is_err();
+    let is_explained =
+        matches!(only, Some(Rule::RepeatedEvent | Rule::ReorderedEvent | Rule::FalseCompaction))
+            && check(spans, Some(Rule::EarlyProgress)).is_err();
     let backlogs = if is_explained { backlogs(spans) } else { HashMap::new() };
 
     let mut watches = Vec::new();
+    let mut streams: HashMap<_, (Stream, u64)> = HashMap::new();
     for (op, span) in spans.iter().enumerate() {
         let is_overdue = |revision: u64| backlogs.get(&op).is_some_and(|backlog| backlog.contains(&revision));
         match (&span.attempt.op, span.ret()) {
             (_, Some(Ret::Compacted { compacted })) if is_overdue(compacted.saturating_sub(1)) => {}
             (Op::Watch(from), Some(Ret::Received(received))) => {
                 let from = from.unwrap_or(received.from);
+                let watcher = (span.attempt.process, &span.attempt.key);
+                let stream = match streams.get(&watcher) {
+                    Some(&(stream, next)) if next == from => stream,
+                    _ => Stream { first_op: op, from },
+                };
+                streams.insert(watcher, (stream, received.next()));
                 let late = received.events.iter().take_while(|event| is_overdue(event.0)).count();
-                claims.has_causes(op, from, &received.events[late..])?;
+                claims.has_causes(op, stream, from, &received.events[late..])?;
                 claims.never_goes_back(op, from, received)?;
-                watches.push((op, from, received));
+                watches.push((op, stream, from, received));
             }
             (Op::Watch(from), Some(Ret::Compacted { compacted })) if claims.checks(Rule::FalseCompaction) => {
                 claims.was_compacted(op, from.unwrap_or(0), *compacted)?;
@@ -98,7 +117,9 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
             _ => {}
         }
     }
-    watches.into_iter().try_for_each(|(op, from, received)| claims.is_complete(op, from, received))
+    watches
+        .into_iter()
+        .try_for_each(|(op, stream, from, received)| claims.is_complete(op, stream, from, received))
 }
 
 /// For each watch that continues the previous one of its process, returns the revisions that only progress notes have
@@ -142,6 +163,7 @@ impl Claims<'_, '_> {
             return Ok(());
         };
         let rule = if other.revision != fact.revision || other.value != fact.value {
+            self.disputed.extend(earlier.map(|(known, _)| known.revision));
             Rule::RevisionConflict
         } else if fact.deleted && matches!(self.spans[by].attempt.op, Op::Change(_)) {
             Rule::PhantomEvent
@@ -163,14 +185,11 @@ impl Claims<'_, '_> {
     }
 
     /// The events are in order, and those of each revision are those of one change.
-    fn has_causes(&mut self, op: usize, from: u64, events: &[Event]) -> Result<(), Clash> {
-        let watch = self.spans[op];
+    fn has_causes(&mut self, op: usize, stream: Stream, from: u64, events: &[Event]) -> Result<(), Clash> {
         let mut next = from;
-        let mut position = 0;
         for batch in events.chunk_by(|one, other| one.0 == other.0) {
-            let earlier = &events[..position];
-            position += batch.len();
             let Event(revision, key, value) = &batch[0];
+            let is_new = self.only.is_some() && self.delivered.insert((stream, *revision));
             let cause = value.and_then(|value| self.changes.get(&value)).copied();
             let violates = |rule, what: String| {
                 if !self.checks(rule) {
@@ -180,19 +199,25 @@ impl Claims<'_, '_> {
                 Err(Clash { sentence, ops: cause.map(|(_, by)| by).into_iter().chain([op]).collect() })
             };
             if *revision < next {
-                // A client that resumes at `from` has already seen the revisions before it.
-                let is_repeated = *revision < from || earlier.iter().rev().any(|event| event.0 == *revision);
+                // A client has already seen the revisions before the start of its stream.
+                let is_repeated = *revision < stream.from || !is_new;
                 let rule = if is_repeated { Rule::RepeatedEvent } else { Rule::ReorderedEvent };
                 violates(rule, format!("revision {revision} although it was at {next}"))?;
                 continue;
             }
-            let is_possible = |(change, by): &(&Change, usize)| {
-                let span = &self.spans[*by];
-                change.put == *key
-                    && span.attempt.key == watch.attempt.key
-                    && span.from() < watch.end()
-                    && !span.attempt.failed()
-            };
+            if let Some(by) = self.cause_of_lone_deletion(op, batch) {
+                if self.checks(Rule::MissedEvent) {
+                    let sentence = format!(
+                        "{} got the deletion of `{key}` at revision {revision}, but not the put of {}",
+                        self.name(op),
+                        self.name(by)
+                    );
+                    return Err(Clash { sentence, ops: vec![by, op] });
+                }
+                next = revision.saturating_add(1);
+                continue;
+            }
+            let is_possible = |(change, by): &(&Change, usize)| change.put == *key && self.may_see(op, *by);
             let Some((change, _)) = cause.filter(is_possible) else {
                 let what = format!("an event of `{key}` at revision {revision} that no change has caused");
                 violates(Rule::PhantomEvent, what)?;
@@ -211,6 +236,31 @@ impl Claims<'_, '_> {
             self.note(Fact { revision: *revision, value: change.value, deleted }, op)?;
         }
         Ok(())
+    }
+
+    /// True if the watch `op` may get the events of the change `by`.
+    fn may_see(&self, op: usize, by: usize) -> bool {
+        let watch = &self.spans[op];
+        let change = &self.spans[by];
+        change.attempt.key == watch.attempt.key && change.from() < watch.end() && !change.attempt.failed()
+    }
+
+    /// If the only event of a revision is a deletion, returns a change that may have caused it.
+    fn cause_of_lone_deletion(&self, op: usize, batch: &[Event]) -> Option<usize> {
+        let [Event(revision, key, None)] = batch else { return None };
+        let if_cause = |&(change, by): &(&Change, usize)| {
+            (change.delete.as_ref() == Some(key) && self.may_see(op, by)).then_some(by)
+        };
+        match self.by_revision.get(revision) {
+            Some((fact, _)) if fact.deleted => self.changes.get(&fact.value).and_then(if_cause),
+            // Only these two rules depend on the result, so the other passes skip the scan.
+            None if self.checks(Rule::MissedEvent) || self.checks(Rule::PhantomEvent) => {
+                let unseen =
+                    self.changes.values().filter(|(change, _)| !self.by_value.contains_key(&change.value));
+                unseen.filter_map(if_cause).max()
+            }
+            _ => None,
+        }
     }
 
     /// A client resumes after the revision of a progress note. After one that is too low, it would get events again, or
@@ -255,7 +305,7 @@ impl Claims<'_, '_> {
     }
 
     /// The watch has each change that any op has shown within its revisions.
-    fn is_complete(&self, op: usize, from: u64, received: &Received) -> Result<(), Clash> {
+    fn is_complete(&self, op: usize, stream: Stream, from: u64, received: &Received) -> Result<(), Clash> {
         let group = self.spans[op].attempt.key.as_ref();
         let events = &received.events;
         // A gap before an event is a missed event. After the last event, only the progress note claims too much.
@@ -265,7 +315,11 @@ impl Claims<'_, '_> {
             if self.checks(Rule::EarlyProgress) { received.next().max(after_events) } else { after_events };
         // An event that is out of order, or that has the wrong revision, violates a different rule.
         let is_missing = |(fact, _): &&(Fact, usize)| {
-            events.binary_search_by_key(&fact.revision, |event| event.0).is_err()
+            let is_delivered =
+                fact.revision < after_events && self.delivered.contains(&(stream, fact.revision));
+            !is_delivered
+                && !self.disputed.contains(&fact.revision)
+                && events.binary_search_by_key(&fact.revision, |event| event.0).is_err()
                 && !events.iter().any(|event| event.0 == fact.revision || event.2 == Some(fact.value))
         };
         let Some((fact, by)) =

@@ -190,7 +190,10 @@ impl Checker<Op, Ret> for Watch {
         if !matches!(verdict, Verdict::Invalid { .. }) {
             return Assessment::new(verdict, Vec::new());
         }
-        Assessment::from_rules(RULES.map(|(rule, name)| (name, check_rule(history, Some(rule)))).into())
+        let by_rule =
+            Assessment::from_rules(RULES.map(|(rule, name)| (name, check_rule(history, Some(rule)))).into());
+        // Each pass ignores what another rule explains. That must never make an invalid history valid.
+        if by_rule.violations.is_empty() { Assessment::new(verdict, Vec::new()) } else { by_rule }
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {

@@ -128,7 +128,7 @@ fn compaction_must_concern_the_watch_and_the_past() {
 fn each_violated_rule_is_reported_with_its_own_watch() {
     let correct = got(3, &json!([[5, "a", 20], [5, "b", null]]));
     let wrong = [
-        ("revision conflict", got(1, &json!([[3, "a", 10]]))),
+        ("revision conflict", got(6, &json!([[6, "a", 20], [6, "b", null]]))),
         ("missed event", got(1, &json!([[5, "a", 20], [5, "b", null]]))),
         ("missed deletion", got(3, &json!([[5, "a", 20]]))),
         ("early progress notification", (1, json!({"from": 1, "events": [], "progress": 2}))),
@@ -163,4 +163,33 @@ fn early_progress_note_explains_what_its_stream_sends_next() {
         history.attempts[4].process = history.attempts[3].process;
         assert_eq!(Watch.assess(&history, &Budget::default()).violations.len(), 1);
     }
+}
+
+fn violated_rules(history: &History<Op, Ret>) -> Vec<String> {
+    Watch.assess(history, &Budget::default()).violations.into_iter().map(|(rule, _)| rule).collect()
+}
+
+#[test]
+fn no_watch_is_blamed_for_missing_a_disputed_revision() {
+    let watches = [
+        got(3, &json!([[4, "a", 20]])),
+        got(5, &json!([[5, "a", 20]])),
+        (3, json!({"from": 3, "events": [], "progress": 4})),
+    ];
+    assert_eq!(violated_rules(&history(&watches, None)), ["revision conflict"]);
+}
+
+#[test]
+fn deletion_without_its_put_is_a_missed_event() {
+    for (key, expected) in [("b", "missed event"), ("c", "phantom event")] {
+        assert_eq!(violated_rules(&history(&[got(3, &json!([[5, key, null]]))], None)), [expected]);
+    }
+}
+
+#[test]
+fn events_can_be_reordered_across_responses() {
+    let mut history = history(&[got(1, &json!([[5, "a", 20]])), got(6, &json!([[2, "a", 10]]))], None);
+    assert_eq!(violated_rules(&history), ["missed event", "repeated event"]);
+    history.attempts[4].process = history.attempts[3].process;
+    assert_eq!(violated_rules(&history), ["reordered event"]);
 }
