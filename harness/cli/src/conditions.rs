@@ -14,6 +14,7 @@ use runner::RealRun;
 /// Describes the finding with this name in a failed run.
 pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
     let mut saved = SavedFinding::new(SavedEngine::Run, name, &run.coverage);
+    saved.naming = run.naming();
     for fault in run.faults.iter().filter(|fault| counts(fault, &saved, run)).collect_vec() {
         let relevant = without_unused_links(&fault.targets, run);
         if relevant == Targets::default() {

@@ -14,6 +14,7 @@ use checker::{Story, Synopsis};
 use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 
+pub use self::names::Naming;
 use crate::coverage::Coverage;
 use crate::verdict::Verdict;
 

@@ -32,7 +32,7 @@ pub use checker::Synopsis;
 
 pub use crate::coverage::{Coverage, Fact};
 pub use crate::crash::Crash;
-pub use crate::finding::{Finding, Kind, Known, Outcome};
+pub use crate::finding::{Finding, Kind, Known, Naming, Outcome};
 pub use crate::folder::{Folder, FolderError, stamp};
 pub use crate::record::{RecordError, RecordedFault, RecordedNode, RunRecord, SavedEngine, Targets};
 pub use crate::reducer::{Reducer, Reducible};

@@ -110,7 +110,13 @@ fn findings(record: &RealRun) -> Vec<Finding> {
     let mut findings = record.findings.clone();
     for finding in &mut findings {
         if let Some(check) = record.details.check_of(finding) {
-            finding.evidence = render::evidence(&check.verdict);
+            // A check has only one witness, which can't be the evidence for several anomalies.
+            let checks = record.findings.iter().filter_map(|other| record.details.check_of(other));
+            finding.evidence = if checks.filter(|other| other.name == check.name).count() == 1 {
+                render::evidence(&check.verdict)
+            } else {
+                format!("{}\n\n{}", finding.sentence, finding.synopsis().figure)
+            };
         }
         // Without `--fail-on-crash`, a crash makes a run only suspicious.
         if !is_invalid {

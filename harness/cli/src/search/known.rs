@@ -124,6 +124,8 @@ impl KnownFindings {
                 matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
             let Some(record) = record_of(outcome)? else { break };
             let Some(rest) = without_known_faults(case, &record, &saved)? else { continue };
+            let has_recurred =
+                |run: &Outcome| run.findings().any(|finding| saved.iter().any(|saved| saved.names(finding)));
             match self.repeat(rest, run)? {
                 Repetition::Passed => {}
                 Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
@@ -143,8 +145,7 @@ impl KnownFindings {
                     matches.clear();
                     break;
                 }
-                Repetition::Failed(failed) if failed.1.findings().all(|finding| !finding.has_name(&name)) => {
-                }
+                Repetition::Failed(failed) if !has_recurred(&failed.1) => {}
                 _ => matches.retain(|known| known.saved.name != name),
             }
         }
@@ -208,7 +209,7 @@ impl KnownFindings {
 }
 
 fn is_matched(finding: &Finding, matches: &[&KnownFinding]) -> bool {
-    matches.iter().any(|known| finding.has_name(&known.saved.name))
+    matches.iter().any(|known| known.saved.names(finding))
 }
 
 fn has_new_bug(outcome: &Outcome, matches: &[&KnownFinding]) -> bool {

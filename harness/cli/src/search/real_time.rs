@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use engine::{Finding, Kind, Outcome, Totals, Verdict};
+use engine::{Finding, Kind, Naming, Outcome, Totals, Verdict};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::flags::count;
@@ -68,7 +68,7 @@ pub(super) fn try_findings(
                 continue;
             }
             attempt.runs += 1;
-            attempt.reproduced = outcome.recurrence_of(signature).is_some();
+            attempt.reproduced = outcome.recurrence_of(signature, Naming::Current).is_some();
             if attempt.reproduced {
                 break;
             }

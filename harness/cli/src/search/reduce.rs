@@ -138,7 +138,7 @@ pub(super) fn reduce_run(
     // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may need one of them.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
-    let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target);
+    let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, recorded.naming());
     let faults_left = AtomicUsize::new(candidate.steps.len());
     let smallest = progress::while_reducing(&faults_left, || {
         let mut smallest =
@@ -149,7 +149,9 @@ pub(super) fn reduce_run(
         }
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
             let name = tries.name().expect("a run has shown the target");
-            let saved = measure(name, &candidate, &outcome, launcher, &scratch, budget)?;
+            // The conditions must not come from a run that may show a different bug.
+            let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
+            let saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
             Ok::<_, Refusal>((candidate, outcome, saved))
         };
         smallest.map(measure).transpose()

@@ -2,6 +2,9 @@
 //!
 //! Real runs do not repeat, so a candidate runs several times. One that fails once by luck would lead to a case that hardly
 //! ever does. So if the original case fails often, a candidate must fail twice.
+//!
+//! One of these failures must have the exact name of the finding. Otherwise, the case of a `lost write` could shrink to
+//! one with only stale reads, because both bugs can appear as a `missed write`.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -9,7 +12,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Finding, Kind, Outcome, Reducible, Verdict, run_seeds};
+use engine::{Finding, Kind, Naming, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
 
@@ -45,6 +48,8 @@ pub(super) struct Tries<'a> {
     threads: usize,
     admission: Admission,
     target: Target,
+    /// The rules by which the original run named the target.
+    naming: Naming,
     /// The current signature of the target, once a run has certainly shown it.
     signature: OnceLock<String>,
     /// How many runs of a batch must fail.
@@ -60,6 +65,7 @@ impl<'a> Tries<'a> {
         scratch: &'a Path,
         threads: usize,
         target: Target,
+        naming: Naming,
     ) -> Tries<'a> {
         Tries {
             settings,
@@ -69,6 +75,7 @@ impl<'a> Tries<'a> {
             threads: if settings.layout.has_running_nodes() { 1 } else { threads },
             admission: Admission::new(0, !settings.layout.has_containers()),
             target,
+            naming,
             signature: OnceLock::new(),
             needed: 1.into(),
             deadline: OnceLock::new(),
@@ -108,7 +115,7 @@ impl<'a> Tries<'a> {
             self.launcher.run(Job { repeats_failures: false, ..job }, &must_stop)
         };
 
-        let mut failed = Vec::new();
+        let mut failed: Vec<Outcome> = Vec::new();
         let mut errors = Vec::new();
         let mut remaining = tries;
         let flow = run_seeds(first..first + tries, self.threads, &run, &mut |_, ended| {
@@ -129,7 +136,9 @@ impl<'a> Tries<'a> {
                 Err(error) => Err(error),
             };
             remaining -= 1;
-            if result.is_ok() && needs_more_runs(failed.len(), remaining, enough, is_original) {
+            let has_certain = failed.iter().any(|run| self.is_certain(run));
+            let counted = counted_failures(failed.len(), has_certain, enough);
+            if result.is_ok() && needs_more_runs(counted, remaining, enough, is_original) {
                 return ControlFlow::Continue(());
             }
             is_decided.store(true, Ordering::Relaxed);
@@ -142,8 +151,7 @@ impl<'a> Tries<'a> {
             return Err(errors[0].refusal());
         }
         // The first run goes into the bug report, so prefer one that certainly shows the target.
-        failed
-            .sort_by_key(|run| run.findings().all(|finding| Some(finding.signature.as_str()) != self.name()));
+        failed.sort_by_key(|run| !self.is_certain(run));
         Ok(Batch { failed })
     }
 
@@ -162,22 +170,32 @@ impl<'a> Tries<'a> {
         }
     }
 
+    /// True if a run has the target itself, and not just a finding that may be the same bug.
+    pub(super) fn is_certain(&self, run: &Outcome) -> bool {
+        let Some(name) = self.signature.get() else { return false };
+        run.findings().any(|finding| finding.has_name(name, Naming::Current))
+    }
+
     fn find_target<'o>(&self, outcome: &'o Outcome) -> Option<&'o Finding> {
         if let Target::Verdict(verdict) = self.target {
             let first = outcome.findings().find(|finding| explains_verdict(finding, verdict))?;
             self.signature.get_or_init(|| first.signature.clone());
         }
         let name = self.name()?;
-        let finding = outcome.recurrence_of(name)?;
-        if finding.has_name(name) {
+        let naming = if self.signature.get().is_some() { Naming::Current } else { self.naming };
+        let finding = outcome.recurrence_of(name, naming)?;
+        if finding.has_name(name, naming) {
             // A former name may stand for several bugs, so keep to this one from now on.
-            self.signature.get_or_init(|| finding.signature.clone());
-            return Some(finding);
+            let current = if naming == Naming::Current { name } else { finding.signature.as_str() };
+            self.signature.get_or_init(|| current.to_owned());
         }
-        // If runs repeat exactly, a different name isn't bad luck. The smaller case lacks a part of the proof.
-        let has_lost_proof = self.settings.place.repeats_exactly() && self.signature.get().is_some();
-        (!has_lost_proof).then_some(finding)
+        Some(finding)
     }
+}
+
+/// Returns how many failures count toward `enough`. Without a certain one, a batch stays at least one short.
+fn counted_failures(failed: usize, has_certain: bool, enough: usize) -> usize {
+    if has_certain { failed } else { failed.min(enough.saturating_sub(1)) }
 }
 
 /// True if an earlier release would have given a run with this finding this verdict.
@@ -215,7 +233,9 @@ impl Reducible for Tries<'_> {
     }
 
     fn fails_alike(&self, batch: &Batch) -> bool {
-        batch.failed.len() >= self.needed.load(Ordering::Relaxed)
+        let is_original = self.deadline.get().is_none();
+        let has_certain = batch.failed.iter().any(|run| self.is_certain(run));
+        (is_original || has_certain) && batch.failed.len() >= self.needed.load(Ordering::Relaxed)
     }
 
     fn cost(&self, _: &Batch) -> u64 {
@@ -238,6 +258,7 @@ mod tests {
         assert!(smaller_case(1, 1));
         assert!(!smaller_case(0, 1), "it can't fail twice anymore");
         assert!(!smaller_case(2, 2), "it has failed twice");
+        assert!(smaller_case(counted_failures(2, false, 2), 2), "both failures may be another bug");
         assert!(needs_more_runs(0, 1, 2, true), "the original case gets its last run");
     }
 }

@@ -4,10 +4,14 @@
 //! case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For example, a
 //! `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
 
+use serde::{Deserialize, Serialize};
+
 use super::{Finding, Kind, Outcome};
 use crate::verdict::Verdict;
 
 const HISTORY: &str = "history: ";
+const CRASH: &str = "crash: ";
+const FAILED_RESTART: &str = "failed restart: ";
 const MISSES: [&str; 3] = ["lost write", "stale read", "missed write"];
 /// Parts of names between which only the timing of a run decides.
 const TIMING_DEPENDENT: [(&str, &str); 4] = [
@@ -15,14 +19,51 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
     ("missed write", "stale read"),
     ("skipped message", "message missing at a node"),
     // A server may respond before it has read its files.
-    ("crash: ", "failed restart: "),
+    (CRASH, FAILED_RESTART),
 ];
+
+/// The rules by which a saved finding was named.
+///
+/// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Naming {
+    /// The rules of release 0.1.5, which didn't record them.
+    #[default]
+    #[serde(rename = "0.1.5")]
+    Former,
+    /// The rules of this release.
+    #[serde(rename = "0.1.6")]
+    Current,
+}
 
 impl Finding {
     /// True if a saved finding with this name stands for this finding.
-    pub fn has_name(&self, name: &str) -> bool {
-        let is_former = self.former_signatures.iter().any(|former| former == name);
-        self.signature == name || (is_former && !self.was_renamed_before_0_1_5(name))
+    pub fn has_name(&self, name: &str, naming: Naming) -> bool {
+        let is_former =
+            naming == Naming::Former && self.former_signatures.iter().any(|former| former == name);
+        self.signature == name
+            || self.is_same_exit(name)
+            || (is_former && !self.was_renamed_before_0_1_5(name))
+    }
+
+    /// True if `name` is a crash or a failed restart with the same error message as this finding.
+    fn is_same_exit(&self, name: &str) -> bool {
+        // A bare status, such as `exit 1`, has at most two words and doesn't identify a bug.
+        let has_message = exit_cause(self.plain_name()).is_some_and(|cause| cause.split(' ').count() > 2);
+        has_message && exit_cause(&self.signature) == exit_cause(name)
+    }
+
+    /// Removes this finding's precondition from a name. Returns `None` if the name lacks it.
+    fn strip_precondition<'a>(&self, name: &'a str) -> Option<&'a str> {
+        match &self.precondition {
+            Some(precondition) => name.strip_suffix(format!(" ({precondition})").as_str()),
+            None => Some(name),
+        }
+    }
+
+    fn plain_name(&self) -> &str {
+        self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 
     /// Release 0.1.5 was the first to save names. If it no longer gave this finding the `former` name, a saved
@@ -33,7 +74,7 @@ impl Finding {
             Kind::Restart if self.is_timeout => former == "the cluster did not recover",
             Kind::Crash | Kind::Restart => former == "nodes differ",
             // These were named after the counter's checker, or after the isolation anomaly that they caused.
-            Kind::History if is_miss(&self.signature) && !is_miss(former) => {
+            Kind::History if is_miss(self.plain_name()) && !is_miss(former) => {
                 former == "history: counter" || !self.is_name_of_checker(former)
             }
             _ => false,
@@ -45,31 +86,45 @@ impl Finding {
     }
 
     /// True if the bug behind this finding could get this name in another run.
-    pub fn may_have_name(&self, name: &str) -> bool {
-        let differs_by = |&(one, other): &(&str, &str)| {
-            self.signature.replacen(one, other, 1) == name || self.signature.replacen(other, one, 1) == name
+    pub fn may_have_name(&self, name: &str, naming: Naming) -> bool {
+        if self.has_name(name, naming) {
+            return true;
+        }
+        // The preconditions must agree, except that former names never had one.
+        let name = match self.strip_precondition(name) {
+            Some(plain) => plain,
+            None if naming == Naming::Former => name,
+            None => return false,
         };
-        let is_unnamed = self.is_name_of_checker(&self.signature);
-        self.has_name(name)
-            || TIMING_DEPENDENT.iter().any(differs_by)
+        let own = self.plain_name();
+        let differs_by = |&(one, other): &(&str, &str)| {
+            own.replacen(one, other, 1) == name || own.replacen(other, one, 1) == name
+        };
+        let is_plain_anomaly = name.starts_with(HISTORY) && !name.ends_with(')');
+        TIMING_DEPENDENT.iter().any(differs_by)
             || self.is_name_of_checker(name)
-            || (is_unnamed && name.starts_with(HISTORY))
+            || (self.is_name_of_checker(own) && is_plain_anomaly)
     }
+}
+
+fn exit_cause(name: &str) -> Option<&str> {
+    name.strip_prefix(CRASH).or_else(|| name.strip_prefix(FAILED_RESTART))
 }
 
 impl Outcome {
     /// Returns the violation with this name, or else one that may be the same bug under a different name.
-    pub fn recurrence_of(&self, name: &str) -> Option<&Finding> {
+    pub fn recurrence_of(&self, name: &str, naming: Naming) -> Option<&Finding> {
         let violations = self.findings().filter(|finding| finding.verdict() == Verdict::Invalid);
         let (possible, others): (Vec<_>, Vec<_>) =
-            violations.partition(|finding| finding.may_have_name(name));
-        if let Some(certain) = possible.iter().find(|finding| finding.has_name(name)) {
+            violations.partition(|finding| finding.may_have_name(name, naming));
+        let certain = possible.iter().filter(|finding| finding.has_name(name, naming));
+        if let Some(certain) = certain.min_by_key(|finding| finding.signature != name) {
             return Some(certain);
         }
         // In a run with a stale read, a missed write is no sign of a lost write.
-        possible
-            .into_iter()
-            .find(|finding| !others.iter().any(|other| other.may_have_name(&finding.signature)))
+        possible.into_iter().find(|finding| {
+            !others.iter().any(|other| other.may_have_name(&finding.signature, Naming::Current))
+        })
     }
 }
 
@@ -88,9 +143,10 @@ mod tests {
             (Kind::History, "history: lost write", "history: counter", false),
         ] {
             let mut finding = Finding::new(kind, name, "");
-            assert!(!finding.has_name(former));
+            assert!(!finding.has_name(former, Naming::Former));
             finding.former_signatures.push(former.to_owned());
-            assert_eq!(finding.has_name(former), expected, "{former}");
+            assert_eq!(finding.has_name(former, Naming::Former), expected, "{former}");
+            assert!(!finding.has_name(former, Naming::Current));
             assert!(finding.matches(former));
         }
     }
@@ -112,9 +168,26 @@ mod tests {
                 checker: Some("set".to_owned()),
                 ..Finding::new(Kind::History, format!("history: {name}"), name)
             }));
-            let recurrence = outcome.recurrence_of(&format!("history: {saved}"));
+            let recurrence = outcome.recurrence_of(&format!("history: {saved}"), Naming::Current);
             assert_eq!(recurrence.map(|finding| &*finding.sentence), expected, "{saved}: {found}");
-            assert_eq!(outcome.recurrence_of("crash: exit 1"), None);
+            assert_eq!(outcome.recurrence_of("crash: exit 1", Naming::Current), None);
         }
+    }
+
+    #[test]
+    fn precondition_must_agree_unless_the_name_is_older() {
+        let plain =
+            Finding { checker: Some("set".to_owned()), ..Finding::new(Kind::History, "history: set", "") };
+        let mut flipped = plain.clone();
+        flipped.signature.push_str(" (after a flipped bit)");
+        flipped.precondition = Some("after a flipped bit".to_owned());
+        flipped.former_signatures.push(plain.signature.clone());
+
+        assert!(flipped.has_name("history: set", Naming::Former));
+        assert!(flipped.may_have_name("history: lost write", Naming::Former));
+        assert!(!flipped.may_have_name("history: set", Naming::Current));
+        let flipped_loss = "history: lost write (after a flipped bit)";
+        assert!(flipped.may_have_name(flipped_loss, Naming::Current));
+        assert!(!plain.may_have_name(flipped_loss, Naming::Current));
     }
 }

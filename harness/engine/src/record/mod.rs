@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 
 pub use self::fault::{RecordedFault, Targets};
 pub use self::file::RecordError;
-use crate::{Coverage, Finding, Folder, Verdict};
+use crate::{Coverage, Finding, Folder, Naming, Verdict};
 
 /// The version of the record's format. Release 0.1.5 and earlier wrote none.
 const FORMAT: u64 = 1;
@@ -42,6 +42,9 @@ pub struct RunRecord<Details = Map<String, Value>> {
     #[serde(with = "findings")]
     pub doubts: Vec<Finding>,
     format: u64,
+    /// True if the record was converted from results without a format.
+    #[serde(skip)]
+    is_converted: bool,
     /// The engine that made the run. `None` if a directory holds only the summary of many runs.
     pub engine: Option<SavedEngine>,
     /// The seed that determined the operations and faults.
@@ -106,6 +109,7 @@ impl RunRecord {
             findings: Vec::new(),
             doubts: Vec::new(),
             format: FORMAT,
+            is_converted: false,
             engine: Some(engine),
             seed,
             case: Value::Null,
@@ -128,6 +132,7 @@ impl<Details> RunRecord<Details> {
             findings: self.findings,
             doubts: self.doubts,
             format: self.format,
+            is_converted: self.is_converted,
             engine: self.engine,
             seed: self.seed,
             case: self.case,
@@ -138,6 +143,11 @@ impl<Details> RunRecord<Details> {
             commands: self.commands,
             details,
         }
+    }
+
+    /// Returns the rules by which the findings were named.
+    pub fn naming(&self) -> Naming {
+        if self.is_converted { Naming::Former } else { Naming::Current }
     }
 
     /// Adds all nodes of a role.

@@ -34,6 +34,7 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     }
     let roles = Option::<BTreeMap<String, Nodes>>::deserialize(&object["roles"])?;
     let mut record: RunRecord = RunRecord::deserialize(object)?;
+    record.is_converted = true;
 
     // Derive what these releases recorded in another form.
     for (role, nodes) in roles.into_iter().flatten().sorted_by(|one, other| one.1.cmp(&other.1)) {

@@ -65,6 +65,7 @@ fn earlier_release_gets_nodes_and_targets() {
     });
     // An editor on Windows may have added a byte order mark.
     let record = read(&format!("\u{feff}{results}")).unwrap();
+    assert_eq!(record.naming(), Naming::Former);
 
     assert_eq!(
         record.nodes[1],

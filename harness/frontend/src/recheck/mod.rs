@@ -142,8 +142,9 @@ impl SavedFinding {
                     Ok(Some(outcome)) => outcome,
                     stopped => return ControlFlow::Break(stopped.map(drop)),
                 };
-                // One failure without a failover proves that the bug doesn't need one.
-                if matches!(self.weigh(&outcome), Evidence::SameBug) {
+                // One failure without a failover proves that the bug doesn't need one, but only if it is
+                // certainly the same bug.
+                if self.recurrence_in(&outcome).is_some_and(|finding| self.names(finding)) {
                     self.needs_failover &= outcome.coverage.has_failover();
                 }
                 outcomes.push(outcome);

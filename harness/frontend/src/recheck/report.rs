@@ -111,7 +111,7 @@ impl Recheck {
             synopsis.headline = format!("{}{comma} in run {}", synopsis.headline, self.runs);
             if self.ending == Ending::OtherBug {
                 synopsis.add_sentence(&format!("The saved finding is a different one: {}", self.saved.name));
-            } else if !self.saved.name.is_empty() && !finding.has_name(&self.saved.name) {
+            } else if !self.saved.name.is_empty() && !self.saved.names(finding) {
                 synopsis.add_sentence(&format!(
                     "This may be the same bug as the saved finding, `{}`.",
                     self.saved.name

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 pub use engine::SavedEngine;
-use engine::{Coverage, Finding, Folder, Outcome, Verdict};
+use engine::{Coverage, Finding, Folder, Naming, Outcome, Verdict};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -25,6 +25,9 @@ pub struct SavedFinding {
     pub engine: SavedEngine,
     /// Its signature. It is empty for a bug report of an earlier release, which then stands for any bug.
     pub name: String,
+    /// The rules by which it was named.
+    #[serde(default)]
+    pub naming: Naming,
     /// The kinds of fault that took effect in its failed run.
     pub faults: Vec<String>,
     /// The roles that each kind of fault hit, such as `db` or the link `api->db`. Empty if they weren't recorded.
@@ -79,6 +82,7 @@ impl SavedFinding {
             format: FORMAT,
             engine,
             name: name.to_owned(),
+            naming: Naming::Current,
             faults: effective.map(|(kind, _)| kind.to_owned()).collect(),
             targets: BTreeMap::new(),
             needs_failover: coverage.has_failover(),
@@ -135,9 +139,12 @@ impl SavedFinding {
     /// True if a finding of a run has this name, and the run had the same kinds of fault and, if needed, a
     /// failover. The engine compares the [targets](SavedFinding::targets).
     pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
-        finding.verdict() == Verdict::Invalid
-            && finding.has_name(&self.name)
-            && self.unmet_condition(run).is_none()
+        finding.verdict() == Verdict::Invalid && self.names(finding) && self.unmet_condition(run).is_none()
+    }
+
+    /// True if the saved name certainly stands for this finding.
+    pub fn names(&self, finding: &Finding) -> bool {
+        finding.has_name(&self.name, self.naming)
     }
 
     /// Returns the finding of a run that is, or may be, this bug.
@@ -145,7 +152,7 @@ impl SavedFinding {
         if self.name.is_empty() {
             return run.findings().find(|finding| finding.verdict() == Verdict::Invalid);
         }
-        run.recurrence_of(&self.name)
+        run.recurrence_of(&self.name, self.naming)
     }
 
     /// Describes something that the bug needs, and that didn't happen in this run.

@@ -51,6 +51,7 @@ fn lost_write(rate: Option<(u64, u64)>) -> SavedFinding {
     coverage.add_faults("kill", 1);
     coverage.add_faults("pause", 0);
     let mut saved = SavedFinding::new(SavedEngine::Run, "lost write", &coverage);
+    saved.naming = engine::Naming::Former;
     saved.rate = rate.map(|(failed, runs)| FailureRate { failed, runs });
     saved
 }
@@ -149,7 +150,9 @@ fn simulation_is_fixed_without_claiming_long_faults_that_had_no_effect() {
 
 #[test]
 fn failover_is_required_only_if_every_failure_had_one() {
-    for (before, after, status) in [("S", "p", "unknown"), ("S", "P", "fixed"), ("SSsS", "p", "fixed")] {
+    for (before, after, status) in
+        [("S", "p", "unknown"), ("S", "P", "fixed"), ("SSsS", "p", "fixed"), ("SSmS", "p", "unknown")]
+    {
         let scratch = tempfile::tempdir().unwrap();
         let failed = Scripted(before).run(0, scratch.path(), &|| false).unwrap().unwrap();
         let mut saved = SavedFinding::new(SavedEngine::Run, "lost write", &failed.coverage);

@@ -37,6 +37,8 @@ pub(crate) struct NodeFailure {
     pub(crate) started: Instant,
     /// When the process printed its trace, or else when the harness noticed the failure.
     pub(crate) noticed: Instant,
+    /// True if a disk fault allowed the node to exit, so the failure is only that it stayed down.
+    pub(crate) was_exit_allowed: bool,
 }
 
 /// The current process of a node.
@@ -151,6 +153,7 @@ impl Cluster {
         );
         let mut failure = self.identified_failure(node, status, true, sentence);
         failure.finding.former_signatures.push("the cluster did not recover".to_owned());
+        failure.was_exit_allowed = true;
         Some(failure)
     }
 
@@ -162,6 +165,11 @@ impl Cluster {
         let sentence = format!("{node} exited unexpectedly{when} {how}");
         let mut failure = self.identified_failure(node, status, is_restart, sentence);
         failure.finding.former_signatures.push(former_signature(&how));
+        // Release 0.1.5 reported a crash if the process had responded.
+        if failure.finding.kind == Kind::Restart && !self.members[&node].incarnation.is_restarting() {
+            let mut crash = self.identified_failure(node, status, false, String::new()).finding;
+            failure.finding.former_signatures.push(crash.former_signatures.pop().unwrap_or(crash.signature));
+        }
         failure
     }
 
@@ -183,11 +191,6 @@ impl Cluster {
         let state = format!("had exited {how} ({})", describe(status));
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
         failure.cause = Some(crash.description());
-        // Release 0.1.5 reported a crash if the process had responded.
-        if failure.finding.kind == Kind::Restart && !member.incarnation.is_restarting() {
-            let name = crash.former_signature().map_or_else(|| crash.signature(), str::to_owned);
-            failure.finding.former_signatures.push(format!("crash: {name}"));
-        }
 
         // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
@@ -203,7 +206,7 @@ impl Cluster {
     fn failure_of(&self, node: NodeId, mut finding: Finding, state: String) -> NodeFailure {
         finding.nodes.push(node.to_string());
         let started = self.members[&node].incarnation.started;
-        NodeFailure { finding, state, cause: None, started, noticed: Instant::now() }
+        NodeFailure { finding, state, cause: None, started, noticed: Instant::now(), was_exit_allowed: false }
     }
 }
 
@@ -248,7 +251,7 @@ mod tests {
         let stack = "#0 0x41 in bail\n#1 0x42 in killpg+40\n#2 0x43 in evict";
         let finding = finding_of(&Crash::identify(&[stack], ExitStatus::from_raw(11)), false, String::new());
         assert_eq!(finding.signature, "crash: SIGSEGV in evict");
-        assert!(finding.has_name("crash: SIGSEGV in bail, killpg"));
+        assert!(finding.has_name("crash: SIGSEGV in bail, killpg", engine::Naming::Former));
     }
 
     #[test]

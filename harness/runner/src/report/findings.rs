@@ -56,7 +56,7 @@ impl Timeline<'_> {
     }
 
     pub(super) fn of_node(&self, failure: NodeFailure) -> Finding {
-        let NodeFailure { mut finding, state, cause, started, noticed } = failure;
+        let NodeFailure { mut finding, state, cause, started, noticed, .. } = failure;
         let [started, noticed] =
             [started, noticed].map(|instant| instant.saturating_duration_since(self.origin));
         let node = finding.nodes.iter().map(|node| self.names.node(node)).join(" and ");

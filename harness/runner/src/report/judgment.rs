@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use checker::{Circumstances, Diagnosis, Leadership, Verdict, Why};
 use engine::Verdict::{Invalid, Unknown, Valid};
-use engine::{Finding, Kind};
+use engine::{Finding, Kind, Naming};
 use history::{History, Operation};
 use itertools::Itertools as _;
-use nemesis::Time;
+use nemesis::{Roles, Time};
 use system_file::OutputPatterns;
 use workload::application::{self, Ruling};
 
@@ -133,7 +133,8 @@ impl Facts<'_> {
         // so that ignoring the crash doesn't hide them.
         if failures.iter().any(|failure| failure.signature != NO_LEADER) || ending.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
-        } else if !failures.is_empty() {
+        }
+        if self.stalled_election().is_some() {
             doubts.retain(|doubt| !matches!(doubt.reason, Reason::NoFailover));
         }
         if verdict == Unknown {
@@ -148,7 +149,7 @@ impl Facts<'_> {
         Judgment {
             verdict,
             reason,
-            findings: merge_duplicates(findings),
+            findings: merge_duplicates(findings, self.settings.layout.roles()),
             doubts: doubts.into_iter().map(Finding::from).collect(),
             untested,
             unused_doubts: sentences,
@@ -217,25 +218,29 @@ impl Facts<'_> {
         if harness_failure.is_some() {
             return Vec::new();
         }
-        // A node that is down explains an outage.
-        if !node_failures.is_empty() || failed_recovery.is_some() {
-            return node_failures.iter().map(|failure| timeline.of_node(failure.clone())).collect();
-        }
-        let outage = outage
-            .iter()
-            .map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence));
         let stalled = self.stalled_election().into_iter().map(|(time, sentence)| {
             let finding = Finding::new(Kind::Liveness, NO_LEADER, sentence);
             timeline.placed_at(finding, time.since(Time::default()))
         });
+        // A node that is down explains an outage.
+        if !node_failures.is_empty() || failed_recovery.is_some() {
+            return node_failures
+                .iter()
+                .map(|failure| timeline.of_node(failure.clone()))
+                .chain(stalled)
+                .collect();
+        }
+        let outage = outage
+            .iter()
+            .map(|sentence| Finding::new(Kind::Liveness, "the cluster did not recover", sentence));
         stalled.chain(outage.map(|finding| timeline.placed_at(finding, self.end()))).collect()
     }
 
     /// Returns the stalled election, unless a crash or a failure of the harness may explain it.
     fn stalled_election(&self) -> Option<&(Time, String)> {
         let Ending { node_failures, failed_recovery, harness_failure, played, .. } = self.ending;
-        let is_explained =
-            !node_failures.is_empty() || failed_recovery.is_some() || harness_failure.is_some();
+        let has_crash = node_failures.iter().any(|failure| !failure.was_exit_allowed);
+        let is_explained = has_crash || failed_recovery.is_some() || harness_failure.is_some();
         if is_explained { None } else { played.elections.stalled.as_ref() }
     }
 
@@ -313,22 +318,19 @@ impl Facts<'_> {
 /// Keeps one finding for each bug, and gives it the names of its duplicates.
 ///
 /// A crash duplicates a failed restart with the same error, because a node may or may not respond before it exits.
-fn merge_duplicates(findings: Vec<CheckFinding>) -> Vec<CheckFinding> {
+fn merge_duplicates(findings: Vec<CheckFinding>, roles: &Roles) -> Vec<CheckFinding> {
+    let all = findings.iter().map(|(finding, _)| finding);
+    let restarts = all.filter(|finding| finding.kind == Kind::Restart).cloned().collect_vec();
     let mut merged: Vec<CheckFinding> = Vec::new();
-    for (mut finding, check) in findings {
-        let is_same = |kept: &Finding| match (kept.kind, finding.kind) {
-            (Kind::Crash, Kind::Restart) | (Kind::Restart, Kind::Crash) => {
-                kept.may_have_name(&finding.signature)
-            }
-            _ => kept.signature == finding.signature,
-        };
-        let Some((kept, _)) = merged.iter_mut().find(|(kept, _)| is_same(kept)) else {
-            merged.push((finding, check));
-            continue;
-        };
-        if kept.kind == Kind::Crash && finding.kind == Kind::Restart {
-            std::mem::swap(kept, &mut finding);
-        }
+    for (finding, check) in findings {
+        let main =
+            restarts.iter().find(|restart| duplicates_restart(&finding, restart, roles)).unwrap_or(&finding);
+        let position = merged.iter().position(|(kept, _)| kept.signature == main.signature);
+        let position = position.unwrap_or_else(|| {
+            merged.push((main.clone(), check));
+            merged.len() - 1
+        });
+        let kept = &mut merged[position].0;
         for name in finding.former_signatures.into_iter().chain([finding.signature]) {
             if name != kept.signature && !kept.former_signatures.contains(&name) {
                 kept.former_signatures.push(name);
@@ -336,6 +338,24 @@ fn merge_duplicates(findings: Vec<CheckFinding>) -> Vec<CheckFinding> {
         }
     }
     merged
+}
+
+/// True for a crash with the same exit on the same node, or with the same error message in the same role.
+fn duplicates_restart(finding: &Finding, restart: &Finding, roles: &Roles) -> bool {
+    if finding.kind != Kind::Crash {
+        return false;
+    }
+    if finding.nodes == restart.nodes {
+        return finding.may_have_name(&restart.signature, Naming::Current);
+    }
+    let role_of = |names: &[String]| {
+        roles
+            .as_slice()
+            .iter()
+            .position(|role| role.nodes().iter().any(|node| names.contains(&node.to_string())))
+    };
+    role_of(&finding.nodes) == role_of(&restart.nodes)
+        && finding.has_name(&restart.signature, Naming::Current)
 }
 
 /// Returns a doubt if no checker ran, or if one gave up.

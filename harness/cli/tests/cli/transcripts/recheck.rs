@@ -17,7 +17,7 @@ fn simulated_finding_is_fixed_only_without_its_bug() {
 
     // Users keep this file in their repositories, so later releases must read it.
     let saved = std::fs::read(transcript.directory().join("fixed/latest/finding.json")).unwrap();
-    let keys = "format engine name faults rate.failed rate.runs threads setup.system setup.options \
+    let keys = "format engine name naming faults rate.failed rate.runs threads setup.system setup.options \
                 setup.workload setup.nodes setup.concurrency setup.rate setup.time_limit setup.faults \
                 setup.schedule setup.bugs setup.seed";
     crate::commands::json_keys::assert_keys(&serde_json::from_slice(&saved).unwrap(), keys);

@@ -131,6 +131,7 @@ fn node_failure(kind: engine::Kind, signature: &str) -> NodeFailure {
         cause: None,
         started: Instant::now(),
         noticed: Instant::now(),
+        was_exit_allowed: false,
     }
 }
 
@@ -348,7 +349,31 @@ fn crash_and_failed_restart_with_the_same_error_are_one_finding() {
     });
     let names: Vec<_> = results.findings.iter().map(|finding| &finding.signature).collect();
     assert_eq!(names, ["failed restart: exit 1: bad log", "crash: exit 1: no memory"]);
-    assert!(results.findings[0].has_name("crash: exit 1: bad log"));
+    assert!(results.findings[0].has_name("crash: exit 1: bad log", engine::Naming::Current));
+}
+
+#[test]
+fn exits_of_different_nodes_are_merged_only_if_they_have_a_message() {
+    for (cause, node, expected) in [("exit 1", "n1", 1), ("exit 1", "n2", 2), ("exit 1: bad log", "n2", 1)] {
+        let results = results_after(|run| {
+            let mut crash = node_failure(engine::Kind::Crash, &format!("crash: {cause}"));
+            crash.finding.nodes.push("n1".to_owned());
+            let mut restart = node_failure(engine::Kind::Restart, &format!("failed restart: {cause}"));
+            restart.finding.nodes.push(node.to_owned());
+            run.ending.node_failures = vec![crash, restart];
+        });
+        assert_eq!(results.findings.len(), expected, "{cause} on {node}");
+    }
+}
+
+#[test]
+fn node_that_stays_down_after_a_disk_fault_hides_no_stalled_election() {
+    let results = results_after(|run| {
+        run.ending.played.elections.stalled = Some((Time::seconds(2), "no node replaced n1".to_owned()));
+        let failure = node_failure(engine::Kind::Restart, "failed restart: exit 1");
+        run.ending.node_failures.push(NodeFailure { was_exit_allowed: true, ..failure });
+    });
+    assert_eq!(signatures(&results.findings), ["failed restart: exit 1", "no leader was elected"]);
 }
 
 #[test]
@@ -371,7 +396,9 @@ fn each_rule_of_a_watch_is_a_finding_that_keeps_the_former_name() {
     let found: Vec<_> =
         results.findings.iter().map(|finding| (&*finding.signature, finding.ops.clone())).collect();
     assert_eq!(found, [("history: phantom event", vec![2]), ("history: false compaction", vec![0])]);
-    assert!(results.findings.iter().all(|finding| finding.has_name("history: watch")));
+    assert!(
+        results.findings.iter().all(|finding| finding.has_name("history: watch", engine::Naming::Former))
+    );
 }
 
 #[test]
