@@ -241,7 +241,7 @@ impl Faults {
     /// Aims each step at the target of its fault whose turn it is.
     pub fn aim(&self, steps: &mut [AnyStep]) {
         let mut turns: BTreeMap<String, usize> = BTreeMap::new();
-        for step in steps {
+        for step in steps.iter_mut().filter(|step| !step.keeps_target) {
             let turn = turns.entry(step.aim.name().to_owned()).or_default();
             let entries = self.entries_of(step.aim.name()).collect_vec();
             let entry = turn.checked_rem(entries.len()).map(|index| entries[index]);
@@ -280,6 +280,17 @@ impl Faults {
         let is_untargeted = self.entries_of(kind.name()).all(|entry| entry.target.is_none());
         let is_requested = self.kinds.as_slice().contains(&kind);
         is_requested && is_untargeted && roles.default_role().allows(kind)
+    }
+
+    /// True if a fault of this kind was requested for this role, without saying for which of its nodes.
+    pub(crate) fn may_hit_role(&self, kind: Kind, role: &Role, roles: &Roles) -> bool {
+        let is_default = *roles.role_for(Some(kind), None) == *role;
+        let matches = self.entries_of(kind.name()).map(|entry| match &entry.target {
+            None => is_default,
+            Some(Target::Role(name, None)) => name == role.name(),
+            Some(_) => false,
+        });
+        self.kinds.as_slice().contains(&kind) && role.allows(kind) && matches.max().unwrap_or(is_default)
     }
 
     fn entries_of(&self, name: &str) -> impl Iterator<Item = &Entry> {

@@ -177,6 +177,8 @@ pub(crate) struct Window {
     /// The times of these lines, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: u64,
+    /// The last line of its heal. Restarted nodes are down until then.
+    healed: u64,
 }
 
 /// The fault of a window.
@@ -253,7 +255,7 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
         return None;
     }
     let could_serve = |window: &&Window| {
-        let at_same_time = |other: &&Window| other.from < window.to && window.from < other.to;
+        let at_same_time = |other: &&Window| other.from < window.to && window.from < other.healed;
         let faults: Option<Vec<&Fault>> =
             windows.iter().filter(at_same_time).map(|other| other.cause.predictable()).collect();
         window.ended - window.began > ELECTION_TIME && faults.is_some_and(|faults| graph.can_serve(&faults))
@@ -314,12 +316,20 @@ pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
         let Some(cause) = Cause::of(line) else { continue };
         let known = windows.iter_mut().rfind(|window| window.cause == cause && window.to == lines);
         match known {
-            Some(window) if line.f.starts_with(HEAL) => (window.to, window.ended) = (line.index, line.time),
+            Some(window) if line.f.starts_with(HEAL) => {
+                window.to = line.index;
+                window.ended = line.time;
+                window.healed = line.index;
+            }
             Some(window) => (window.from, window.began) = (line.index, line.time),
-            None if line.f.starts_with(HEAL) => {}
+            None if line.f.starts_with(HEAL) => {
+                if let Some(window) = windows.iter_mut().rfind(|window| window.cause == cause) {
+                    window.healed = line.index;
+                }
+            }
             None => {
                 let (from, began) = (line.index, line.time);
-                windows.push(Window { cause, from, to: lines, began, ended: u64::MAX });
+                windows.push(Window { cause, from, to: lines, began, ended: u64::MAX, healed: lines });
             }
         }
     }

@@ -105,6 +105,7 @@ fn wait_for(moment: &Moment, roles: &Roles) -> String {
     };
     let event = match activity {
         Activity::Output => format!("{} that contains `{pattern}`", which(&"output line")),
+        Activity::Rare => format!("{} on `{pattern}`", which(&"rare operation")),
         _ if pattern == "*" => format!("{} of any file", which(activity)),
         _ => format!("{} of `{pattern}`", which(activity)),
     };

@@ -31,6 +31,9 @@ impl Fact {
     /// Most nodes of a role with several nodes were down at the same time.
     pub const MAJORITY_RESTART: Fact =
         fact("majority_restart", "restart of a majority", "restarts of a majority");
+    /// A restarted node was killed or lost power before it was seen serving clients.
+    pub const CRASH_DURING_RECOVERY: Fact =
+        fact("crash_during_recovery", "crash during recovery", "crashes during recovery");
     /// A fault began while another one was active.
     pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
     /// A node ran another program after its restart.
@@ -68,6 +71,7 @@ impl Fact {
         Fact::OP_AT_DEPOSED_LEADER,
         Fact::MAJORITY_RESTART,
         Fact::OVERLAP,
+        Fact::CRASH_DURING_RECOVERY,
         Fact::UPGRADE,
         Fact::REDELIVERY,
         Fact::INVARIANT_CHECK,

@@ -42,6 +42,8 @@ pub struct AnyStep {
     pub hits_previous: bool,
     /// None for the role that its fault goes to by default.
     pub(crate) scope: Option<Scope>,
+    /// True if a chain has added the step for particular nodes, so that it takes no turn among the requested targets.
+    pub(crate) keeps_target: bool,
 }
 
 impl AnyStep {
@@ -58,6 +60,7 @@ impl AnyStep {
             favorite: None,
             hits_previous: false,
             scope: None,
+            keeps_target: false,
         }
     }
 

@@ -7,6 +7,7 @@
 //! they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the durations to the system.
 
 mod comebacks;
+mod interruptions;
 mod recoveries;
 
 use std::time::Duration;
@@ -127,6 +128,12 @@ impl Faults {
         if can_steer && let Some(limit) = failover {
             steps = comebacks::isolate_frozen_leaders(steps, limit, rng);
             steps = recoveries::test_recoveries(steps, &crashes, self.style, limit, rng);
+        }
+        let patterns = interruptions::Patterns { faults: self, roles };
+        steps = patterns.add_crashes(steps, rng);
+        // A short chain should stay short, and a long fault already keeps a node away.
+        if length >= 3 && long_step.is_none() && rng.random() {
+            patterns.add_absence(&mut steps, rng);
         }
         steps.into()
     }

@@ -27,6 +27,8 @@ pub enum Activity {
     Write,
     /// It prints a line.
     Output,
+    /// It makes a kind of sync, rename or write that has been rare in the run. Each kind counts once.
+    Rare,
 }
 
 /// The n-th time that a node does something, counted from when the step is due.
@@ -61,6 +63,11 @@ impl Moment {
         Moment { activity: Activity::Sync, nth: rng.random_range(1..=4), ..Moment::random(rng) }
     }
 
+    /// One of the next rare file operations. Replacing a few files safely takes about ten.
+    pub(crate) fn random_rare(rng: &mut impl Rng) -> Moment {
+        Moment { activity: Activity::Rare, nth: rng.random_range(1..=10), ..Moment::random(rng) }
+    }
+
     /// One of the next lines of output. A node prints when it does something unusual.
     pub(crate) fn random_line(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Output, nth: magnitude(1, 4, rng), ..Moment::random(rng) }
@@ -89,6 +96,7 @@ impl fmt::Display for Moment {
         let Moment { activity, pattern, nth, .. } = self;
         match activity {
             Activity::Output => write!(f, "line {nth} with `{pattern}`")?,
+            Activity::Rare => write!(f, "rare operation {nth} on `{pattern}`")?,
             _ => write!(f, "{activity} {nth} of `{pattern}`")?,
         }
         self.node.map_or(Ok(()), |node| write!(f, " on {node}"))

@@ -168,7 +168,8 @@ struct Due {
 struct Watch {
     nodes: Nodes,
     since: Time,
-    has_come: bool,
+    /// The moment, once it has come.
+    come: Option<Moment>,
 }
 
 /// All that decides whether a due step can begin. Random choices are deterministic, so in the same state the
@@ -251,6 +252,11 @@ impl Nemesis {
         self.writes = writes;
     }
 
+    /// Tells it that a heal is still in progress, such as a slow restart. [`Trigger::Serving`] waits for a later write.
+    pub fn observe_unfinished_heal(&mut self, now: Time) {
+        self.latest_heal = (now, self.writes);
+    }
+
     /// Calls `all_nodes_serve` if a step is waiting for [`Trigger::Recovered`] and for nothing else.
     pub fn observe_recovery(&mut self, now: Time, all_nodes_serve: impl FnOnce() -> bool) {
         let is_waiting = |index: &usize| {
@@ -277,9 +283,34 @@ impl Nemesis {
 
     /// Tells it that an [awaited moment](Nemesis::awaited_moments) has come.
     pub fn moment_has_come(&mut self, step: usize) {
+        if let Some(moment) = self.steps.get(step).and_then(|planned| planned.step.moment.clone()) {
+            self.moment_has_come_as(step, moment);
+        }
+    }
+
+    /// Like [`moment_has_come`](Nemesis::moment_has_come), with the moment that a replay should wait for.
+    pub fn moment_has_come_as(&mut self, step: usize, moment: Moment) {
         let due = self.due.iter_mut().find(|due| due.index == step);
         if let Some(watch) = due.and_then(|due| due.watch.as_mut()) {
-            watch.has_come = true;
+            watch.come = Some(moment);
+        }
+    }
+
+    /// Adds the [awaited moments](Nemesis::awaited_moments) of the steps that the latest turn has unblocked. Call this
+    /// before executing the turn, so that a moment can't pass before it is watched.
+    pub fn await_due_moments(&mut self, now: Time, seen: &Seen) {
+        self.follow_cues(now, seen);
+        let ready: Vec<_> = self.timed.range(..=(now, usize::MAX)).copied().collect();
+        for (at, index) in ready {
+            if self.steps[index].step.moment.is_some() && self.due.iter().all(|due| due.index != index) {
+                self.timed.remove(&(at, index));
+                self.make_due(index, at, now);
+            }
+        }
+        for turn in 0..self.due.len() {
+            if let Ok(fault) = self.resolve(&self.steps[self.due[turn].index].step, seen) {
+                self.waits_for_moment(turn, now, &fault);
+            }
         }
     }
 
@@ -494,8 +525,11 @@ impl Nemesis {
                     planned.step.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
                 let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(SHORTEST_WAIT) + more);
                 // A leader may be long in coming, but the later steps of a chain must not wait for ever.
-                let wait =
-                    if planned.step.start_cue.is_some() { lasting.max(self.recovery_wait) } else { wait };
+                let wait = if planned.step.start_cue.is_some() {
+                    lasting.max(self.recovery_wait) + max_wait.unwrap_or_default()
+                } else {
+                    wait
+                };
                 (DueEnd::Lasting(lasting), now.after(wait))
             }
         };
@@ -563,8 +597,7 @@ impl Nemesis {
     fn begin(&mut self, turn: usize, at: Time, until: Time, fault: AnyFault, seen: &Seen) {
         let due = &self.due[turn];
         let step = &self.steps[due.index].step;
-        let since = due.watch.as_ref().filter(|watch| watch.has_come).map(|watch| watch.since);
-        let waited = since.zip(step.moment.clone());
+        let waited = due.watch.as_ref().and_then(|watch| Some((watch.since, watch.come.clone()?)));
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
@@ -604,9 +637,9 @@ impl Nemesis {
         let Some(moment) = &self.steps[due.index].step.moment else { return false };
         let nodes = moment.node.map_or_else(|| fault.nodes(), |node| [node].into());
         due.watch.take_if(|watch| watch.nodes != nodes);
-        let watch = due.watch.get_or_insert(Watch { nodes, since: now, has_come: false });
+        let watch = due.watch.get_or_insert(Watch { nodes, since: now, come: None });
         (due.why, due.failed_in) = (Obstacle::Late, None);
-        !watch.has_come && moment.max_wait.is_none_or(|wait| now < watch.since.after(wait))
+        watch.come.is_none() && moment.max_wait.is_none_or(|wait| now < watch.since.after(wait))
     }
 
     /// Resolves an aim to a fault that does not clash with active ones.
@@ -614,7 +647,11 @@ impl Nemesis {
         let AnyStep { aim, scope, favorite, .. } = step;
         let role = self.roles.role_for(aim.kind(), scope.as_ref());
         let is_default = *role == *self.roles.default_role();
-        let leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
+        let mut leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
+        // A single node isn't seen to lead while it starts, and the moment may be part of its start.
+        if step.moment.is_some() && role.nodes().len() == 1 {
+            leader = role.nodes().first().copied();
+        }
         let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
         rng.set_stream(self.applied.len() as u64 + 1); // stream 0 may have drawn the schedule
         let mut clash = None;

@@ -7,4 +7,5 @@ mod files;
 mod moments;
 mod play;
 mod random_schedules;
+mod recoveries;
 mod roles;

@@ -7,21 +7,17 @@
 
 use std::fs;
 use std::process::ExitStatus;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use engine::{Crash, Finding, Kind};
 use itertools::Itertools as _;
-use nemesis::{NodeId, Nodes};
+use nemesis::NodeId;
 use nemesis_net::process::describe;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::{Cluster, responds};
+use super::Cluster;
+use super::restarts::Restart;
 use crate::logs::quotes::{file_length, output_since};
 
-/// The interval of checks whether a slow node responds. A check may start a program.
-const POLL: Duration = Duration::from_millis(250);
 /// How many words of a node's last line were in the signature of a crash in earlier releases.
 const FORMER_SIGNATURE_WORDS: usize = 10;
 
@@ -47,27 +43,20 @@ pub(super) struct Incarnation {
     started: Instant,
     /// Where its part of stderr and of stdout begins. Earlier processes of the node wrote to the same files.
     output_offsets: [u64; 2],
-    /// Set if it was restarted, and had not responded when the harness stopped waiting.
-    slow_restart: Option<SlowRestart>,
-}
-
-/// Keeps asking a restarted process in the background, until it responds.
-#[derive(Debug)]
-struct SlowRestart {
-    has_responded: Arc<AtomicBool>,
-    _watch: AbortOnDropHandle<()>,
+    /// Set if the process was restarted after a fault.
+    pub(super) restart: Option<Restart>,
 }
 
 impl Incarnation {
     /// Call this just before the process starts.
     pub(super) fn begin(launch: &nemesis_net::Launch) -> Incarnation {
         let output_offsets = [file_length(&launch.stderr), file_length(&launch.stdout)];
-        Incarnation { started: Instant::now(), output_offsets, slow_restart: None }
+        Incarnation { started: Instant::now(), output_offsets, restart: None }
     }
 
     /// True if the process was restarted, and has not responded since.
     fn is_restarting(&self) -> bool {
-        self.slow_restart.as_ref().is_some_and(|restart| !restart.has_responded.load(Ordering::Relaxed))
+        self.restart.as_ref().is_some_and(|restart| !restart.has_responded())
     }
 }
 
@@ -92,31 +81,6 @@ impl Cluster {
     pub(super) fn note_exit(&mut self, node: NodeId, status: ExitStatus) {
         if !self.may_end(node, status) {
             self.unexpected_exits.push(self.exit_failure(node, status));
-        }
-    }
-
-    /// Records that these nodes were just restarted and have not responded.
-    pub(super) fn note_unresponsive(&mut self, nodes: &Nodes) {
-        let ended: Nodes = self.ended().into_iter().map(|(node, _)| node).collect();
-        for &node in nodes {
-            let has_responded = Arc::new(AtomicBool::new(false));
-            let flag = Arc::clone(&has_responded);
-            let probes = self.probes.clone();
-            let is_user_defined = self.system.is_user_defined();
-            let is_running = !ended.contains(&node);
-            let watch = self.runtime.spawn(async move {
-                if !is_running {
-                    return;
-                }
-                while !responds(probes.of(node), is_user_defined).await {
-                    tokio::time::sleep(POLL).await;
-                }
-                flag.store(true, Ordering::Relaxed);
-            });
-            if let Some(member) = self.members.get_mut(&node) {
-                member.incarnation.slow_restart =
-                    Some(SlowRestart { has_responded, _watch: AbortOnDropHandle::new(watch) });
-            }
         }
     }
 

@@ -20,6 +20,7 @@ pub(crate) mod own_faults;
 pub(crate) mod places;
 pub mod probe;
 pub(crate) mod programs;
+mod restarts;
 pub(crate) mod start;
 mod supervision;
 mod target;
@@ -50,7 +51,6 @@ use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
 use crate::cluster::failures::{Incarnation, NodeFailure};
 use crate::cluster::foreign_data::ForeignData;
 use crate::cluster::interface::invariant::Invariant;
-use crate::cluster::interface::protocol::Probe;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
 use crate::cluster::own_faults::OwnFault;
@@ -61,7 +61,7 @@ use crate::cluster::upgrade::Upgrade;
 use crate::logs::quotes::{LastWords, excerpt};
 use crate::settings::layout::Layout;
 
-/// How long to wait for the answer of a restarted node before the run continues.
+/// How long a heal waits for a restarted node to respond.
 const RESTART: Duration = Duration::from_secs(10);
 /// How long a node may take to shut down, at the end of a run or for the fault `restart`.
 const STOP: Duration = Duration::from_secs(5);
@@ -405,44 +405,6 @@ impl Cluster {
         }
         Ok(states)
     }
-
-    /// Waits until these nodes answer or end. They need not serve clients: they may have no quorum. Returns those that
-    /// could be asked and have not responded.
-    fn await_answer(&mut self, nodes: &Nodes) -> Nodes {
-        let is_cut = |node| self.cut_from_clients.iter().any(|link| link.from == node || link.to == node);
-        let reachable: Nodes = nodes.iter().copied().filter(|node| !is_cut(*node)).collect();
-        let mut silent = reachable.clone();
-        let runtime = self.runtime.clone();
-        let answer = async {
-            for node in reachable {
-                loop {
-                    if responds(self.probes.of(node), self.system.is_user_defined()).await {
-                        silent.remove(&node);
-                        break;
-                    }
-                    if self.has_ended(node).unwrap_or(true) {
-                        break;
-                    }
-                    tokio::time::sleep(POLL).await;
-                }
-            }
-        };
-        let late = runtime.block_on(async { tokio::time::timeout(RESTART, answer).await });
-        if late.is_err() {
-            for node in &silent {
-                let (node, waited) = (self.layout.node_names().node(node), RESTART.as_secs());
-                tracing::warn!(
-                    "{node} is not back yet: it hasn't responded within {waited} s of its restart"
-                );
-            }
-        }
-        silent
-    }
-}
-
-/// True if a node responds in its protocol, or passes the check `ready` of the user's system file.
-async fn responds(probe: &dyn Probe, is_user_defined: bool) -> bool {
-    probe.status().await.is_some() || is_user_defined && probe.serves().await
 }
 
 fn unknown(node: NodeId) -> io::Error {

@@ -13,7 +13,7 @@ use nemesis::{
 use nemesis_net::process::{Ending, describe};
 
 use super::places::NodeProcess;
-use super::{Cluster, RESTART, STOP};
+use super::{Cluster, POLL, STOP};
 
 impl Cluster {
     /// Stops all these nodes first, so that none keeps working while a fault deals with the others.
@@ -105,27 +105,12 @@ impl Target for Cluster {
     }
 
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
-        let mut births = Vec::new();
-        let occupied: Nodes = nodes.iter().copied().filter(|node| !self.slots.is_empty(*node)).collect();
-        for node in &occupied {
-            if self.has_ended(*node)? {
-                let status =
-                    self.ended().into_iter().find(|(ended, _)| ended == node).map(|(_, status)| status);
-                if let Some(status) = status {
-                    self.note_exit(*node, status);
-                }
-                births.push(ProcessStart { node: *node, pid: self.spawn(*node)? });
-            }
+        let births = self.begin_restart(nodes)?;
+        let mut starting = nodes.clone();
+        while !starting.is_empty() {
+            std::thread::sleep(POLL);
+            self.retain_starting(&mut starting);
         }
-        let silent: Nodes = if self.system.loses_data() && self.cut_from_clients.is_empty() {
-            let runtime = self.runtime.clone();
-            runtime.block_on(self.await_health(RESTART)).into_iter().collect()
-        } else {
-            let able = occupied.into_iter().filter(|node| self.has_usable_disk(*node)).collect();
-            self.await_answer(&able)
-        };
-        let restarted: Nodes = births.iter().map(|birth| birth.node).collect();
-        self.note_unresponsive(&(&silent & &restarted));
         Ok(births)
     }
 

@@ -12,7 +12,8 @@ use nemesis::{AnyFault, NodeId, Nodes};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use super::play::Player;
+use super::play::{Played, Player};
+use crate::error::Error;
 
 /// The interval of checks while the schedule stands still.
 const POLL: Duration = Duration::from_millis(50);
@@ -49,38 +50,42 @@ impl Failovers {
     pub(crate) fn new(waiting: Option<Waiting>) -> Failovers {
         Failovers { waiting, ..Failovers::default() }
     }
+}
 
+impl Player {
     /// Waits for a failover if this fault, which was just injected, is the first of its kind to take `leader` away.
-    pub(crate) fn after_injection(
+    pub(super) fn await_failover(
         &mut self,
-        player: &mut Player,
+        played: &mut Played,
         stop: &CancellationToken,
         fault: &AnyFault,
         leader: Option<NodeId>,
-    ) {
+    ) -> Result<(), Error> {
         let is_taken_away = |leader: &NodeId| match fault.built_in() {
             Some(fault) => fault.victim() == Some(*leader),
-            None => player.cluster.causes_failover(fault.name()) && fault.nodes() == Nodes::from([*leader]),
+            None => self.cluster.causes_failover(fault.name()) && fault.nodes() == Nodes::from([*leader]),
         };
-        let Some(old) = leader.filter(is_taken_away) else { return };
-        self.first_hit.get_or_insert_with(|| fault.to_string());
-        let Some(waiting) = self.waiting.filter(|_| self.done.insert(fault.name().to_owned())) else {
-            return;
+        let Some(old) = leader.filter(is_taken_away) else { return Ok(()) };
+        played.failovers.first_hit.get_or_insert_with(|| fault.to_string());
+        let Some(waiting) =
+            played.failovers.waiting.filter(|_| played.failovers.done.insert(fault.name().to_owned()))
+        else {
+            return Ok(());
         };
-        self.awaited = Some(fault.clone());
+        played.failovers.awaited = Some(fault.clone());
 
         // Only a write that is acknowledged after the change shows that the new leader works.
         let mut successor: Option<(NodeId, u64)> = None;
-        let waited_before = self.waited;
-        let has_failed_over = self.wait(player, stop, waiting, waiting.failover, |player| {
+        let waited_before = played.failovers.waited;
+        let has_failed_over = self.hold_schedule(played, stop, waiting, waiting.failover, |player| {
             let writes = player.recorder.writes_except_at(old);
             let new = player.leader.borrow().leader.filter(|leader| *leader != old);
             successor = successor.or(new.map(|leader| (leader, writes)));
             successor.is_some_and(|(_, before)| writes > before)
-        });
+        })?;
 
-        let seconds = self.waited.saturating_sub(waited_before).as_secs_f64();
-        self.was_cut_short = stop.is_cancelled() && !(has_failed_over && successor.is_some());
+        let seconds = played.failovers.waited.saturating_sub(waited_before).as_secs_f64();
+        played.failovers.was_cut_short = stop.is_cancelled() && !(has_failed_over && successor.is_some());
         let remedy = if stop.is_cancelled() {
             "the run ended first"
         } else {
@@ -88,59 +93,64 @@ impl Failovers {
         };
         match successor {
             Some((new, _)) if has_failed_over => {
-                let new = player.roles().label(&[new].into());
-                player.report(&format!("failover: {new} replaced {old}, and accepts writes"));
+                let new = self.roles().label(&[new].into());
+                self.report(&format!("failover: {new} replaced {old}, and accepts writes"));
             }
-            Some((new, _)) => self.missing.push(format!(
+            Some((new, _)) => played.failovers.missing.push(format!(
                 "{new} took over from {old} during `{fault}`, but no write succeeded within {seconds:.0} s; {remedy}"
             )),
-            None => self.missing.push(format!(
+            None => played.failovers.missing.push(format!(
                 "no other node took over from {old} within {seconds:.0} s of `{fault}`, so no failover was tested; {remedy}"
             )),
         }
+        Ok(())
     }
 
     /// Waits until all nodes serve, if this fault has caused a failover. The next fault needs a successor, too.
-    pub(crate) fn after_heal(
+    pub(super) fn await_old_leader(
         &mut self,
-        player: &mut Player,
+        played: &mut Played,
         stop: &CancellationToken,
         runtime: &Handle,
         fault: &AnyFault,
-    ) {
-        if self.awaited.take_if(|awaited| awaited == fault).is_some()
-            && let Some(waiting) = self.waiting
+    ) -> Result<(), Error> {
+        if played.failovers.awaited.take_if(|awaited| awaited == fault).is_some()
+            && let Some(waiting) = played.failovers.waiting
         {
             // A node that does not recover is reported at the end of the run.
-            self.wait(player, stop, waiting, waiting.recovery, |player| player.all_nodes_serve(runtime));
+            self.hold_schedule(played, stop, waiting, waiting.recovery, |player| {
+                player.all_nodes_serve(runtime)
+            })?;
         }
+        Ok(())
     }
 
     /// Stops the clock of the schedule until the condition holds. Returns whether it did so within the limit.
-    fn wait(
+    fn hold_schedule(
         &mut self,
-        player: &mut Player,
+        played: &mut Played,
         stop: &CancellationToken,
         waiting: Waiting,
         limit: Duration,
         mut condition: impl FnMut(&mut Player) -> bool,
-    ) -> bool {
+    ) -> Result<bool, Error> {
         let began = Instant::now();
         let mut checked = began;
-        while !condition(player) {
+        while !condition(self) {
             if stop.is_cancelled() || began.elapsed() >= limit {
-                return false;
+                return Ok(false);
             }
             std::thread::sleep(POLL);
+            self.finish_heals(played)?;
             let step = checked.elapsed();
             checked += step;
-            self.waited += step;
-            player.nemesis.postpone(step);
+            played.failovers.waited += step;
+            self.nemesis.postpone(step);
             if waiting.extends_run {
-                player.recorder.add_overtime(step);
+                self.recorder.add_overtime(step);
             }
         }
-        true
+        Ok(true)
     }
 }
 

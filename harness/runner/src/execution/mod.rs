@@ -22,6 +22,7 @@ pub(crate) mod outcome;
 mod own_faults;
 pub mod play;
 pub mod progress;
+mod rare_operations;
 mod read_round;
 pub mod recorder;
 mod resources;

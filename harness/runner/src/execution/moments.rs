@@ -9,9 +9,10 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 use std::time::Duration;
 
-use faulty_disk::{Call, Trap};
+use faulty_disk::Trap;
 use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes, Roles};
 
+use super::rare_operations::{CALLS, OperationCounter, RareTrap};
 use crate::cluster::Cluster;
 
 /// The interval of checks while a step waits.
@@ -30,6 +31,7 @@ pub(super) struct Moments {
     /// The listed steps that have waited, and the steps whose moment has come at least once.
     waited: BTreeSet<usize>,
     come: BTreeSet<usize>,
+    operations: OperationCounter,
 }
 
 struct Watch {
@@ -41,6 +43,7 @@ struct Watch {
 
 enum Source {
     Disk(Trap),
+    Rare(RareTrap),
     Output { files: Vec<Tail>, seen: u64 },
 }
 
@@ -51,6 +54,14 @@ struct Tail {
 }
 
 impl Moments {
+    pub(super) fn new(cluster: &Cluster) -> Moments {
+        let mut moments = Moments::default();
+        for disk in cluster.table().filter_map(|started| cluster.mounted.get(started.node)?.disk.mounted()) {
+            moments.operations.observe(disk);
+        }
+        moments
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.watches.is_empty()
     }
@@ -83,7 +94,7 @@ impl Moments {
                 self.missed
                     .insert(step, format!("step {} waited for {moment}, which never happened", step + 1));
             }
-            let watch = known.map_or_else(|| Watch::begin(moment, nodes, cluster), Ok)?;
+            let watch = known.map_or_else(|| Watch::begin(moment, nodes, cluster, &self.operations), Ok)?;
             self.watches.insert(step, watch);
         }
 
@@ -93,7 +104,7 @@ impl Moments {
                 watch.has_come = true;
                 self.missed.remove(step);
                 self.come.insert(*step);
-                nemesis.moment_has_come(*step);
+                nemesis.moment_has_come_as(*step, watch.moment.clone());
                 lines.push(line);
             }
         }
@@ -102,26 +113,27 @@ impl Moments {
 }
 
 impl Watch {
-    fn begin(moment: &Moment, nodes: Nodes, cluster: &Cluster) -> io::Result<Watch> {
-        let call = match moment.activity {
-            Activity::Sync => Some(Call::Sync),
-            Activity::Rename => Some(Call::Rename),
-            Activity::Write => Some(Call::Write),
-            _ => None,
-        };
+    fn begin(
+        moment: &Moment,
+        nodes: Nodes,
+        cluster: &Cluster,
+        operations: &OperationCounter,
+    ) -> io::Result<Watch> {
+        let call = CALLS.into_iter().find(|(activity, _)| *activity == moment.activity);
         let mut sources = Vec::new();
         for started in cluster.table().filter(|started| nodes.contains(&started.node)) {
             let source = match (call, cluster.mounted.get(started.node).and_then(|own| own.disk.mounted())) {
-                (Some(call), Some(disk)) => {
-                    let meant = moment.clone();
-                    Source::Disk(disk.trap(call, moment.nth, move |path| meant.matches(path)))
-                }
-                (Some(_), None) => continue,
-                (None, _) => {
+                _ if moment.activity == Activity::Output => {
                     let files =
                         vec![Tail::open(&started.launch.stdout)?, Tail::open(&started.launch.stderr)?];
                     Source::Output { files, seen: 0 }
                 }
+                (Some((_, call)), Some(disk)) => {
+                    let meant = moment.clone();
+                    Source::Disk(disk.trap(call, moment.nth, move |path| meant.matches(path)))
+                }
+                (None, Some(disk)) => Source::Rare(operations.trap(disk, moment)),
+                (_, None) => continue,
             };
             sources.push((started.node, source));
         }
@@ -135,6 +147,15 @@ impl Watch {
             match source {
                 Source::Disk(trap) => {
                     if let Some(call) = trap.caught() {
+                        return Ok(Some(format!("{node} is held at `{call}`")));
+                    }
+                }
+                Source::Rare(trap) => {
+                    if let Some((call, activity, pattern)) = trap.caught() {
+                        // Other operations may be rare in a replay, so it waits for this one.
+                        self.moment.activity = activity;
+                        self.moment.pattern = pattern;
+                        self.moment.nth = 1;
                         return Ok(Some(format!("{node} is held at `{call}`")));
                     }
                 }

@@ -1,8 +1,10 @@
 //! Carries out the schedule of faults. The history gets two lines for each begin and end: the request, and the
 //! evidence.
 //!
-//! Faults take effect through calls that block (until a process has ended, until a node answers), so the
+//! Faults take effect through calls that block (until a process has ended, until a member has joined), so the
 //! nemesis has a thread of its own. It returns the cluster when it is done.
+
+mod heals;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use std::time::Instant;
 
 use itertools::Itertools as _;
 use nemesis::{
-    AnyAim, AnyFault, Effect, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn,
+    AnyAim, AnyFault, Evidence, Fault, Kind, Met, Nemesis, NodeId, Nodes, Roles, Seen, Time, Turn,
 };
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -23,9 +25,9 @@ use crate::cluster::disks::{PowerLoss, Repair};
 use crate::cluster::probe::Leadership;
 use crate::error::Error;
 use crate::execution::aftermath::{self, Aftermath};
-use crate::execution::effects::{self, Onset};
+use crate::execution::effects::Onset;
 use crate::execution::failover::Failovers;
-use crate::execution::findings::{FaultReport, Standing, Untested};
+use crate::execution::findings::{FaultReport, Untested};
 use crate::execution::moments::{self, Moments};
 use crate::execution::own_faults::OwnFaults;
 use crate::execution::progress::Progress;
@@ -83,6 +85,8 @@ struct ActiveFault {
     /// The state of the clients when they could first notice it.
     at_effect: ClientState,
     evidence: Evidence,
+    /// Further facts for the report of its effect.
+    details: Vec<String>,
 }
 
 /// The faults of a run.
@@ -93,6 +97,10 @@ pub struct Played {
     /// All built-in ones that could not be injected, each with a line that says why.
     pub skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
+    /// The heals that wait for restarted nodes.
+    heals: Vec<heals::Heal>,
+    /// The number of faults that killed a node before it served again.
+    pub(super) crashes_during_recovery: u64,
     /// Each network fault that had an effect, with the nodes whose traffic it affected.
     pub(super) disturbed: Vec<(Kind, Nodes)>,
     /// The time at which each injection was complete, by the fault's start time and description.
@@ -132,19 +140,27 @@ impl Played {
 
     /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted. This call blocks.
     pub(super) fn follow_disk_faults(&mut self, cluster: &mut Cluster) -> Result<Nodes, Error> {
-        let on_nodes = self.active.iter().filter(|active| ends_nodes(&active.fault));
-        let faulty = on_nodes.flat_map(|active| active.fault.nodes()).collect();
+        let on_nodes = self.unhealed_faults().filter(|fault| ends_nodes(fault));
+        let faulty = on_nodes.flat_map(Fault::nodes).collect();
         self.aftermath.follow(cluster, &faulty, &mut self.faults)
     }
 
-    /// Shortens a wait, if disk faults have to be followed meanwhile.
+    /// True if a heal was requested and has not finished.
+    fn is_healing(&self) -> bool {
+        !self.heals.is_empty()
+    }
+
+    /// Shortens a wait, if heals or disk faults have to be followed meanwhile.
     fn next_check(&self, until: Instant) -> Instant {
+        if self.is_healing() {
+            return until.min(Instant::now() + heals::POLL);
+        }
         if self.aftermath.is_empty() { until } else { until.min(Instant::now() + aftermath::POLL) }
     }
 
-    /// The faults that were still active when the run was interrupted.
-    pub(crate) fn interrupted_faults(&self) -> impl Iterator<Item = &Fault> {
-        self.active.iter().map(|active| &active.fault)
+    /// The built-in faults that are active or still being healed. Only an interrupted run ends with any.
+    pub(crate) fn unhealed_faults(&self) -> impl Iterator<Item = &Fault> {
+        self.active.iter().chain(self.heals.iter().map(|heal| &heal.active)).map(|active| &active.fault)
     }
 
     /// When the first fault began, and when the last one was healed.
@@ -155,7 +171,7 @@ impl Played {
     }
 
     fn note_overlaps(&mut self) {
-        if self.active.len() + self.own.active.len() > 1 {
+        if self.unhealed_faults().count() + self.own.active.len() > 1 {
             let built_in = self.active.iter_mut().map(|active| &mut active.onset);
             let own = self.own.active.iter_mut().map(|active| &mut active.onset);
             built_in.chain(own).for_each(|onset| onset.overlaps = true);
@@ -228,9 +244,11 @@ impl Player {
         cancel: &CancellationToken,
     ) -> Result<(), Error> {
         self.keep_schedule()?;
-        let mut moments = Moments::default();
+        let mut moments = Moments::new(&self.cluster);
         while !stop.is_cancelled() {
             self.watch(&mut moments)?;
+            self.finish_heals(played)?;
+            self.heal_postponed(played)?;
             for node in played.follow_disk_faults(&mut self.cluster)? {
                 let node = self.roles().label(&[node].into());
                 self.report(&format!("restarted {node}, which had exited after a fault of its disk"));
@@ -244,21 +262,7 @@ impl Player {
                 break;
             }
             let seen = self.seen();
-            self.nemesis.observe_writes(self.recorder.writes());
-            for (role, leadership) in &played.other_leaders {
-                self.nemesis.observe_leader(role, leadership.borrow().leader);
-            }
-            let is_ending = played.active.iter().any(|active| ends_nodes(&active.fault));
-            let (cluster, recovery) = (&self.cluster, &mut self.recovery);
-            self.nemesis.observe_recovery(self.recorder.schedule_time(), || {
-                played.elections.is_healthy = recovery.is_complete(cluster, runtime);
-                played.elections.is_healthy
-            });
-            let mut may_begin = |fault: &Fault| {
-                let is_safe = !ends_nodes(fault) || !cluster.loses_data();
-                is_safe || !is_ending && recovery.is_complete(cluster, runtime)
-            };
-            match self.nemesis.next_turn(self.recorder.schedule_time(), &seen, &mut may_begin) {
+            match self.next_turn(&seen, played, runtime) {
                 Turn::Inject(fault) => {
                     match fault.built_in() {
                         Some(built_in) => self.inject(built_in.clone(), played)?,
@@ -270,16 +274,13 @@ impl Player {
                     played.elections.after_injection(&fault, seen.leader, before);
                     self.publish(played)?;
                     self.watch(&mut moments)?;
-                    played.failovers.after_injection(self, stop, &fault, seen.leader);
+                    self.await_failover(played, stop, &fault, seen.leader)?;
                 }
-                Turn::Heal(fault) if heals_last(&fault) => {
-                    played.postponed.push(fault);
-                    self.heal_postponed(played)?;
-                }
+                Turn::Heal(fault) if heals_last(&fault) => played.postponed.push(fault),
                 Turn::Heal(fault) => {
+                    self.watch_ahead(&mut moments)?;
                     self.heal(&fault, played)?;
-                    self.heal_postponed(played)?;
-                    played.failovers.after_heal(self, stop, runtime, &fault);
+                    self.await_old_leader(played, stop, runtime, &fault)?;
                 }
                 Turn::Skip(aim, why) => {
                     let why = moments.take_given_up(&self.nemesis).unwrap_or(why);
@@ -295,6 +296,7 @@ impl Player {
                         if moments.is_empty() { until } else { until.min(Instant::now() + moments::POLL) };
                     runtime.block_on(pause(played.next_check(until), stop));
                 }
+                _ if played.is_healing() => runtime.block_on(pause(Instant::now() + heals::POLL, stop)),
                 // The schedule is done.
                 _ => {
                     self.recorder.note_last_heal();
@@ -320,15 +322,38 @@ impl Player {
         for ((start, aim), step) in self.nemesis.waiting_aims().zip(self.nemesis.describe_waiting()) {
             played.skip(&aim, format!("{step} {start}: not injected, the run had ended"));
         }
-        let (late, at_once): (Vec<AnyFault>, Vec<AnyFault>) =
-            self.nemesis.finish(self.recorder.schedule_time()).into_iter().partition(heals_last);
-        for fault in at_once {
-            self.heal(&fault, played)?;
-        }
-        played.postponed.extend(late);
-        self.heal_postponed(played)?;
+        self.heal_all(played, cancel)?;
         played.faults.sort_by_key(|fault| fault.began);
         Ok(())
+    }
+
+    /// Tells the nemesis about the state of the run, and returns its decision.
+    fn next_turn(&mut self, seen: &Seen, played: &mut Played, runtime: &Handle) -> Turn {
+        self.nemesis.observe_writes(self.recorder.writes());
+        if played.is_healing() {
+            self.nemesis.observe_unfinished_heal(self.recorder.schedule_time());
+        }
+        for (role, leadership) in &played.other_leaders {
+            self.nemesis.observe_leader(role, leadership.borrow().leader);
+        }
+        let is_ending = played.unhealed_faults().any(ends_nodes);
+        let (cluster, recovery) = (&self.cluster, &mut self.recovery);
+        self.nemesis.observe_recovery(self.recorder.schedule_time(), || {
+            played.elections.is_healthy = recovery.is_complete(cluster, runtime);
+            played.elections.is_healthy
+        });
+        let mut may_begin = |fault: &Fault| {
+            let is_safe = !ends_nodes(fault) || !cluster.loses_data();
+            is_safe || !is_ending && recovery.is_complete(cluster, runtime)
+        };
+        self.nemesis.next_turn(self.recorder.schedule_time(), seen, &mut may_begin)
+    }
+
+    /// Begins to watch for the moments that the current turn may cause, such as the first line of a restarted node.
+    fn watch_ahead(&mut self, moments: &mut Moments) -> Result<(), Error> {
+        let seen = self.seen();
+        self.nemesis.await_due_moments(self.recorder.schedule_time(), &seen);
+        self.watch(moments)
     }
 
     /// Watches for the moments that steps wait for, and releases the nodes of steps that have begun.
@@ -337,17 +362,6 @@ impl Player {
         let come = come.map_err(|source| Error::Machine { what: "reading the output of a node", source })?;
         for line in come {
             self.report(&line);
-        }
-        Ok(())
-    }
-
-    /// Heals the faults that had to wait, if no other fault is active. Wrong clocks do not hinder them, and last for long.
-    fn heal_postponed(&mut self, played: &mut Played) -> Result<(), Error> {
-        let hinders = |active: &&ActiveFault| !matches!(active.fault, Fault::Clock { .. });
-        if played.active.iter().filter(hinders).count() == played.postponed.len() {
-            for fault in std::mem::take(&mut played.postponed) {
-                self.heal(&fault, played)?;
-            }
         }
         Ok(())
     }
@@ -377,6 +391,11 @@ impl Player {
 
     fn inject(&mut self, fault: Fault, played: &mut Played) -> Result<(), Error> {
         self.recovery = Recovery::default();
+        if ends_nodes(&fault) {
+            self.interrupt_heals(&fault.nodes(), played)?;
+        }
+        let mut recovering = fault.nodes();
+        recovering.retain(|node| self.cluster.is_recovering(*node));
         let (name, from) = (fault.kind().name(), self.recorder.next_index());
         let began = self.recorder.nemesis(name, line_value(&fault, None))?;
         let onset = self.onset(began, played);
@@ -396,64 +415,15 @@ impl Player {
             played.excuse = self.cluster.excuse(&fault.nodes()).map(|why| (why, from));
         }
         self.report(&self.roles().describe(&fault));
-        played.active.push(ActiveFault { fault, onset, confirmed, at_effect, evidence });
-        Ok(())
-    }
 
-    fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
-        played.elections.before_heal(fault, self.observe());
-        let Some(fault) = fault.built_in() else {
-            self.heal_own(played.own.position(fault), played, false)?;
-            return self.publish(played);
-        };
-        let active = played.active.iter().position(|active| active.fault == *fault);
-        let active = played.active.remove(active.expect("only what was injected is healed"));
-        let name = fault.kind().heal_name();
-        let requested = self.recorder.nemesis(name, line_value(fault, None))?;
-        let mut met = met(&active, requested, self.recorder.client_state(&fault.nodes()));
-        let mut symptoms = self.symptoms(&active.onset, &fault.nodes(), played);
-        if let Fault::Pause { nodes } = fault {
-            symptoms.add_traffic(nodes, &self.cluster.traffic()?, self.roles(), active.onset.time, requested);
+        let mut details = Vec::new();
+        recovering.retain(|node| evidence.deaths.iter().any(|exit| exit.node == *node && exit.killed));
+        if !recovering.is_empty() && matches!(fault, Fault::Kill { .. } | Fault::Power { .. }) {
+            played.crashes_during_recovery += 1;
+            details.push(format!("it interrupted the recovery of {}", recovering.iter().join(" ")));
         }
-        // A node is down until it has started again, which may take much longer than the fault itself.
-        let lasts_until_restart = fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
-        if !lasts_until_restart {
-            self.recorder.fault_ended();
-        }
-        let evidence = fault.heal(&mut self.cluster).map_err(|source| failed(fault, name, source))?;
-        if lasts_until_restart {
-            self.recorder.fault_ended();
-            met.ops = ops_since(&active, self.recorder.client_state(&fault.nodes()));
-        }
-        let effective = self.recorder.nemesis(name, line_value(fault, Some(&evidence)))?;
-        let mut effect = match self.cluster.breakdown() {
-            Some(why) if matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) => {
-                Effect::NotObserved(format!("its effect is unknown: {why}"))
-            }
-            _ => effects::effect(fault, &active.evidence, &evidence, met, symptoms),
-        };
-        if let (Fault::Power { .. }, Effect::Observed(because)) = (fault, &mut effect)
-            && let Some(files) = self.cluster.mounted.take_damaged_files(&fault.nodes())
-        {
-            *because = format!("{because}; {files}");
-        }
-        if effect.is_observed() && matches!(fault, Fault::Partition { .. } | Fault::Packets { .. }) {
-            played.disturbed.push((fault.kind(), effects::disturbed_nodes(&evidence)));
-        }
-        let bite = Standing::from(effect);
-        self.report(&format!("healed: {}", self.roles().describe(fault)));
-        played.faults.push(FaultReport {
-            fault: fault.clone(),
-            began: active.onset.time,
-            heal_requested: requested,
-            heal_effective: effective,
-            ops: met.ops,
-            took_effect: bite.bit,
-            because: bite.because.clone(),
-            bite,
-        });
-        played.aftermath.add(fault, active.onset.time, active.evidence, evidence);
-        self.publish(played)
+        played.active.push(ActiveFault { fault, onset, confirmed, at_effect, evidence, details });
+        Ok(())
     }
 
     /// Writes all faults so far, so that a run that was killed can be repeated up to there.
@@ -464,7 +434,7 @@ impl Player {
 
     /// Updates the progress and the schedule after a fault has begun or ended.
     fn publish(&self, played: &Played) -> Result<(), Error> {
-        let active = played.active.iter().map(|active| self.roles().describe(&active.fault));
+        let active = played.unhealed_faults().map(|fault| self.roles().describe(fault));
         self.active_faults.send_replace(
             active.chain(played.own.active.iter().map(|own| self.describe_own(&own.fault))).collect(),
         );
@@ -561,6 +531,7 @@ pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::execution::findings::Standing;
 
     #[test]
     fn faults_without_effect_are_named() {
@@ -607,6 +578,7 @@ mod tests {
             confirmed: Time::seconds(2),
             at_effect: ClientState { invoked: 100, open: 4, open_here: 2, lost_here: 7 },
             evidence: Evidence::default(),
+            details: Vec::new(),
         };
         let after = ClientState { invoked: 110, open: 5, open_here: 1, lost_here: 9 };
         let met = met(&active, Time::seconds(6), after);

@@ -206,6 +206,13 @@ fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
         {
             *who = Who::One;
         }
+        if let Aim::Exactly(fault) = aim
+            && let Some((harm, nodes)) = fault.harm()
+            && harm.ends_nodes()
+            && nodes.len() > 1
+        {
+            *fault = harm.on(nodes.iter().copied().take(1).collect());
+        }
     }
     schedule
 }

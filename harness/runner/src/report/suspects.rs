@@ -39,7 +39,7 @@ pub(super) fn count_as_tried(
     };
 
     // The evidence of an effect is collected during the heal, which these faults never got.
-    for fault in played.interrupted_faults() {
+    for fault in played.unhealed_faults() {
         count(fault.kind().name(), &fault.nodes());
     }
     for report in played.faults.iter_mut().filter(|report| !report.took_effect) {

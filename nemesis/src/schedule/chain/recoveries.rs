@@ -141,7 +141,7 @@ fn may_need_repair(step: &AnyStep) -> bool {
     step.aim.spec().is_none_or(|spec| spec.may_need_repair)
 }
 
-fn builds_on_previous(step: &AnyStep) -> bool {
+pub(super) fn builds_on_previous(step: &AnyStep) -> bool {
     let trigger = step.start_cue.map(|cue| cue.trigger);
     step.favorite.is_some() || matches!(trigger, Some(Trigger::PreviousBegan | Trigger::PreviousReacted))
 }

@@ -1,5 +1,6 @@
 //! Parses the field `on`: the moment inside a node for which a step waits.
 
+use itertools::Itertools as _;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -14,6 +15,7 @@ pub(super) struct MomentEntry {
     sync: Option<String>,
     rename: Option<String>,
     write: Option<String>,
+    rare: Option<String>,
     output: Option<String>,
     nth: Option<u64>,
     node: Option<Spanned<String>>,
@@ -21,15 +23,19 @@ pub(super) struct MomentEntry {
 
 impl Reader<'_> {
     pub(super) fn moment(&self, spanned: &Spanned<MomentEntry>) -> Result<Moment, BadSchedule> {
-        let MomentEntry { sync, rename, write, output, nth, node } = spanned.get_ref();
+        let MomentEntry { sync, rename, write, rare, output, nth, node } = spanned.get_ref();
         let refuse = |problem| Err(self.error(&spanned.span(), problem));
 
-        let (activity, pattern) = match (sync, rename, write, output) {
-            (Some(path), None, None, None) => (Activity::Sync, path),
-            (None, Some(path), None, None) => (Activity::Rename, path),
-            (None, None, Some(path), None) => (Activity::Write, path),
-            (None, None, None, Some(text)) => (Activity::Output, text),
-            _ => return refuse("`on` needs exactly one of `sync`, `rename`, `write` and `output`"),
+        let keys = [
+            (Activity::Sync, sync),
+            (Activity::Rename, rename),
+            (Activity::Write, write),
+            (Activity::Output, output),
+            (Activity::Rare, rare),
+        ];
+        let given = keys.into_iter().filter_map(|(activity, pattern)| Some((activity, pattern.as_ref()?)));
+        let Ok((activity, pattern)) = given.exactly_one() else {
+            return refuse("`on` needs exactly one of `sync`, `rename`, `write`, `rare` and `output`");
         };
         if pattern.is_empty() {
             return refuse("the pattern of `on` is empty; \"*\" matches everything");

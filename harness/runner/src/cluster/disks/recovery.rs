@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// Does what an operator would do: stops the nodes if they are running, restores their flipped bits and starts them.
-    /// Any other damage stays.
+    /// Any other damage stays. It doesn't wait for the nodes to respond.
     pub(crate) fn repair(&mut self, nodes: &Nodes) -> io::Result<()> {
         if nodes.is_empty() {
             return Ok(());
@@ -154,7 +154,7 @@ impl Cluster {
                 disk.repair_bits();
             }
         }
-        self.restart(nodes).map(drop)
+        self.begin_restart(nodes).map(drop)
     }
 
     /// A node that has failed to start twice since a power failure, on a disk without any other damage.

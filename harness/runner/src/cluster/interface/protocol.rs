@@ -304,6 +304,11 @@ pub trait Probe: Send + Sync {
     /// Returns the node's status, or `None` if the node doesn't respond.
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>>;
 
+    /// True if the node's current process responds. Override this if [`Probe::status`] doesn't always ask the node.
+    fn responds(&self) -> BoxFuture<'_, bool> {
+        self.status().map(|status| status.is_some()).boxed()
+    }
+
     /// True if the node is serving clients, as it should be when no fault is active.
     fn serves(&self) -> BoxFuture<'_, bool>;
 

@@ -117,6 +117,10 @@ pub(super) fn tried(
     for role in roles.iter().filter(|role| role.nodes().len() > 1 && role.allows(Kind::Kill)) {
         coverage.add(Fact::MAJORITY_RESTART, majority_restarts(&restarts, role.nodes()));
     }
+    // A run without any restart already lists kills as not tested.
+    if played.faults.iter().any(|report| report.fault.restarts_nodes()) {
+        coverage.add(Fact::CRASH_DURING_RECOVERY, played.crashes_during_recovery);
+    }
 
     if layout.can_show_failover() {
         coverage.add(Fact::FAILOVER, failovers(leaders, log));

@@ -34,6 +34,11 @@ impl Probe for FileProbe {
         }
     }
 
+    /// The `leader` check also has a result for a node that is down.
+    fn responds(&self) -> BoxFuture<'_, bool> {
+        self.protocol.responds()
+    }
+
     fn serves(&self) -> BoxFuture<'_, bool> {
         match &self.ready {
             Some(ready) => ready.ask().map(|answer| answer == Some(true)).boxed(),
@@ -53,6 +58,11 @@ impl Probe for WithoutPort {
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>> {
         ready(Some(NodeStatus { member: self.0.0.into(), term: 0, leader: 0, version: String::new() }))
             .boxed()
+    }
+
+    /// Only a `ready` check can tell that such a node has started.
+    fn responds(&self) -> BoxFuture<'_, bool> {
+        ready(false).boxed()
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {

@@ -73,6 +73,10 @@ impl Probe for ContainerProbe {
         self.inner.status()
     }
 
+    fn responds(&self) -> BoxFuture<'_, bool> {
+        self.inner.responds()
+    }
+
     fn serves(&self) -> BoxFuture<'_, bool> {
         let serves = async {
             if self.blocking(Container::has_finished).await {

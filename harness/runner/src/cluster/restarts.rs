@@ -1,0 +1,133 @@
+//! Restarts nodes, and follows their recovery in the background so that faults can hit them meanwhile.
+//!
+//! A restarted process first *responds*, which it can do on its own. Later it *serves* clients, which may need a quorum.
+//! A process that exits before it responds has failed to restart. Until it serves, it is recovering.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use nemesis::{Evidence, Fault, NodeId, Nodes, ProcessStart, Target as _, Trouble};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Cluster, POLL, RESTART};
+
+/// The longest pause between two checks of a slow node.
+const MAX_POLL: Duration = Duration::from_millis(250);
+
+/// The progress of a restarted process.
+#[derive(Debug)]
+pub(super) struct Restart {
+    began: Instant,
+    has_responded: Arc<AtomicBool>,
+    /// Finishes when the process serves clients.
+    watch: AbortOnDropHandle<()>,
+}
+
+impl Restart {
+    pub(super) fn has_responded(&self) -> bool {
+        self.has_responded.load(Ordering::Relaxed)
+    }
+
+    fn has_served(&self) -> bool {
+        self.watch.is_finished()
+    }
+}
+
+impl Cluster {
+    /// Does the first half of [`Fault::heal`] for a fault that stops nodes: it starts them, but doesn't wait for them.
+    pub(crate) fn begin_heal(&mut self, fault: &Fault) -> io::Result<Evidence> {
+        let disks = match fault {
+            Fault::FullDisk { nodes } => self.relieve(nodes, Trouble::Full)?,
+            Fault::FailedSync { nodes } => self.relieve(nodes, Trouble::FailedSync)?,
+            _ => [].into(),
+        };
+        Ok(Evidence { disks, births: self.begin_restart(&fault.nodes())?, ..Evidence::default() })
+    }
+
+    /// Does the second half, which adds how the nodes have fared to the `evidence`.
+    pub(crate) fn finish_heal(&mut self, fault: &Fault, evidence: &mut Evidence) -> io::Result<()> {
+        evidence.refusals = self.refusals(&fault.nodes())?;
+        if let Fault::BitFlip { nodes } = fault {
+            evidence.rotten = self.rot_read(nodes)?;
+        }
+        Ok(())
+    }
+
+    /// Starts those of these nodes that are not running.
+    pub(super) fn begin_restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
+        let mut starts = Vec::new();
+        for &node in nodes {
+            if self.slots.is_empty(node) || !self.has_ended(node)? {
+                continue;
+            }
+            if let Some((_, status)) = self.ended().into_iter().find(|(ended, _)| *ended == node) {
+                self.note_exit(node, status);
+            }
+            starts.push(ProcessStart { node, pid: self.spawn(node)? });
+            // Probes use the links of the clients, so their silence would say nothing about the node.
+            if !self.cut_from_clients.iter().any(|link| link.from == node || link.to == node) {
+                self.member(node)?.incarnation.restart = Some(self.watch_restart(node));
+            }
+        }
+        Ok(starts)
+    }
+
+    fn watch_restart(&self, node: NodeId) -> Restart {
+        let began = Instant::now();
+        let has_responded = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_responded);
+        let probes = self.probes.clone();
+        let is_user_defined = self.system.is_user_defined();
+        // A check may start a program, and must leave CPU time for the node.
+        let pause = move || tokio::time::sleep((began.elapsed() / 10).clamp(POLL, MAX_POLL));
+        let watch = self.runtime.spawn(async move {
+            let probe = probes.of(node);
+            // A user's node may only pass the `ready` check of its system file.
+            while !(probe.responds().await || is_user_defined && probe.serves().await) {
+                pause().await;
+            }
+            flag.store(true, Ordering::Relaxed);
+            while !probe.serves().await {
+                pause().await;
+            }
+        });
+        Restart { began, has_responded, watch: AbortOnDropHandle::new(watch) }
+    }
+
+    fn running_restart(&mut self, node: NodeId) -> Option<&Restart> {
+        if self.has_ended(node).unwrap_or(true) {
+            return None;
+        }
+        self.members.get(&node)?.incarnation.restart.as_ref()
+    }
+
+    /// True if the node is running, and has not been seen serving since its restart.
+    pub(crate) fn is_recovering(&mut self, node: NodeId) -> bool {
+        self.running_restart(node).is_some_and(|restart| !restart.has_served())
+    }
+
+    /// Removes the nodes that are back, have exited, or have used up the time that a heal waits for them.
+    pub(crate) fn retain_starting(&mut self, nodes: &mut Nodes) {
+        // An in-memory node responds while it is still empty.
+        let must_serve = self.loses_data();
+        nodes.retain(|node| {
+            if !self.has_usable_disk(*node) {
+                return false;
+            }
+            let Some(restart) = self.running_restart(*node) else { return false };
+            if restart.began.elapsed() < RESTART {
+                return if must_serve { !restart.has_served() } else { !restart.has_responded() };
+            }
+            if !restart.has_responded() {
+                let node = self.layout.node_names().node(node);
+                let waited = RESTART.as_secs();
+                tracing::warn!(
+                    "{node} is not back yet: it hasn't responded within {waited} s of its restart"
+                );
+            }
+            false
+        });
+    }
+}

@@ -1,0 +1,139 @@
+//! Finds the file operations that are rare in a run, so that a fault can hit a node at one of them.
+//!
+//! Nearly all operations append to a log or sync it. A crash at a random one hardly ever interrupts a snapshot or a
+//! compaction. So operations are counted by kind: the call, and the path without its numbers. For example, a sync of
+//! `snap/0007.tmp` has the kind "sync `snap/*.tmp`", which is also how a saved schedule waits for it again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use faulty_disk::{Call, Disk, Trap};
+use itertools::Itertools as _;
+use nemesis::{Activity, Moment};
+
+pub(super) const CALLS: [(Activity, Call); 3] =
+    [(Activity::Sync, Call::Sync), (Activity::Rename, Call::Rename), (Activity::Write, Call::Write)];
+
+/// A kind is rare if it is new, or accounts for at most one in this many operations.
+const RARITY: u64 = 50;
+/// Bounds the memory for a program that gives its files random names.
+const MAX_KINDS: usize = 10_000;
+
+/// An index into [`CALLS`], and a path pattern.
+type OperationKind = (usize, String);
+type Counts = BTreeMap<OperationKind, u64>;
+
+/// Counts the operations on some disks until it is dropped.
+#[derive(Default)]
+pub(super) struct OperationCounter {
+    counts: Arc<Mutex<Counts>>,
+    /// These see every operation, and never catch one.
+    observers: Vec<Trap>,
+}
+
+impl OperationCounter {
+    pub(super) fn observe(&mut self, disk: &Disk) {
+        for (index, (_, call)) in CALLS.into_iter().enumerate() {
+            let counts = Arc::clone(&self.counts);
+            self.observers.push(disk.trap(call, 1, move |path| {
+                let kind = (index, pattern_of(path));
+                let mut counts = lock(&counts);
+                if counts.len() < MAX_KINDS || counts.contains_key(&kind) {
+                    *counts.entry(kind).or_default() += 1;
+                }
+                false
+            }));
+        }
+    }
+
+    /// Holds the node at the first operation of the n-th rare kind from now on.
+    pub(super) fn trap(&self, disk: &Disk, moment: &Moment) -> RareTrap {
+        let countdown = Arc::new(Mutex::new(Countdown::new(&lock(&self.counts), moment.nth)));
+        let mut traps = Vec::new();
+        for (index, (_, call)) in CALLS.into_iter().enumerate() {
+            let countdown = Arc::clone(&countdown);
+            let moment = moment.clone();
+            let is_last =
+                move |path: &str| moment.matches(path) && lock(&countdown).ends_at((index, pattern_of(path)));
+            traps.push(disk.trap(call, 1, is_last));
+        }
+        RareTrap { traps, countdown }
+    }
+}
+
+/// Waits for a rare operation on one disk.
+pub(super) struct RareTrap {
+    traps: Vec<Trap>,
+    countdown: Arc<Mutex<Countdown>>,
+}
+
+impl RareTrap {
+    /// Returns the caught operation in words, and the activity and pattern that would catch it again.
+    pub(super) fn caught(&self) -> Option<(String, Activity, String)> {
+        let operation = self.traps.iter().find_map(Trap::caught)?;
+        let (index, pattern) = lock(&self.countdown).last.clone()?;
+        Some((operation, CALLS[index].0, pattern))
+    }
+}
+
+struct Countdown {
+    /// The common kinds, and the rare kinds that were already counted.
+    ignored: BTreeSet<OperationKind>,
+    remaining: u64,
+    last: Option<OperationKind>,
+}
+
+impl Countdown {
+    fn new(counts: &Counts, nth: u64) -> Countdown {
+        let limit = counts.values().sum::<u64>() / RARITY;
+        let common = counts.iter().filter(|(_, count)| **count > limit);
+        Countdown { ignored: common.map(|(kind, _)| kind.clone()).collect(), remaining: nth, last: None }
+    }
+
+    fn ends_at(&mut self, kind: OperationKind) -> bool {
+        if self.remaining == 0 || !self.ignored.insert(kind.clone()) {
+            return false;
+        }
+        self.remaining -= 1;
+        self.last = Some(kind);
+        self.remaining == 0
+    }
+}
+
+/// Replaces the decimal and hexadecimal numbers in a path with `*`.
+fn pattern_of(path: &str) -> String {
+    let mut pattern = Vec::new();
+    for (_, word) in &path.chars().chunk_by(char::is_ascii_alphanumeric) {
+        let word = word.collect_vec();
+        let is_number = word.iter().all(char::is_ascii_hexdigit) && word.iter().any(char::is_ascii_digit);
+        pattern.extend(
+            word.into_iter().map(|letter| if is_number || letter.is_ascii_digit() { '*' } else { letter }),
+        );
+    }
+    pattern.into_iter().dedup_by(|one, next| *one == '*' && *next == '*').collect()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pattern_keeps_everything_but_numbers() {
+        let patterns = ["snap/0002-00af.snap", "db/tmp4711", "."].map(pattern_of);
+        assert_eq!(patterns, ["snap/*-*.snap", "db/tmp*", "."]);
+    }
+
+    #[test]
+    fn countdown_skips_common_and_repeated_kinds() {
+        let kind = |path| (0, pattern_of(path));
+        let mut countdown = Countdown::new(&[(kind("1.log"), 500), (kind("1.snap"), 3)].into(), 2);
+        let caught =
+            ["2.log", "2.snap", "3.snap", "manifest", "other"].map(|path| countdown.ends_at(kind(path)));
+        assert_eq!(caught, [false, false, false, true, false]);
+        assert_eq!(countdown.last, Some(kind("manifest")));
+    }
+}

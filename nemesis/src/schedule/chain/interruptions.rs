@@ -1,0 +1,158 @@
+//! Patterns that crash a node while it replays its log, repairs its files or catches up.
+//!
+//! Every chain with `kill` or `power` gets them, because they need neither a visible leader nor several nodes. They only
+//! use the kinds of fault that were requested for a role.
+
+use std::time::Duration;
+
+use rand::seq::{IndexedRandom as _, IteratorRandom as _};
+use rand::{Rng, RngExt as _};
+
+use super::recoveries::builds_on_previous;
+use super::{lasting, lasting_for, pick};
+use crate::aim::random::magnitude;
+use crate::aim::shape::Shape;
+use crate::aim::{Aim, Who};
+use crate::fault::kind::Kind;
+use crate::fault::{Fault, Grudge, Harm, Sever};
+use crate::ids::Nodes;
+use crate::request::Faults;
+use crate::roles::{Role, Roles};
+use crate::schedule::Start;
+use crate::schedule::any::AnyStep;
+use crate::schedule::cue::{StartCue, Trigger};
+use crate::schedule::moment::{Activity, Moment};
+use crate::span::Span;
+
+/// The time that a recovery is assumed to take, unless a longer one was measured.
+const MIN_RECOVERY: Duration = Duration::from_secs(1);
+
+pub(super) struct Patterns<'a> {
+    pub(super) faults: &'a Faults,
+    pub(super) roles: &'a Roles,
+}
+
+impl Patterns<'_> {
+    /// Follows some steps with a crash of the nodes that they hit.
+    pub(super) fn add_crashes(&self, steps: Vec<AnyStep>, rng: &mut impl Rng) -> Vec<AnyStep> {
+        let percent = pick(rng, &[25, 50, 75]);
+        let mut extended = Vec::new();
+        let mut steps = steps.into_iter().peekable();
+        while let Some(step) = steps.next() {
+            let is_in_pattern = step.hits_previous
+                || steps.peek().is_some_and(|next| next.hits_previous || builds_on_previous(next));
+            let adds_crash = !is_in_pattern && rng.random_ratio(percent, 100);
+            let crash = if adds_crash { self.crash_after(&step, rng) } else { None };
+            extended.push(step);
+            extended.extend(crash);
+        }
+        extended
+    }
+
+    fn crash_after(&self, step: &AnyStep, rng: &mut impl Rng) -> Option<AnyStep> {
+        let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
+        let who = match step.aim.built_in()? {
+            Aim::Harm { harm, .. } if !harm.only_stops_nodes() => return None,
+            Aim::Harm { who: Who::All, .. } => Who::All,
+            Aim::Harm { who, .. } if matches!(who, Who::Leader | Who::One) || role.nodes().len() == 1 => {
+                Who::One
+            }
+            // A steered chain has decided which of its partitions a crash may follow.
+            Aim::Partition { shape: Shape::IsolateLeader | Shape::One, .. }
+                if !self.faults.style.steers_elections =>
+            {
+                Who::One
+            }
+            _ => return None,
+        };
+        let hits_previous = who == Who::One;
+        let harm = *self.crashes(&role).choose(rng)?;
+        let crash = self.interruption(Aim::Harm { who, harm }, Trigger::PreviousHealed, rng);
+        Some(AnyStep { hits_previous, scope: step.scope.clone(), ..crash })
+    }
+
+    /// Returns a crash at some point of the work that begins with the `trigger`.
+    fn interruption(&self, aim: Aim, trigger: Trigger, rng: &mut impl Rng) -> AnyStep {
+        // Only a run with power failures is certain to see the node's file operations.
+        let sees_files = self.faults.kinds.as_slice().contains(&Kind::Power);
+        let moment = if sees_files && rng.random_ratio(2, 3) {
+            Moment::random_rare(rng)
+        } else if rng.random_ratio(1, 3) {
+            Moment { nth: magnitude(1, 32, rng), ..Moment::random_line(rng) }
+        } else {
+            let longest = u64::try_from(self.recovery().as_millis()).unwrap_or(u64::MAX);
+            return brief_step(aim, trigger, magnitude(10, longest, rng), rng);
+        };
+        let moment = Moment { max_wait: Some(self.recovery()), ..moment };
+        AnyStep { moment: Some(moment), ..brief_step(aim, trigger, 0, rng) }
+    }
+
+    /// Keeps one node away while the others restart, and may crash it while it catches up.
+    ///
+    /// If all go down together, this is a staggered restart. If the others first work for some seconds, they may discard
+    /// the log that the node needs, so that it has to install a snapshot.
+    pub(super) fn add_absence(&self, steps: &mut Vec<AnyStep>, rng: &mut impl Rng) {
+        // The pattern needs a healthy cluster, and the next step must wait for its end.
+        let cues = steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.start_cue?)));
+        let calm = cues.filter(|(_, cue)| matches!(cue.trigger, Trigger::Serving | Trigger::Recovered));
+        if let Some((index, cue)) = calm.choose(rng)
+            && let Some(absence) = self.absence(cue, rng)
+        {
+            steps.splice(index..index, absence);
+        }
+    }
+
+    fn absence(&self, cue: StartCue, rng: &mut impl Rng) -> Option<Vec<AnyStep>> {
+        let is_suitable = |role: &&Role| role.nodes().len() > 1 && !self.crashes(role).is_empty();
+        let role = self.roles.as_slice().iter().filter(is_suitable).choose(rng)?;
+        let harm = *self.crashes(role).choose(rng)?;
+        let node = *role.nodes().iter().choose(rng)?;
+        let absent = Nodes::from([node]);
+        let lag = if rng.random_ratio(1, 3) { 0 } else { magnitude(1_500, 6_000, rng) };
+        let head_start = self.recovery() + Duration::from_millis(magnitude(500, 2_000, rng));
+
+        let is_cut_off = lag > 0 && self.faults.may_hit_role(Kind::Partition, role, self.roles);
+        let fault = if is_cut_off {
+            Fault::Partition { grudge: Grudge::apart(node, role.nodes()), sever: Sever::Cut }
+        } else {
+            harm.on(absent.clone())
+        };
+        let end = lasting_for(Duration::from_millis(lag) + head_start);
+        let leave = AnyStep {
+            start_cue: Some(cue),
+            keeps_target: true,
+            ..AnyStep::once(Start::After(0), end, Aim::Exactly(fault))
+        };
+        let others = Aim::Exactly(harm.on(role.nodes() - &absent));
+        let mut steps = vec![leave, brief_step(others, Trigger::PreviousBegan, lag, rng)];
+
+        // This step is due before the node returns, so only a moment can time it. A node that is cut off keeps
+        // printing, but has no reason for a rare file operation.
+        let mut crash = self.interruption(Aim::Exactly(harm.on(absent)), Trigger::PreviousHealed, rng);
+        if let Some(moment) = &mut crash.moment
+            && (!is_cut_off || moment.activity == Activity::Rare)
+        {
+            moment.max_wait = Some(head_start + 2 * self.recovery());
+            steps.push(crash);
+        }
+        Some(steps)
+    }
+
+    fn crashes(&self, role: &Role) -> Vec<Harm> {
+        let mut crashes = vec![Harm::Power, Harm::Kill];
+        crashes.retain(|harm| self.faults.may_hit_role(harm.kind(), role, self.roles));
+        crashes
+    }
+
+    fn recovery(&self) -> Duration {
+        self.faults.style.recovery.unwrap_or_default().max(MIN_RECOVERY)
+    }
+}
+
+fn brief_step(aim: Aim, trigger: Trigger, delay_millis: u64, rng: &mut impl Rng) -> AnyStep {
+    AnyStep {
+        start_cue: Some(StartCue { trigger, delay: Span::millis(delay_millis) }),
+        keeps_target: true,
+        ..AnyStep::once(Start::After(0), lasting(magnitude(20, 200, rng)), aim)
+    }
+}

@@ -1,0 +1,95 @@
+//! Faults that hit a node while it recovers.
+
+use itertools::Itertools as _;
+use nemesis::{
+    Activity, AnySchedule, AnyStep, Faults, Kind, Nemesis, NodeId, Role, Roles, Seen, Time, Trigger, Turn,
+    cluster,
+};
+
+/// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill with these keys.
+fn at_restart(keys: &str) -> Nemesis {
+    let kill = "[[step]]\nfault = 'kill'\nlasting = '1s'";
+    let text = format!("{kill}\nat = '1s'\nnodes = 'all'\n{kill}\n{keys}");
+    let roles = Roles::single(cluster(1));
+    let schedule = AnySchedule::parse(&text, &roles).expect("it is a schedule");
+    let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
+    assert!(matches!(turn(&mut nemesis, 1), Turn::Inject(_)));
+    assert!(matches!(turn(&mut nemesis, 2), Turn::Heal(_)));
+    nemesis
+}
+
+fn turn(nemesis: &mut Nemesis, second: u64) -> Turn {
+    nemesis.next_turn(Time::seconds(second), &Seen::default(), &mut |_| true)
+}
+
+fn chains(list: &str, roles: &Roles) -> Vec<Vec<AnyStep>> {
+    let faults = Faults::parse(list, roles, &Kind::ALL).expect("the list is valid");
+    let chain = |seed| {
+        let mut steps = faults.draw_chain(4, seed, roles, None).steps;
+        faults.aim(&mut steps);
+        steps
+    };
+    (0..50).map(chain).collect()
+}
+
+fn api_and_db() -> Roles {
+    let role = |name, node| Role::new(name, [NodeId(node)].into(), &Kind::ALL, false);
+    Roles::new(vec![role("api", 1), role("db", 2)], 0)
+}
+
+#[test]
+fn moment_is_awaited_before_the_node_restarts() {
+    for start in ["when = 'previous-healed'", "at = '1s'", "at = '2s'"] {
+        let mut nemesis = at_restart(&format!("{start}\nnodes = 'leader'\non.output = 'replaying'"));
+        nemesis.await_due_moments(Time::seconds(2), &Seen::default());
+        assert_eq!(nemesis.awaited_moments().count(), 1, "{start}");
+    }
+}
+
+#[test]
+fn serving_needs_a_write_after_the_restart_has_finished() {
+    let mut nemesis = at_restart("when = 'serving'\nnodes = 'all'");
+    nemesis.observe_writes(5);
+    nemesis.observe_unfinished_heal(Time::seconds(3));
+    assert!(matches!(turn(&mut nemesis, 3), Turn::Wait(_)));
+    nemesis.observe_writes(6);
+    assert!(matches!(turn(&mut nemesis, 4), Turn::Inject(_)));
+}
+
+#[test]
+fn rare_operation_is_saved_as_the_operation_that_was_caught() {
+    let mut nemesis = at_restart("at = '2s'\nnodes = 'all'\non.rare = '*'");
+    turn(&mut nemesis, 2);
+    let mut caught = nemesis.awaited_moments().next().unwrap().1.clone();
+    caught.activity = Activity::Rename;
+    nemesis.moment_has_come_as(1, caught);
+    turn(&mut nemesis, 3);
+    assert!(nemesis.replay().contains("on = { rename = "), "{}", nemesis.replay());
+}
+
+#[test]
+fn chain_crashes_the_recovering_nodes_of_every_requested_role() {
+    let roles = api_and_db();
+    let mut crashed = Vec::new();
+    for (before, step) in chains("kill:all-roles", &roles).concat().iter().tuple_windows() {
+        if step.hits_previous {
+            assert_eq!(step.target_in(&roles), before.target_in(&roles));
+            crashed.push(step.target_in(&roles).0);
+        }
+    }
+    assert_eq!(crashed.iter().unique().count(), 2);
+}
+
+#[test]
+fn chain_restarts_the_others_while_one_node_is_away() {
+    let steps = chains("kill", &Roles::single(cluster(3))).concat();
+    let mut lags = Vec::new();
+    for (leave, restart) in steps.iter().tuple_windows() {
+        if leave.aim.to_string() == "kill n1" && restart.aim.to_string() == "kill n2 n3" {
+            let cue = restart.start_cue.unwrap();
+            assert_eq!(cue.trigger, Trigger::PreviousBegan);
+            lags.push(cue.delay.duration().as_secs());
+        }
+    }
+    assert!(lags.contains(&0) && lags.iter().any(|lag| *lag >= 2), "{lags:?}");
+}
