@@ -39,6 +39,8 @@ pub struct Faults {
 pub(crate) struct Entry {
     pub(crate) name: String,
     pub(crate) is_own: bool,
+    /// The row of a table-only kind.
+    spec: Option<&'static KindSpec>,
     /// A fault of the user always has one.
     pub(crate) target: Option<Target>,
 }
@@ -89,9 +91,23 @@ impl Faults {
             let name = item.name.as_str();
             let target = item.target.as_deref();
             if let Some(fault) = roles.named_fault(name) {
-                for target in turns(target, None, roles) {
+                let targets =
+                    if roles.is_maintenance(name) && target.is_none_or(|target| target == Roles::ALL) {
+                        // The default target is only without commands if every role is.
+                        fault.aimed_at(&fault.role, roles)?;
+                        roles.maintained().map(|role| Some(role.name())).collect()
+                    } else {
+                        turns(target, None, roles)
+                    };
+                let spec = roles.named_aim(name, fault.who.clone()).spec();
+                for target in targets {
                     let aimed = target.map_or(Ok(fault.clone()), |target| fault.aimed_at(target, roles))?;
-                    entries.push(Entry { name: name.to_owned(), is_own: true, target: Some(aimed.target()) });
+                    entries.push(Entry {
+                        name: name.to_owned(),
+                        is_own: true,
+                        spec,
+                        target: Some(aimed.target()),
+                    });
                 }
                 continue;
             }
@@ -103,12 +119,17 @@ impl Faults {
             let Some(kind) = item.kind() else { continue };
             for target in turns(target, Some(kind), roles) {
                 let target = target.map(|target| Target::parse(target, kind, roles)).transpose()?;
-                entries.push(Entry { name: kind.name().to_owned(), is_own: false, target });
+                entries.push(Entry { name: kind.name().to_owned(), is_own: false, spec: None, target });
             }
         }
         if list.is_all() {
             for fault in &roles.own {
-                entries.push(Entry { name: fault.name.clone(), is_own: true, target: Some(fault.target()) });
+                entries.push(Entry {
+                    name: fault.name.clone(),
+                    is_own: true,
+                    spec: None,
+                    target: Some(fault.target()),
+                });
             }
         }
 
@@ -169,7 +190,9 @@ impl Faults {
     /// Returns the table's row for each requested kind, except for the user-defined ones.
     pub fn specs(&self) -> impl Iterator<Item = &'static KindSpec> {
         let built_in = self.kinds().as_slice().iter().map(|kind| kind.spec()).collect_vec();
-        built_in.into_iter().chain(self.own().into_iter().filter_map(KindSpec::find_table_only))
+        let drawn = self.entries.iter().filter_map(|entry| entry.spec);
+        let listed = self.steps().filter_map(|step| step.aim.spec());
+        built_in.into_iter().chain(drawn).chain(listed).unique_by(|spec| spec.name)
     }
 
     /// The names of the user-defined and table-only kinds.

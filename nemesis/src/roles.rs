@@ -7,6 +7,7 @@
 
 mod calls;
 mod labels;
+mod maintenance;
 mod own;
 mod targets;
 
@@ -23,7 +24,7 @@ use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
 use crate::fault::{Fault, Grudge};
 use crate::ids::{Link, NodeId, Nodes, list};
-use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
+use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Name, Resolved};
 
 pub use calls::{CallGraph, LinkTraffic};
 pub(crate) use own::OwnFault;
@@ -72,6 +73,8 @@ pub struct Roles {
     all: Vec<Role>,
     default: usize,
     pub(crate) own: Vec<OwnFault>,
+    /// The role and the name of each maintenance command.
+    pub(crate) maintenance: Vec<(String, String)>,
 }
 
 impl Roles {
@@ -89,7 +92,7 @@ impl Roles {
     /// These roles. Faults that name no role go to the one with the index `default`.
     pub fn new(all: Vec<Role>, default: usize) -> Roles {
         assert!(default < all.len(), "the default role exists");
-        Roles { all, default, own: Vec::new() }
+        Roles { all, default, own: Vec::new(), maintenance: Vec::new() }
     }
 
     /// All roles.
@@ -154,7 +157,12 @@ impl Roles {
                 Resolved::BuiltIn(self.resolve_built_in(aim, &role, isolated, leader, rng)?)
             }
             Aimed::Named { name, who } => {
-                Resolved::Named { name: name.clone(), nodes: who.resolve(&role.nodes, leader, rng)? }
+                let name = if self.is_user_defined(aim.name()) {
+                    Name::User(aim.name().to_owned())
+                } else {
+                    name.clone()
+                };
+                Resolved::Named { name, nodes: who.resolve(&role.nodes, leader, rng)? }
             }
         }))
     }

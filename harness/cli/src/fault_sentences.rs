@@ -21,6 +21,9 @@ pub(crate) fn instruction(
     decimals: usize,
 ) -> String {
     let inject = match step.aim.spec() {
+        _ if let Some(name) = step.aim.command() => {
+            format!("run the maintenance command `{name}` on {}", target_of_step(step, roles))
+        }
         Some(spec) => spec.instruction(&target_of_step(step, roles)),
         None if roles.as_slice().len() == 1 => format!("inject the fault `{}`", step.aim),
         None => format!("inject the fault `{}` into {}", step.aim.name(), target_of_step(step, roles)),

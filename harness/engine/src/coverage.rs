@@ -119,6 +119,9 @@ pub struct Coverage {
     /// The number of runs with each workload. Only a search counts them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     workloads: BTreeMap<String, u64>,
+    /// How often each maintenance command that was started has succeeded.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    maintenance: BTreeMap<String, u64>,
     /// How often each fact was observed, by its name.
     facts: BTreeMap<String, u64>,
     /// How often each situation occurred that only the simulator can see, inside the nodes.
@@ -151,6 +154,11 @@ impl Coverage {
         self.workloads.iter().map(|(name, runs)| (name.as_str(), *runs))
     }
 
+    /// Counts the successes of a maintenance command that was started.
+    pub fn add_maintenance(&mut self, command: &str, successes: u64) {
+        *self.maintenance.entry(command.to_owned()).or_default() += successes;
+    }
+
     /// Counts observations of a fact. With 0, it notes that the fact was possible.
     pub fn add(&mut self, fact: Fact, times: u64) {
         self.add_named(fact.name, times);
@@ -180,6 +188,9 @@ impl Coverage {
             for (role, times) in roles {
                 self.add_role_faults(role, kind, *times);
             }
+        }
+        for (command, successes) in &other.maintenance {
+            self.add_maintenance(command, *successes);
         }
         self.left_out.extend(other.left_out.iter().cloned());
     }
@@ -262,6 +273,15 @@ impl Coverage {
 
         // Workloads and roles come first, because a summary may cut off the end of a long line.
         let mut parts = self.untried_workloads_and_roles();
+        let failing = self
+            .maintenance
+            .iter()
+            .filter(|(_, successes)| **successes == 0)
+            .map(|(name, _)| name)
+            .join(", ");
+        if !failing.is_empty() {
+            parts.insert(0, format!("maintenance that never succeeded: {failing}"));
+        }
         if !missing.is_empty() {
             parts.push(missing.join(", "));
         }

@@ -203,6 +203,8 @@ pub struct RoleSpec {
     pub prepare: Option<CommandLine>,
     /// Runs on the first node, when all accept connections.
     pub setup: Option<CommandLine>,
+    /// The commands that the fault `maintenance` runs for a node, by name.
+    pub maintenance: BTreeMap<String, CommandLine>,
     /// Whether a node serves.
     pub ready: Option<Check>,
     /// Whether a node leads.

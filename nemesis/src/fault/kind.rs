@@ -161,7 +161,10 @@ pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a
     let known = KindSpec::all().iter().map(|kind| kind.name).chain(others);
     match nearest_kind(name) {
         Some(kind) => format!("unknown fault `{name}`; did you mean `{kind}`?"),
-        None => format!("unknown fault `{name}`; known: {}", itertools::join(known, ", ")),
+        None => format!(
+            "unknown fault `{name}`; known: {}",
+            itertools::join(itertools::Itertools::unique(known), ", ")
+        ),
     }
 }
 
@@ -321,7 +324,7 @@ mod tests {
         );
         assert_eq!(
             message("", &Kind::ALL),
-            format!("unknown fault ``; known: {known}, read-only, all, none")
+            format!("unknown fault ``; known: {known}, maintenance, read-only, all, none")
         );
         for (typed, meant) in
             [("packet", "packets"), ("pakets", "packets"), ("pase", "pause"), ("Kil", "kill")]

@@ -3,6 +3,9 @@
 use super::Harm;
 use super::effect::{Effect, Observation};
 
+/// The name of the kind that runs a maintenance command.
+pub(crate) const MAINTENANCE: &str = "maintenance";
+
 /// Something that a fault requires from the environment in which the nodes run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]

@@ -8,7 +8,7 @@
 
 use super::effect::{self, Effect};
 use super::spec::Capability::{Admin, Clocks, DiskErrors, Disks, Erasure, Links, Processes, TrafficShaping};
-use super::spec::{KindSpec, Outage};
+use super::spec::{KindSpec, MAINTENANCE, Outage};
 use super::{Harm, Pace, Skew};
 use crate::span::Shift;
 
@@ -218,6 +218,16 @@ pub(super) static TABLE: &[KindSpec] = &[
         noun: ["leadership transfer", "leadership transfers"],
         inject: ["ask {target} to hand over the leadership", "asked {target} to hand over the leadership"],
         diagnosis: Some("{target} {were} asked to transfer the leadership at {began}"),
+        ..DEFAULTS
+    },
+    KindSpec {
+        name: MAINTENANCE,
+        description: "nodes run one of the system's maintenance commands, such as a compaction; `all` omits it",
+        needs: &[Admin],
+        search_weight: 4,
+        noun: ["maintenance command", "maintenance commands"],
+        inject: ["run maintenance on {target}", "ran maintenance on {target}"],
+        diagnosis: Some("maintenance began on {target} at {began}"),
         ..DEFAULTS
     },
     #[cfg(test)]

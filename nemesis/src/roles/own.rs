@@ -6,7 +6,8 @@
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
 use crate::aim::Who;
-use crate::fault::spec::KindSpec;
+use crate::fault::spec::{KindSpec, MAINTENANCE};
+use crate::schedule::turn::{Aimed, AnyAim, Name};
 
 /// A fault of the user, and the nodes that it is aimed at by default.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,6 +27,9 @@ impl OwnFault {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
         let (role, who) = nodes_of_role(&text, None, roles)?;
+        if roles.is_maintenance(&self.name) {
+            roles.check_maintenance(&role.nodes, None)?;
+        }
         // The only node of a role need not be seen to lead.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
         Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
@@ -40,17 +44,37 @@ impl Roles {
         Ok(())
     }
 
-    /// The names of the user's faults.
+    /// The names of the faults that the system file adds: the user's own, and `maintenance` if there are commands for it.
     pub fn own_faults(&self) -> impl Iterator<Item = &str> {
-        self.own.iter().map(|fault| fault.name.as_str())
+        let has_maintenance = !self.maintenance.is_empty() && self.is_maintenance(MAINTENANCE);
+        self.own.iter().map(|fault| fault.name.as_str()).chain(has_maintenance.then_some(MAINTENANCE))
+    }
+
+    pub(crate) fn is_user_defined(&self, name: &str) -> bool {
+        self.own.iter().any(|fault| fault.name == name)
     }
 
     /// Finds a user-defined or table-only kind. Both take the same targets.
     pub(crate) fn named_fault(&self, name: &str) -> Option<OwnFault> {
-        if KindSpec::find_table_only(name).is_some() {
-            return self.at_leader(name).aimed_at(self.default_role().name(), self).ok();
+        if self.is_maintenance(name) {
+            let default = self.default_role();
+            let role = self.maintained().max_by_key(|role| *role == default).unwrap_or(default);
+            return Some(OwnFault { name: name.to_owned(), role: role.name.clone(), who: Who::One });
         }
-        self.own.iter().find(|fault| fault.name == name).cloned()
+        if let Some(fault) = self.own.iter().find(|fault| fault.name == name) {
+            return Some(fault.clone());
+        }
+        KindSpec::find_table_only(name)?;
+        self.at_leader(name).aimed_at(self.default_role().name(), self).ok()
+    }
+
+    /// Returns the aim of a user-defined or table-only kind.
+    pub(crate) fn named_aim(&self, name: &str, who: Who) -> AnyAim {
+        if self.is_user_defined(name) {
+            AnyAim(Aimed::Named { name: Name::User(name.to_owned()), who })
+        } else {
+            AnyAim::named(name, who)
+        }
     }
 
     fn at_leader(&self, name: &str) -> OwnFault {

@@ -62,7 +62,7 @@ impl Faults {
 
         // Choose the faults and their targets. Flipped bits stay, so they would add up to a majority.
         let nodes = roles.default_role().nodes().len();
-        let own = self.own().into_iter().map(|name| AnyAim::named(name, Who::Leader));
+        let own = self.own().into_iter().map(|name| roles.named_aim(name, Who::Leader));
         let mut pool: Vec<AnyAim> =
             self.kinds.as_slice().iter().map(|kind| Aim::telling(*kind).into()).collect();
         pool.extend(own);
@@ -96,6 +96,10 @@ impl Faults {
             let start = match previous {
                 None => {
                     StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(200, 1_500, rng)) }
+                }
+                // A command needs a node that is up, and new data to work on.
+                Some(_) if step.aim.is_maintenance() => {
+                    StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(100, 800, rng)) }
                 }
                 Some(previous) => habits.start(previous, rng),
             };
@@ -187,6 +191,10 @@ impl Habits {
 
 /// Decides how long a step lasts. It can wait so long for a `failover`, if it takes the leader away.
 fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rng: &mut impl Rng) {
+    if step.aim.is_maintenance() {
+        step.end = lasting(magnitude(300, 1_500, rng));
+        return;
+    }
     let is_background = is_background(&step.aim);
     let is_replacement = step.aim.kind() == Some(Kind::Membership);
     let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));

@@ -93,7 +93,7 @@ use crate::roles::Roles;
 use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::cue::Trigger;
 use crate::schedule::random::{RandomFaults, Weights};
-use crate::schedule::turn::{AnyAim, AnyFault};
+use crate::schedule::turn::AnyFault;
 use crate::schedule::{End, Happening, Schedule, Start};
 use crate::span::{Span, Wait};
 
@@ -154,6 +154,7 @@ struct Entry {
     nodes: Option<Spanned<RoleOrList>>,
     skew: Option<Spanned<harm::SkewEntry>>,
     pace: Option<Spanned<String>>,
+    command: Option<Spanned<String>>,
 }
 
 /// The value of `nodes` for the node that the previous fault hit.
@@ -290,7 +291,7 @@ impl Reader<'_> {
         let end = self.end(entry, start, every)?;
         let name = &entry.get_ref().fault;
         let (target, aim) = if let Some(fault) = self.roles.named_fault(name.get_ref()) {
-            (Some(self.own_target(entry, &fault)?), AnyAim::named(&fault.name, fault.who.clone()))
+            (Some(self.own_target(entry, &fault)?), self.roles.named_aim(&fault.name, fault.who.clone()))
         } else {
             let kind = self.kind(name)?;
             (self.target(entry, kind)?, self.aim(entry, kind)?.into())
@@ -302,6 +303,14 @@ impl Reader<'_> {
         step.hits_previous = self.hits_previous(entry.get_ref(), &step.aim)?;
         if let Some(target) = target {
             target.apply(&mut step);
+        }
+        if step.aim.is_maintenance() {
+            let field = entry.get_ref().command.as_ref();
+            let command = field.map(|name| name.get_ref().as_str());
+            let nodes = step.example_fault(self.roles).map(|fault| fault.nodes()).unwrap_or_default();
+            let checked = self.roles.check_maintenance(&nodes, command);
+            checked.map_err(|error| self.error(&field.unwrap_or(name).span(), error.to_string()))?;
+            step.aim = step.aim.with_command(command);
         }
         Ok(step)
     }

@@ -13,6 +13,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use itertools::Itertools as _;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
@@ -108,7 +109,7 @@ pub struct Nemesis {
     writes: u64,
     /// When the latest fault was healed, and the successful writes by then.
     latest_heal: (Time, u64),
-    /// The node that the latest fault stopped or isolated, if it hit exactly one.
+    /// The node that the latest fault stopped, isolated or maintained, if it hit exactly one.
     latest_victim: Option<NodeId>,
     /// True if all nodes have been seen serving since the latest heal.
     has_recovered: bool,
@@ -602,8 +603,13 @@ impl Nemesis {
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
         // A steering partition cuts many links, but the node that it takes away is the leader.
-        self.latest_victim =
-            if step.favorite.is_some() { seen.leader } else { fault.built_in().and_then(Fault::victim) };
+        self.latest_victim = if step.favorite.is_some() {
+            seen.leader
+        } else if fault.command().is_some() {
+            fault.nodes().into_iter().exactly_one().ok()
+        } else {
+            fault.built_in().and_then(Fault::victim)
+        };
 
         let mut is_beside_leader = false;
         for index in &self.active {
@@ -668,6 +674,7 @@ impl Nemesis {
             {
                 fault = harm.on([node].into()).into();
             }
+            self.roles.choose_command(&mut fault, self.applied.iter().map(|done| &done.fault), &mut rng);
             match fault.claims().iter().find_map(|claim| self.claimed.get(claim)) {
                 None => return Ok(fault),
                 Some(other) => clash = Some(self.applied[*other].fault.clone()),
@@ -681,7 +688,11 @@ impl Nemesis {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
         let own = self.roles.named_fault(step.aim.name());
         let is_usual = *role == *self.roles.default_role() && own.is_none_or(|own| own.role == role.name());
-        if is_usual && role.has_leader() { step.aim.clone() } else { AnyAim::exactly(fault.clone()) }
+        if is_usual && role.has_leader() {
+            step.aim.clone().with_command(fault.command())
+        } else {
+            AnyAim::exactly(fault.clone())
+        }
     }
 
     fn skip(&mut self, turn: usize, seen: &Seen) -> Turn {

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::aim::{Aim, Who};
 use crate::fault::kind::Kind;
-use crate::fault::spec::{KindSpec, Outage};
+use crate::fault::spec::{KindSpec, MAINTENANCE, Outage};
 use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time, list};
 
@@ -38,14 +38,23 @@ pub(crate) enum Resolved {
 /// Identifies a kind of fault that has no variant in [`Fault`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Name {
-    Table(&'static KindSpec),
+    /// A row of the table. Maintenance also has a command, once that is chosen.
+    Table(&'static KindSpec, Option<String>),
     User(String),
 }
 
 impl Name {
+    pub(crate) fn is_maintenance(&self) -> bool {
+        matches!(self, Name::Table(spec, _) if spec.name == MAINTENANCE)
+    }
+
+    fn command(&self) -> Option<&str> {
+        if let Name::Table(_, command) = self { command.as_deref() } else { None }
+    }
+
     fn as_str(&self) -> &str {
         match self {
-            Name::Table(spec) => spec.name,
+            Name::Table(spec, _) => spec.name,
             Name::User(name) => name,
         }
     }
@@ -80,9 +89,14 @@ impl AnyFault {
     pub fn spec(&self) -> Option<&'static KindSpec> {
         match &self.0 {
             Resolved::BuiltIn(fault) => Some(fault.kind().spec()),
-            Resolved::Named { name: Name::Table(spec), .. } => Some(*spec),
+            Resolved::Named { name: Name::Table(spec, _), .. } => Some(*spec),
             Resolved::Named { .. } => None,
         }
+    }
+
+    /// Returns the name of the command that a `maintenance` fault runs.
+    pub fn command(&self) -> Option<&str> {
+        if let Resolved::Named { name, .. } = &self.0 { name.command() } else { None }
     }
 
     /// The nodes that it acts on.
@@ -96,7 +110,7 @@ impl AnyFault {
     pub(crate) fn claims(&self) -> BTreeSet<AnyClaim> {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.claims().into_iter().map(AnyClaim::BuiltIn).collect(),
-            Resolved::Named { name: Name::Table(spec), nodes } if spec.outage != Outage::None => {
+            Resolved::Named { name: Name::Table(spec, _), nodes } if spec.outage != Outage::None => {
                 nodes.iter().map(|node| AnyClaim::BuiltIn(Claim::Life(*node))).collect()
             }
             Resolved::Named { nodes, .. } => nodes.iter().copied().map(AnyClaim::Own).collect(),
@@ -132,7 +146,8 @@ pub(crate) enum Aimed {
 
 impl AnyAim {
     pub(crate) fn named(name: &str, who: Who) -> AnyAim {
-        let name = KindSpec::find_table_only(name).map_or_else(|| Name::User(name.to_owned()), Name::Table);
+        let name = KindSpec::find_table_only(name)
+            .map_or_else(|| Name::User(name.to_owned()), |spec| Name::Table(spec, None));
         AnyAim(Aimed::Named { name, who })
     }
 
@@ -180,7 +195,7 @@ impl AnyAim {
     pub fn spec(&self) -> Option<&'static KindSpec> {
         match &self.0 {
             Aimed::BuiltIn(aim) => Some(aim.kind().spec()),
-            Aimed::Named { name: Name::Table(spec), .. } => Some(*spec),
+            Aimed::Named { name: Name::Table(spec, _), .. } => Some(*spec),
             Aimed::Named { .. } => None,
         }
     }
@@ -188,6 +203,22 @@ impl AnyAim {
     /// Returns the targeted nodes of a fault that has no [`Aim`].
     pub fn who(&self) -> Option<&Who> {
         if let Aimed::Named { who, .. } = &self.0 { Some(who) } else { None }
+    }
+
+    /// Returns the name of the command that a `maintenance` step runs, unless the run chooses it.
+    pub fn command(&self) -> Option<&str> {
+        if let Aimed::Named { name, .. } = &self.0 { name.command() } else { None }
+    }
+
+    pub(crate) fn with_command(mut self, chosen: Option<&str>) -> AnyAim {
+        if let Aimed::Named { name: Name::Table(_, command), .. } = &mut self.0 {
+            *command = chosen.map(str::to_owned);
+        }
+        self
+    }
+
+    pub(crate) fn is_maintenance(&self) -> bool {
+        matches!(&self.0, Aimed::Named { name, .. } if name.is_maintenance())
     }
 
     pub(crate) fn follows_leader(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Faults that hit a node while it recovers.
+//! Faults that hit a node while it recovers or runs maintenance.
 
 use itertools::Itertools as _;
 use nemesis::{
@@ -92,4 +92,64 @@ fn chain_restarts_the_others_while_one_node_is_away() {
         }
     }
     assert!(lags.contains(&0) && lags.iter().any(|lag| *lag >= 2), "{lags:?}");
+}
+
+fn with_maintenance() -> Roles {
+    let mut roles = api_and_db();
+    roles.add_maintenance("db", "compact");
+    roles.add_maintenance("db", "vacuum");
+    roles
+}
+
+/// Returns the maintenance commands that a schedule runs, and the schedule that repeats them.
+fn commands(text: &str, roles: &Roles, seed: u64) -> (Vec<String>, String) {
+    let schedule = AnySchedule::parse(text, roles).expect("it is a schedule");
+    let mut nemesis = Nemesis::playing(schedule, roles.clone(), seed, Time::seconds(12));
+    let mut commands = Vec::new();
+    for second in 0..12 {
+        if let Turn::Inject(fault) = turn(&mut nemesis, second) {
+            commands.extend(fault.command().map(str::to_owned));
+        }
+    }
+    (commands, nemesis.replay())
+}
+
+const MAINTENANCE: &str = "[[step]]\nat = '0s'\nevery = '2s'\nlasting = '1s'\nfault = 'maintenance'\n";
+
+#[test]
+fn commands_take_turns_and_are_replayed() {
+    let roles = with_maintenance();
+    let (first, saved) = commands(MAINTENANCE, &roles, 1);
+    assert!(first.len() == 6 && first.chunks(2).all(|pair| pair[0] != pair[1]), "{first:?}");
+    let by_role = AnySchedule::parse(&saved, &roles).unwrap().to_toml_by_role(&roles);
+    assert!((2..9).all(|seed| commands(&by_role, &roles, seed).0 == first), "{by_role}");
+}
+
+#[test]
+fn maintenance_without_a_matching_command_is_rejected() {
+    let problem =
+        |keys| AnySchedule::parse(&format!("{MAINTENANCE}{keys}"), &with_maintenance()).unwrap_err().problem;
+    assert_eq!(problem("command = 'defrag'"), "unknown maintenance command `defrag`; known: compact, vacuum");
+    for keys in ["nodes = 'api'", "nodes = ['n1', 'n2']", "nodes = 'all-roles.one'"] {
+        assert!(problem(keys).ends_with("has maintenance commands: db"), "{keys}");
+    }
+    assert!(Faults::parse("maintenance", &api_and_db(), &[]).is_err());
+    assert_eq!(Faults::parse("all", &with_maintenance(), &[Kind::Kill]).unwrap().to_string(), "kill");
+}
+
+#[test]
+fn user_defined_fault_named_maintenance_keeps_its_meaning() {
+    let mut roles = with_maintenance();
+    roles.add_own_fault("maintenance", Some("db")).unwrap();
+    let (commands, saved) = commands(MAINTENANCE, &roles, 1);
+    assert!(commands.is_empty() && saved.contains("maintenance"), "{saved}");
+}
+
+#[test]
+fn chain_cuts_the_power_at_a_rare_operation_of_maintenance() {
+    let steps = chains("maintenance,power:db", &with_maintenance()).concat();
+    assert!(steps.iter().tuple_windows().any(|(before, step)| {
+        let is_rare = step.moment.as_ref().is_some_and(|moment| moment.activity == Activity::Rare);
+        before.aim.name() == "maintenance" && step.hits_previous && is_rare
+    }));
 }

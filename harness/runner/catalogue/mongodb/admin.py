@@ -1,4 +1,7 @@
-"""`initiate` forms the replica set. `agree` exits with 0 if all members have applied the same writes."""
+"""`initiate` forms the replica set. `agree` exits with 0 if all members have applied the same writes.
+
+`checkpoint` and `compact` maintain one member.
+"""
 
 import os
 import sys
@@ -38,7 +41,17 @@ def agree() -> None:
         sys.exit("a secondary is behind")
 
 
+def checkpoint() -> None:
+    command(os.environ["HARNESS_ADDRESS"], "fsync")
+
+
+def compact() -> None:
+    address = os.environ["HARNESS_ADDRESS"]
+    with pymongo.MongoClient(address, directConnection=True, serverSelectionTimeoutMS=2000) as client:
+        client.harness.command("compact", "data", force=True)
+
+
 try:
-    {"initiate": initiate, "agree": agree}[sys.argv[1]]()
+    {"initiate": initiate, "agree": agree, "checkpoint": checkpoint, "compact": compact}[sys.argv[1]]()
 except PyMongoError as error:
     sys.exit(str(error))

@@ -1,6 +1,6 @@
 """A client of one NATS node, for the workloads queue, topic and register.
 
-With the argument `setup`, it creates the stream.
+With the argument `setup`, it creates the stream. `backup` and `step-down` are maintenance commands.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ TIMEOUT = 1.5
 ACK_WAIT = 2
 MAX_POLLED = 50
 NO_MESSAGE = 10037
+STREAM = "KV_registers" if WORKLOAD == "register" else "messages"
 
 
 async def connect() -> Any:
@@ -142,9 +143,33 @@ async def set_up_when_ready() -> None:
             await asyncio.sleep(0.5)
 
 
+async def call_api(connection: Any, action: str, request: bytes = b"") -> None:
+    reply = await connection.request(f"$JS.API.STREAM.{action}.{STREAM}", request, timeout=5)
+    if error := json.loads(reply.data).get("error"):
+        sys.exit(error["description"])
+
+
+async def back_up() -> None:
+    """Downloads a snapshot of the stream, and discards it. An empty chunk marks its end."""
+    connection = await connect()
+    chunks = await connection.subscribe(connection.new_inbox())
+    await call_api(connection, "SNAPSHOT", json.dumps({"deliver_subject": chunks.subject}).encode())
+    while (chunk := await chunks.next_msg(timeout=5)).data:
+        if chunk.reply:
+            await chunk.respond(b"")
+
+
+async def step_down() -> None:
+    await call_api(await connect(), "LEADER.STEPDOWN")
+
+
 if WORKLOAD not in ("queue", "topic", "register"):
     sys.exit("this client supports the workloads queue, topic and register")
 if sys.argv[1:] == ["setup"]:
     asyncio.run(set_up_when_ready())
+elif sys.argv[1:] == ["backup"]:
+    asyncio.run(back_up())
+elif sys.argv[1:] == ["step-down"]:
+    asyncio.run(step_down())
 else:
     serve_client(Client(), has_failed=has_failed)

@@ -22,7 +22,7 @@ bootstrap:
         wal_keep_size: 256MB
         wal_retrieve_retry_interval: 500
         deadlock_timeout: 20ms
-        shared_buffers: 32MB
+        shared_buffers: {shared-buffers}
   initdb:
     - encoding: UTF8
     - locale: C

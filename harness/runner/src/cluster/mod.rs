@@ -79,6 +79,8 @@ pub struct Cluster {
     programs: Programs,
     /// Those of a system file, until the run takes them.
     pub(crate) invariants: Vec<Invariant>,
+    /// The maintenance commands, by node and name.
+    maintenance: BTreeMap<(NodeId, String), Launch>,
     own_faults: BTreeMap<String, OwnFault>,
     /// Records these faults while they are active, if they could outlive the nodes.
     cleanup: Option<Cleanup>,

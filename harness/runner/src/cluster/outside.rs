@@ -24,8 +24,9 @@ pub(crate) struct Changes {
 
 /// Warnings about what other runs have left outside, which may be why this one cannot start.
 pub(crate) fn left_by_other_runs(layout: &Layout, cleanup: &Cleanup) -> Vec<String> {
-    let reaches_outside =
-        layout.has_running_nodes() || layout.has_containers() || layout.roles.own_faults().next().is_some();
+    let reaches_outside = layout.has_running_nodes()
+        || layout.has_containers()
+        || layout.roles.own_faults().any(|name| nemesis::KindSpec::find(name).is_none());
     if reaches_outside { cleanup.of_other_runs() } else { Vec::new() }
 }
 

@@ -1,13 +1,17 @@
-//! Runs the commands of a user's faults. They run on the host of the clients, once for each node of the fault.
+//! Runs the commands of a user's faults and of maintenance.
+//!
+//! They run on the host of the clients, once for each node of the fault.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use itertools::Itertools as _;
 use nemesis::{NodeId, Nodes};
 use nemesis_net::Launch;
 use system_file::FaultCommands;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::Cluster;
 use crate::cluster::cleanup::{Cleanup, Item};
@@ -65,6 +69,26 @@ impl Cluster {
         let results = self.run_on_each(name, nodes, |commands| commands.effect.as_ref());
         let lines: Result<Vec<Option<String>>, String> = results.values().cloned().try_collect();
         (!results.is_empty()).then(|| Ok(lines?.into_iter().flatten().unique().join("; ")))
+    }
+
+    /// Starts a maintenance command in the background. Dropping the task kills it. The error is a sentence for the report.
+    pub(crate) fn start_maintenance(
+        &self,
+        name: &str,
+        nodes: &Nodes,
+    ) -> AbortOnDropHandle<Result<(), String>> {
+        let launches =
+            nodes.iter().map(|node| self.maintenance[&(*node, name.to_owned())].clone()).collect_vec();
+        let limit = self.layout.timeouts.for_setup();
+        let secrets = Arc::clone(&self.layout.secrets);
+        let programs = self.programs.clone();
+        AbortOnDropHandle::new(self.runtime.spawn(async move {
+            let mut runs = Vec::new();
+            for launch in &launches {
+                runs.push(programs.run_for_user(launch, limit, &secrets));
+            }
+            join_all(runs).await.into_iter().try_for_each(|result| result.map(drop))
+        }))
     }
 
     fn item(&self, name: &str, node: NodeId) -> Item {

@@ -117,7 +117,7 @@ impl Cluster {
         // The place gives each node its addresses, which all commands depend on.
         let (place, map) =
             places::open(places::Opening { system: &*system, settings, folder, cleanup }).await?;
-        let Commands { stages, agree, version, invariants, own_faults, foreign_data } =
+        let Commands { stages, agree, version, invariants, own_faults, maintenance, foreign_data } =
             system.commands(&map, plan)?;
         let mut members = BTreeMap::new();
         for &node in map.nodes.keys() {
@@ -142,6 +142,7 @@ impl Cluster {
             programs: Programs::default(),
             invariants,
             own_faults,
+            maintenance,
             cleanup: None,
             foreign_data,
             runtime: Handle::current(),

@@ -62,7 +62,8 @@ impl OwnFaults {
 impl Player {
     /// Describes a user's fault for a progress line, such as `drain db (n2)`.
     pub(super) fn describe_own(&self, fault: &AnyFault) -> String {
-        format!("{} {}", fault.name(), self.roles().label(&fault.nodes()))
+        let command = fault.command().map(|name| format!(" ({name})")).unwrap_or_default();
+        format!("{} {}{command}", fault.name(), self.roles().label(&fault.nodes()))
     }
 
     pub(super) fn inject_own(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
@@ -147,7 +148,7 @@ impl Player {
 }
 
 /// The value of a history line. The second line of each pair has the evidence.
-fn line_value(nodes: &Nodes, evidence: Option<&str>) -> Value {
+pub(super) fn line_value(nodes: &Nodes, evidence: Option<&str>) -> Value {
     let mut value = json!({ "nodes": nodes, "by": BY_COMMAND });
     if let Some(evidence) = evidence {
         value["evidence"] = evidence.into();

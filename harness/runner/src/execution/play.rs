@@ -5,6 +5,7 @@
 //! nemesis has a thread of its own. It returns the cluster when it is done.
 
 mod heals;
+mod maintenance;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -112,6 +113,7 @@ pub struct Played {
     pub(crate) failovers: Failovers,
     pub(crate) elections: ElectionWatch,
     pub(crate) own: OwnFaults,
+    pub(crate) maintenance: maintenance::Maintenance,
     /// A line for each moment that a step has waited for in vain.
     pub(crate) missed_moments: Vec<String>,
     /// The faults of the steps whose moment has never come.
@@ -147,7 +149,7 @@ impl Played {
 
     /// True if a heal was requested and has not finished.
     fn is_healing(&self) -> bool {
-        !self.heals.is_empty()
+        !self.heals.is_empty() || self.maintenance.is_overdue()
     }
 
     /// Shortens a wait, if heals or disk faults have to be followed meanwhile.
@@ -171,7 +173,7 @@ impl Played {
     }
 
     fn note_overlaps(&mut self) {
-        if self.unhealed_faults().count() + self.own.active.len() > 1 {
+        if self.unhealed_faults().count() + self.own.active.len() + self.maintenance.active.len() > 1 {
             let built_in = self.active.iter_mut().map(|active| &mut active.onset);
             let own = self.own.active.iter_mut().map(|active| &mut active.onset);
             built_in.chain(own).for_each(|onset| onset.overlaps = true);
@@ -233,6 +235,7 @@ impl Player {
         while let Some(last) = played.own.active.len().checked_sub(1) {
             outcome = outcome.and(self.heal_own(last, &mut played, true));
         }
+        played.maintenance.active.clear();
         (self.cluster, outcome.map(|()| played))
     }
 
@@ -266,6 +269,10 @@ impl Player {
                 Turn::Inject(fault) => {
                     match fault.built_in() {
                         Some(built_in) => self.inject(built_in.clone(), played)?,
+                        None if let Some(command) = fault.command() => {
+                            self.watch_ahead(&mut moments)?;
+                            self.begin_maintenance(&fault, command, played)?;
+                        }
                         None => self.inject_own(&fault, played)?,
                     }
                     played.note_overlaps();
@@ -402,8 +409,10 @@ impl Player {
         self.recorder.fault_began();
         self.recorder.injects(true);
         let at_request = self.recorder.client_state(&fault.nodes());
+        let running = played.maintenance.running();
         let evidence = fault.inject(&mut self.cluster).map_err(|source| failed(&fault, name, source))?;
         self.recorder.injects(false);
+        played.maintenance.interrupt(&running, &evidence.deaths.iter().map(|exit| exit.node).collect());
         let confirmed = self.recorder.nemesis(name, line_value(&fault, Some(&evidence)))?;
         played.confirmed.insert((began, fault.to_string()), confirmed);
         let at_effect = match fault {
@@ -435,6 +444,8 @@ impl Player {
     /// Updates the progress and the schedule after a fault has begun or ended.
     fn publish(&self, played: &Played) -> Result<(), Error> {
         let active = played.unhealed_faults().map(|fault| self.roles().describe(fault));
+        let active =
+            active.chain(played.maintenance.active.iter().map(|command| self.describe_own(&command.fault)));
         self.active_faults.send_replace(
             active.chain(played.own.active.iter().map(|own| self.describe_own(&own.fault))).collect(),
         );

@@ -21,10 +21,11 @@ use crate::node_limits::MAX_NODES;
 use crate::placeholders::Known;
 
 /// The keys of a role that consists of services. The Compose file decides everything about their start.
-const SERVICE_KEYS: [&str; 10] = [
+const SERVICE_KEYS: [&str; 11] = [
     "faults",
     "faults-by-name",
     "leader",
+    "maintenance",
     "member",
     "output",
     "port",

@@ -14,13 +14,14 @@ use toml::Spanned;
 use super::reader::{CheckEntry, Names, NeedEntry, Reader, Scalar};
 use crate::description::{Check, DISK_FAULTS, NetworkKind, OptionSpec, RoleSpec, Runs};
 use crate::error::ParseError;
+use crate::files::CommandLine;
 use crate::node_limits::{MAX_NODES, NodeLimits};
 use crate::output::OutputPatterns;
 use crate::placeholders::Known;
 use crate::templates::Template;
 
 /// The keys that describe nodes. A file without roles has them at its top level.
-pub(super) const NODE_KEYS: [&str; 26] = [
+pub(super) const NODE_KEYS: [&str; 27] = [
     "addresses",
     "environment",
     "faults",
@@ -28,6 +29,7 @@ pub(super) const NODE_KEYS: [&str; 26] = [
     "join",
     "leader",
     "leaves-shared-memory",
+    "maintenance",
     "member",
     "node-limits",
     "nodes",
@@ -51,8 +53,19 @@ pub(super) const NODE_KEYS: [&str; 26] = [
 /// The other keys of a role.
 pub(super) const ROLE_KEYS: [&str; 6] = ["after", "needs", "only-if", "protocol", "services", "system"];
 /// The keys of a role that runs another system, which has the rest.
-pub(super) const SYSTEM_KEYS: [&str; 10] =
-    ["after", "faults", "leader", "nodes", "only-if", "output", "ready", "set", "setup", "system"];
+pub(super) const SYSTEM_KEYS: [&str; 11] = [
+    "after",
+    "faults",
+    "leader",
+    "maintenance",
+    "nodes",
+    "only-if",
+    "output",
+    "ready",
+    "set",
+    "setup",
+    "system",
+];
 
 /// The faults that need only signals and links, so that every system supports them.
 pub(super) const DEFAULT_FAULTS: [Kind; 5] =
@@ -86,6 +99,8 @@ pub(super) struct RoleEntry {
     protocol: Option<Spanned<String>>,
     prepare: Option<Spanned<Vec<String>>>,
     setup: Option<Spanned<Vec<String>>>,
+    #[serde(default)]
+    maintenance: BTreeMap<Spanned<String>, Spanned<Vec<String>>>,
     ready: Option<Spanned<CheckEntry>>,
     leader: Option<Spanned<CheckEntry>>,
     #[serde(default)]
@@ -251,6 +266,7 @@ impl Reader<'_> {
             login: None,
             prepare: self.optional_command(entry.prepare)?,
             setup: self.optional_command(entry.setup)?,
+            maintenance: self.maintenance(entry.maintenance)?,
             ready: entry.ready.map(|ready| self.check(ready)).transpose()?,
             leader: entry.leader.map(|leader| self.leader(leader)).transpose()?,
             output: self.output(&entry.output)?,
@@ -266,6 +282,18 @@ impl Reader<'_> {
             set_as: entry.set_as.unwrap_or_else(|| vec!["--{name}".to_owned(), "{value}".to_owned()]),
             needs: self.needs(entry.needs)?,
         })
+    }
+
+    fn maintenance(
+        &self,
+        entries: BTreeMap<Spanned<String>, Spanned<Vec<String>>>,
+    ) -> Result<BTreeMap<String, CommandLine>, ParseError> {
+        let mut commands = BTreeMap::new();
+        for (name, words) in entries {
+            Known::check_spelling(name.get_ref()).map_err(|why| self.error(name.span(), why))?;
+            commands.insert(name.into_inner(), self.command(words)?);
+        }
+        Ok(commands)
     }
 
     fn nodes(&self, nodes: &Spanned<u16>) -> Result<u16, ParseError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use nemesis::KindSpec;
+use nemesis::Kind;
 use serde::Deserialize;
 use system_url::{GivenLogin, Resolved, WrittenUrl, is_url};
 use toml::Spanned;
@@ -15,8 +15,18 @@ use crate::error::ParseError;
 use crate::placeholders::Known;
 
 /// The keys of a role whose nodes already run.
-const RUNNING_KEYS: [&str; 9] =
-    ["addresses", "after", "environment", "leader", "member", "needs", "protocol", "ready", "setup"];
+const RUNNING_KEYS: [&str; 10] = [
+    "addresses",
+    "after",
+    "environment",
+    "leader",
+    "maintenance",
+    "member",
+    "needs",
+    "protocol",
+    "ready",
+    "setup",
+];
 
 /// Names that `--nemesis` or the lines of a history use already, beside those of faults.
 const RESERVED_NAMES: [&str; 7] =
@@ -103,8 +113,8 @@ impl Reader<'_> {
         for (name, entry) in entries {
             let text = name.get_ref();
             Known::check_spelling(text).map_err(|why| self.error(name.span(), why))?;
-            let is_taken = KindSpec::find(&text.to_ascii_lowercase()).is_some()
-                || RESERVED_NAMES.contains(&text.as_str());
+            // Newer kinds, such as `maintenance`, aren't reserved, because existing files may use their names.
+            let is_taken = text.parse::<Kind>().is_ok() || RESERVED_NAMES.contains(&text.as_str());
             if is_taken || text.starts_with("heal-") || text.starts_with("await") {
                 let why = format!("the name `{text}` is reserved; choose another, such as `my-{text}`");
                 return Err(self.error(name.span(), why));

@@ -1,4 +1,4 @@
-//! Patterns that crash a node while it replays its log, repairs its files or catches up.
+//! Patterns that crash a node while it replays its log, repairs its files, catches up or runs maintenance.
 //!
 //! Every chain with `kill` or `power` gets them, because they need neither a visible leader nor several nodes. They only
 //! use the kinds of fault that were requested for a role.
@@ -41,7 +41,8 @@ impl Patterns<'_> {
         while let Some(step) = steps.next() {
             let is_in_pattern = step.hits_previous
                 || steps.peek().is_some_and(|next| next.hits_previous || builds_on_previous(next));
-            let adds_crash = !is_in_pattern && rng.random_ratio(percent, 100);
+            let adds_crash =
+                !is_in_pattern && rng.random_ratio(if step.aim.is_maintenance() { 75 } else { percent }, 100);
             let crash = if adds_crash { self.crash_after(&step, rng) } else { None };
             extended.push(step);
             extended.extend(crash);
@@ -51,6 +52,11 @@ impl Patterns<'_> {
 
     fn crash_after(&self, step: &AnyStep, rng: &mut impl Rng) -> Option<AnyStep> {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
+        if step.aim.is_maintenance() {
+            let aim = Aim::Harm { who: Who::One, harm: *self.crashes(&role).choose(rng)? };
+            let crash = self.interruption(aim, Trigger::PreviousBegan, rng);
+            return Some(AnyStep { hits_previous: true, scope: step.scope.clone(), ..crash });
+        }
         let who = match step.aim.built_in()? {
             Aim::Harm { harm, .. } if !harm.only_stops_nodes() => return None,
             Aim::Harm { who: Who::All, .. } => Who::All,

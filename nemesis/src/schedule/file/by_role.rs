@@ -80,6 +80,7 @@ impl Roles {
         let all = nodes.into_iter().map(|(name, nodes)| Role::new(&name, nodes, &Kind::ALL, true));
         let mut roles = Roles::new(all.collect(), default);
         roles.own = self.own.iter().filter(|fault| roles.is_role(&fault.role)).cloned().collect();
+        roles.maintenance.clone_from(&self.maintenance);
         roles
     }
 

@@ -38,10 +38,11 @@ pub(super) enum Field {
     Nodes,
     Skew,
     Pace,
+    Command,
 }
 
 impl Field {
-    const ALL: [Field; 8] = *Field::VARIANTS.as_array().unwrap();
+    const ALL: [Field; 9] = *Field::VARIANTS.as_array().unwrap();
 
     fn name(self) -> &'static str {
         self.into()
@@ -57,6 +58,7 @@ impl Field {
             Field::Conditions => entry.conditions.as_ref().map(Spanned::span),
             Field::Nodes => entry.nodes.as_ref().map(Spanned::span),
             Field::Skew => entry.skew.as_ref().map(Spanned::span),
+            Field::Command => entry.command.as_ref().map(Spanned::span),
             Field::Pace => entry.pace.as_ref().map(Spanned::span),
         }
     }
@@ -281,7 +283,12 @@ impl Reader<'_> {
 
     /// The target of a step with a fault of the user.
     pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
-        self.check_fields(entry, &fault.name, &[Field::Nodes])?;
+        let fields: &[Field] = if self.roles.is_maintenance(&fault.name) {
+            &[Field::Nodes, Field::Command]
+        } else {
+            &[Field::Nodes]
+        };
+        self.check_fields(entry, &fault.name, fields)?;
         let Some(field) = &entry.get_ref().nodes else { return Ok(fault.target()) };
         let name = match field.get_ref() {
             RoleOrList::List(_) => return Ok(Target::Role(fault.role.clone(), Some(self.who_of(field)?))),

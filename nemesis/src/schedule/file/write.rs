@@ -61,8 +61,10 @@ impl AnySchedule {
             };
             let fields = with_parameters(&target, step.aim.built_in());
             let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
+            let command =
+                step.aim.command().map(|name| format!("\ncommand = \"{name}\"")).unwrap_or_default();
             let (timing, name) = (timing(step), step.aim.name());
-            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{elect}"));
+            line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{command}{elect}"));
         }
         text
     }

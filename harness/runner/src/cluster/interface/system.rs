@@ -257,6 +257,8 @@ pub struct Commands {
     pub(crate) invariants: Vec<Invariant>,
     /// The custom faults that the system file defines, by name.
     pub(crate) own_faults: BTreeMap<String, OwnFault>,
+    /// The maintenance commands, by node and name.
+    pub(crate) maintenance: BTreeMap<(NodeId, String), Launch>,
     /// The tables or keys that clients will create in an external cluster.
     pub(crate) foreign_data: Option<ForeignData>,
 }

@@ -96,6 +96,7 @@ pub(super) fn tried(
     for fault in &faults {
         coverage.add_faults(fault.name, 1);
     }
+    played.maintenance.add_to(&mut coverage);
     if roles.len() > 1 {
         count_by_role(&mut coverage, roles, &faults, &played.disturbed);
     }

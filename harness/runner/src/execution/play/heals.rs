@@ -31,6 +31,9 @@ pub(super) struct Heal {
 impl Player {
     pub(super) fn heal(&mut self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
         played.elections.before_heal(fault, self.observe());
+        if fault.command().is_some() {
+            return self.end_maintenance(fault, played);
+        }
         let Some(fault) = fault.built_in() else {
             self.heal_own(played.own.position(fault), played, false)?;
             return self.publish(played);
@@ -106,7 +109,7 @@ impl Player {
             heal.met.ops = ops_since(&heal.active, self.recorder.client_state(&fault.nodes()));
             self.record_heal(heal, played)?;
         }
-        Ok(())
+        self.finish_maintenance(played)
     }
 
     /// Stops waiting for these nodes, because another fault is about to stop them.

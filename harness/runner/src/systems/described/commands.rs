@@ -88,6 +88,31 @@ pub(super) fn own_fault(
     (name.clone(), OwnFault { causes_failover: spec.causes_failover, commands })
 }
 
+/// Returns the maintenance commands by node and name.
+pub(super) fn maintenance(
+    roster: &Roster,
+    map: &ClusterMap,
+    launchers: &BTreeMap<NodeId, Launcher>,
+) -> BTreeMap<(NodeId, String), Launch> {
+    let mut commands = BTreeMap::new();
+    for (node, launcher) in launchers {
+        let role = roster.role_of(*node);
+        for (name, command) in &role.spec.maintenance {
+            let mut launch = launcher.launch(command);
+            // With --bin, the admin tools may only be next to the server.
+            if let Some(program) = role.program(&launcher.search_path)
+                && let Some(path) = launcher.search_path.variable_with_siblings_of(&program)
+            {
+                launch.environment.push(("PATH".into(), Some(path)));
+            }
+            launch.stdout = map.nodes[node].folder.join(format!("maintenance.{name}"));
+            launch.stderr.clone_from(&launch.stdout);
+            commands.insert((*node, name.clone()), with_environment(launch, role, launcher));
+        }
+    }
+    commands
+}
+
 /// How to start a node with this command, and with the settings that are passed on to it.
 pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: Settings) -> Launch {
     let mut launch = on_node(command, role, launcher);

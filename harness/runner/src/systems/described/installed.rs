@@ -36,6 +36,12 @@ impl SearchPath {
         if self.added.is_empty() { None } else { env::join_paths(self.folders()).ok() }
     }
 
+    /// Returns a value for `PATH` that ends with the directory of this program.
+    pub(super) fn variable_with_siblings_of(&self, program: &Path) -> Option<OsString> {
+        let directory = program.parent().filter(|directory| directory.is_absolute())?;
+        env::join_paths(self.folders().iter().map(PathBuf::as_path).chain([directory])).ok()
+    }
+
     /// The path of the program with this bare name.
     pub(super) fn find(&self, name: &Path) -> Option<PathBuf> {
         let is_bare = name.components().count() == 1;

@@ -187,6 +187,20 @@ impl Described {
         role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
     }
 
+    /// Adds the user's faults, which can be aimed at any role, and the maintenance commands of each role.
+    fn with_added_faults(&self, mut roles: Roles, roster: &Roster) -> Result<Roles, Error> {
+        for (name, fault) in &self.file.own_faults {
+            let added = roles.add_own_fault(name, fault.nodes.as_deref());
+            added.map_err(|why| Error::Plan(format!("{}: line {}: {why}", self.file.name, fault.line)))?;
+        }
+        for Role { spec, .. } in &roster.roles {
+            for name in spec.maintenance.keys() {
+                roles.add_maintenance(&spec.name, name);
+            }
+        }
+        Ok(roles)
+    }
+
     fn ports_of(&self, role: &Role) -> Ports {
         if let Some(system) = &role.system {
             return ports_of(&**system);
@@ -420,12 +434,7 @@ impl System for Described {
             )));
         }
 
-        // Faults of the user can be aimed at any role.
-        let mut roles = Roles::new(roles, default);
-        for (name, fault) in &self.file.own_faults {
-            let added = roles.add_own_fault(name, fault.nodes.as_deref());
-            added.map_err(|why| Error::Plan(format!("{}: line {}: {why}", self.file.name, fault.line)))?;
-        }
+        let roles = self.with_added_faults(Roles::new(roles, default), &roster)?;
         let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
         // A URL has no key to correct, and may name a cluster with several primaries.
         let is_correctable = self.is_user_defined() && self.running.is_empty();
@@ -489,6 +498,7 @@ impl System for Described {
         let invariants = invariants::of_cluster(self, &roster, map, of_clients);
         let own_faults =
             self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
+        let maintenance = commands::maintenance(&roster, map, &launchers);
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
@@ -499,6 +509,7 @@ impl System for Described {
             version,
             invariants,
             own_faults,
+            maintenance,
             foreign_data: self.running.foreign_data(&self.file),
         })
     }

@@ -299,6 +299,7 @@ impl Roster {
         spec.leader = outer.leader.or(spec.leader.take());
         spec.output.extend(outer.output);
         spec.set.extend(outer.set);
+        spec.maintenance.extend(outer.maintenance);
         spec.protocol = file.protocol.built_in().or(spec.protocol);
         if outer.setup.is_some() && spec.setup.is_some() {
             return Err(Unfit::TwoSetups { system: file.name.clone() });

@@ -1,0 +1,190 @@
+//! Runs maintenance commands in the background, so that other faults can hit their nodes meanwhile.
+//!
+//! A step ends when its time is over and its command has exited, or was interrupted by a fault. It counts only if
+//! the command is known to work: it succeeded, or it was interrupted and had succeeded earlier in the run.
+
+use std::collections::BTreeMap;
+
+use engine::Coverage;
+use itertools::Itertools as _;
+use nemesis::{AnyFault, Effect, Nodes, Time};
+use serde_json::Value;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Played, Player};
+use crate::error::Error;
+use crate::execution::findings::{OwnFaultReport, Standing};
+use crate::execution::own_faults;
+use crate::execution::recorder::ClientState;
+
+/// The name of the history lines that end a step.
+const HEAL: &str = "heal-maintenance";
+
+/// The maintenance of a run.
+#[derive(Default)]
+pub(crate) struct Maintenance {
+    pub(super) active: Vec<ActiveCommand>,
+    /// The results of each command that was started, by name.
+    results: BTreeMap<String, Results>,
+}
+
+pub(super) struct ActiveCommand {
+    pub(super) fault: AnyFault,
+    name: String,
+    began: Time,
+    clients: ClientState,
+    /// `None` if a fault has interrupted the command.
+    task: Option<AbortOnDropHandle<Result<(), String>>>,
+    /// When the time of its step was over.
+    due: Option<Time>,
+}
+
+#[derive(Default)]
+struct Results {
+    successes: u64,
+    last_error: Option<String>,
+}
+
+impl Maintenance {
+    /// True if a command is still running after the time of its step.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.active.iter().any(|command| command.due.is_some())
+    }
+
+    /// Returns the positions of the active commands that have not exited.
+    pub(super) fn running(&self) -> Vec<usize> {
+        self.active
+            .iter()
+            .positions(|command| command.task.as_ref().is_some_and(|task| !task.is_finished()))
+            .collect()
+    }
+
+    /// Abandons the commands that were `running` when a fault began to stop their nodes. Their errors aren't their own,
+    /// and they could retry after the restart.
+    pub(super) fn interrupt(&mut self, running: &[usize], stopped: &Nodes) {
+        for index in running {
+            let command = &mut self.active[*index];
+            if command.fault.nodes().is_subset(stopped) {
+                command.task = None;
+            }
+        }
+    }
+
+    /// Records the result of a command, which is `None` if it was interrupted, and returns the effect of its step.
+    fn record(&mut self, name: &str, result: Option<Result<(), String>>) -> Effect {
+        let results = self.results.entry(name.to_owned()).or_default();
+        match result {
+            Some(Ok(())) => {
+                results.successes += 1;
+                Effect::Observed(format!("`{name}` succeeded"))
+            }
+            Some(Err(error)) => {
+                Effect::NotObserved(format!("`{name}` failed: {}", results.last_error.insert(error)))
+            }
+            None if results.successes > 0 => Effect::Observed(format!("a fault interrupted `{name}`")),
+            None => {
+                Effect::NotObserved(format!("a fault interrupted `{name}`, which had not succeeded before"))
+            }
+        }
+    }
+
+    pub(crate) fn add_to(&self, coverage: &mut Coverage) {
+        for (name, results) in &self.results {
+            coverage.add_maintenance(name, results.successes);
+        }
+    }
+
+    /// Returns a note with the error of each command that has failed and never succeeded.
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
+        self.results.iter().filter(|(_, results)| results.successes == 0).filter_map(|(name, results)| {
+            Some(format!("the maintenance command `{name}` failed: {}", results.last_error.as_ref()?))
+        })
+    }
+}
+
+impl ActiveCommand {
+    fn has_ended(&self) -> bool {
+        self.due.is_some() && self.task.as_ref().is_none_or(AbortOnDropHandle::is_finished)
+    }
+}
+
+impl Player {
+    pub(super) fn begin_maintenance(
+        &self,
+        fault: &AnyFault,
+        name: &str,
+        played: &mut Played,
+    ) -> Result<(), Error> {
+        let began = self.recorder.nemesis(fault.name(), line_value(fault, None))?;
+        self.recorder.fault_began();
+        let clients = self.recorder.client_state(&fault.nodes());
+        let task = Some(self.cluster.start_maintenance(name, &fault.nodes()));
+        self.recorder.nemesis(fault.name(), line_value(fault, Some("the command is starting")))?;
+        self.report(&self.describe_own(fault));
+        let command =
+            ActiveCommand { fault: fault.clone(), name: name.to_owned(), began, clients, task, due: None };
+        played.maintenance.active.push(command);
+        Ok(())
+    }
+
+    /// Notes that the time of a step is over.
+    pub(super) fn end_maintenance(&self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
+        let due = self.recorder.nemesis(HEAL, line_value(fault, None))?;
+        for command in played.maintenance.active.iter_mut().filter(|command| command.fault == *fault) {
+            command.due.get_or_insert(due);
+        }
+        Ok(())
+    }
+
+    /// Reports the steps that have ended.
+    pub(super) fn finish_maintenance(&self, played: &mut Played) -> Result<(), Error> {
+        while let Some(index) = played.maintenance.active.iter().position(ActiveCommand::has_ended) {
+            let ActiveCommand { fault, name, began, clients, task, due } =
+                played.maintenance.active.remove(index);
+            let result =
+                task.map(|task| self.cluster.wait_for(task).expect("running a command does not panic"));
+            let Standing { bit: took_effect, because } = played.maintenance.record(&name, result).into();
+            self.recorder.fault_ended();
+            let heal_effective = self.recorder.nemesis(HEAL, line_value(&fault, Some(&because)))?;
+            self.report(&format!("ended: {}", self.describe_own(&fault)));
+            played.own.reports.push(OwnFaultReport {
+                fault: fault.name().to_owned(),
+                nodes: fault.nodes(),
+                began,
+                heal_requested: due.unwrap_or(heal_effective),
+                heal_effective,
+                ops: self.recorder.client_state(&fault.nodes()).invoked - clients.invoked + clients.open,
+                took_effect,
+                because,
+            });
+            self.publish(played)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the value of a history line. The second line of each pair has the evidence.
+fn line_value(fault: &AnyFault, evidence: Option<&str>) -> Value {
+    let mut value = own_faults::line_value(&fault.nodes(), evidence);
+    value["command"] = fault.command().into();
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_command_that_is_known_to_work_counts() {
+        let mut maintenance = Maintenance::default();
+        let failure = || Some(Err("exit 1".to_owned()));
+        let mut counts = |name, result| maintenance.record(name, result).is_observed();
+        assert!(!counts("broken", failure()) && !counts("broken", None));
+        assert!(!counts("flaky", failure()) && counts("flaky", Some(Ok(()))) && counts("flaky", None));
+
+        let mut coverage = Coverage::default();
+        maintenance.add_to(&mut coverage);
+        assert_eq!(coverage.not_tried().unwrap(), "maintenance that never succeeded: broken");
+        itertools::assert_equal(maintenance.notes(), ["the maintenance command `broken` failed: exit 1"]);
+    }
+}
