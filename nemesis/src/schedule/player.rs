@@ -31,6 +31,7 @@ use crate::schedule::moment::Moment;
 use crate::schedule::steering::{Favorite, steer};
 use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
 use crate::schedule::{End, Happening, Start};
+use crate::span::Span;
 
 /// The time until the next call if a step waits for something that has no known time.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -144,6 +145,8 @@ pub(crate) struct Applied {
     aim: AnyAim,
     /// If it began at a moment: since when it had waited, and for what.
     waited: Option<(Time, Moment)>,
+    /// If it began although its moment never came: how long it had been due.
+    waited_in_vain: Duration,
     /// Whether it was active together with a fault of the same name that was aimed at the leader.
     is_beside_leader: bool,
 }
@@ -152,6 +155,7 @@ pub(crate) struct Applied {
 #[derive(Clone, Debug)]
 struct Due {
     index: usize,
+    since: Time,
     end: DueEnd,
     /// When it is skipped.
     deadline: Time,
@@ -431,6 +435,11 @@ impl Nemesis {
                 let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
             }
+            // The replay has no such moment to wait for, and must not begin earlier.
+            if let Some(cue) = &mut step.start_cue {
+                let millis = u64::try_from(done.waited_in_vain.as_millis()).unwrap_or(u64::MAX);
+                cue.delay = Span(cue.delay.0.saturating_add(Span::millis(millis).0));
+            }
             steps.push(AnyStep { moment, hits_previous, ..step });
             comments.push(keeps_aim.then(|| done.fault.to_string()));
         }
@@ -536,6 +545,7 @@ impl Nemesis {
         };
         self.due.push_back(Due {
             index,
+            since: now,
             end,
             deadline,
             why: Obstacle::Late,
@@ -599,6 +609,8 @@ impl Nemesis {
         let due = &self.due[turn];
         let step = &self.steps[due.index].step;
         let waited = due.watch.as_ref().and_then(|watch| Some((watch.since, watch.come.clone()?)));
+        let has_missed_moment = step.moment.is_some() && waited.is_none();
+        let waited_in_vain = if has_missed_moment { at.since(due.since) } else { Duration::ZERO };
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
@@ -631,6 +643,7 @@ impl Nemesis {
             reaction,
             aim,
             waited,
+            waited_in_vain,
             is_beside_leader,
         });
         self.view.take();

@@ -1,5 +1,7 @@
 //! Faults that hit a node while it recovers or runs maintenance.
 
+use std::time::Duration;
+
 use itertools::Itertools as _;
 use nemesis::{
     Activity, AnySchedule, AnyStep, Faults, Kind, Nemesis, NodeId, Role, Roles, Seen, Time, Trigger, Turn,
@@ -65,6 +67,19 @@ fn rare_operation_is_saved_as_the_operation_that_was_caught() {
     nemesis.moment_has_come_as(1, caught);
     turn(&mut nemesis, 3);
     assert!(nemesis.replay().contains("on = { rename = "), "{}", nemesis.replay());
+}
+
+#[test]
+fn wait_for_a_moment_that_never_came_is_saved_as_a_delay() {
+    let roles = Roles::single(cluster(1));
+    let text =
+        "[[step]]\nwhen = 'previous-began'\non.rare = '*'\nlasting = '1s'\nfault = 'kill'\nnodes = 'all'";
+    let mut schedule = AnySchedule::parse(text, &roles).unwrap();
+    schedule.steps[0].moment.as_mut().unwrap().max_wait = Some(Duration::from_secs(2));
+    let mut nemesis = Nemesis::playing(schedule, roles, 1, Time::seconds(99));
+    turn(&mut nemesis, 0);
+    turn(&mut nemesis, 2);
+    assert!(nemesis.replay().contains("delay = \"2s\""), "{}", nemesis.replay());
 }
 
 #[test]

@@ -75,6 +75,35 @@ fn fault_lasts_until_another_node_takes_writes() {
     assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
 }
 
+/// The second start hangs, so only a kill during that recovery brings the node back.
+const HANGS_ONCE: &str = r#"
+nodes = 1
+start = ["sh", "-c", 'echo $$ >>starts; echo replaying; exec sleep 1000']
+ready = ["sh", "-c", 'kill -0 $(sed 2d starts | tail -n 1)']
+maintenance = { works = ["true"], broken = ["sh", "-c", "echo no such table; exit 1"] }
+timeouts = { op = "1m", client = "1m" }
+"#;
+
+const KILL_DURING_RECOVERY: &str = r#"step = [
+    { when = "serving", lasting = "50ms", fault = "maintenance", command = "works" },
+    { when = "previous-healed", lasting = "50ms", fault = "maintenance", command = "broken" },
+    { when = "serving", lasting = "50ms", fault = "kill", nodes = "all" },
+    { when = "previous-healed", on.output = "replaying", lasting = "50ms", fault = "kill", nodes = "all" },
+]"#;
+
+#[test]
+fn kill_hits_a_recovery_and_broken_maintenance_is_reported() {
+    let Some(folder) = system(HANGS_ONCE) else { return };
+    fs::write(folder.path().join("steps.toml"), KILL_DURING_RECOVERY).unwrap();
+
+    let run = survives(&folder, "--system system.toml --schedule steps.toml --time-limit 8", &["kill"]);
+
+    let coverage = &run.report["coverage"];
+    assert_eq!(coverage["facts"]["crash_during_recovery"], 1, "{run}");
+    assert_eq!(coverage["maintenance"], json!({ "broken": 0, "works": 1 }), "{run}");
+    assert!(run.report["notes"].to_string().contains("exit 1: no such table"), "{run}");
+}
+
 #[test]
 fn run_without_the_promised_failover_is_unknown() {
     let Some(folder) = system(ELECTION) else { return };

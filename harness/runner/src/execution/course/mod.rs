@@ -210,7 +210,8 @@ impl Run {
 
     /// Says what the run will change outside its own processes, and makes sure that it can be undone.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
-        let changes = cluster.record_changes(&self.cleanup, !self.settings.faults.own().is_empty()).await?;
+        let has_own_faults = self.settings.faults.own().into_iter().any(|name| cluster.has_own_fault(name));
+        let changes = cluster.record_changes(&self.cleanup, has_own_faults).await?;
         for warning in changes.warnings {
             self.warn(warning);
         }
