@@ -200,18 +200,16 @@ fn leader_behind(nodes: usize) -> Vec<Aim> {
 
 /// The same faults, but none ends several nodes at once.
 fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
+    // A chain adds these crashes to hit a cluster that hasn't recovered, so they would only wait.
+    schedule.steps.retain(|step| {
+        let is_staggered = matches!(step.aim.built_in(), Some(Aim::Exactly(fault)) if fault.restarts_nodes());
+        !step.hits_previous && !is_staggered
+    });
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
             && harm.ends_nodes()
         {
             *who = Who::One;
-        }
-        if let Aim::Exactly(fault) = aim
-            && let Some((harm, nodes)) = fault.harm()
-            && harm.ends_nodes()
-            && nodes.len() > 1
-        {
-            *fault = harm.on(nodes.iter().copied().take(1).collect());
         }
     }
     schedule
