@@ -83,13 +83,18 @@ impl Patterns<'_> {
         let sees_files = self.faults.kinds.as_slice().contains(&Kind::Power);
         let moment = if sees_files && rng.random_ratio(2, 3) {
             Moment::random_rare(rng)
-        } else if rng.random_ratio(1, 3) {
-            Moment { nth: magnitude(1, 32, rng), ..Moment::random_line(rng) }
+        } else if rng.random() {
+            // Output follows the node's progress even on a busy machine. Some programs print only one line.
+            let nth = if rng.random() { 1 } else { magnitude(2, 32, rng) };
+            Moment { nth, ..Moment::random_line(rng) }
         } else {
             let longest = u64::try_from(self.recovery().as_millis()).unwrap_or(u64::MAX);
-            return brief_step(aim, trigger, magnitude(10, longest, rng), rng);
+            // Short delays suit a fast node, but would kill a slow one before it opens a file.
+            let delay =
+                if rng.random() { magnitude(10, longest, rng) } else { rng.random_range(10..=longest) };
+            return brief_step(aim, trigger, delay, rng);
         };
-        let moment = Moment { max_wait: Some(self.recovery()), ..moment };
+        let moment = Moment { max_wait: Some(2 * self.recovery()), ..moment };
         AnyStep { moment: Some(moment), ..brief_step(aim, trigger, 0, rng) }
     }
 
