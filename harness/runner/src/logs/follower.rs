@@ -60,7 +60,7 @@ impl Growth {
         self.samples.push((seen, length));
     }
 
-    fn length(&self) -> u64 {
+    pub(super) fn length(&self) -> u64 {
         self.samples.last().map_or(0, |(_, length)| *length)
     }
 }

@@ -10,6 +10,9 @@ use itertools::Itertools as _;
 
 /// The characters that may stand between a label and its value.
 const SEPARATORS: [char; 12] = [' ', '=', ':', '"', '\'', '\\', '#', '/', '(', '>', '_', '-'];
+/// A value of this length identifies itself even if it has no digits, or if a suffix follows it.
+const LONG_ID: usize = 16;
+const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "warning", "error"];
 
 #[derive(Default)]
 pub(crate) struct IdMatcher {
@@ -60,13 +63,14 @@ impl Pattern {
         if before.ends_with(is_in_word) || after.starts_with(is_in_word) {
             return None;
         }
-        if let Some(labels) = &self.labels {
-            // The 6 in `6.5` or `6:30` is a part of another value.
-            let continues =
-                after.strip_prefix(['.', ':', '-']).is_some_and(|rest| rest.starts_with(char::is_numeric));
-            if continues || !ends_with_label(before, labels) {
-                return None;
-            }
+        // The 6 in `6.5`, `6:30` or `item-6-2` is a part of another value.
+        let continues =
+            after.strip_prefix(['.', ':', '-', '_']).is_some_and(|rest| rest.starts_with(char::is_numeric));
+        if continues && self.text.len() < LONG_ID {
+            return None;
+        }
+        if self.labels.as_ref().is_some_and(|labels| !ends_with_label(before, labels)) {
+            return None;
         }
         Some(before.len()..before.len() + self.text.len())
     }
@@ -80,14 +84,28 @@ fn ends_with_label(text: &str, labels: &[String]) -> bool {
     }
     let label = noun(name);
     if label == "id" {
-        // `order id 6` names its owner, and so does `thread id 6`.
-        let (_, owner, _) = split_last_name(earlier.trim_end_matches(['.', '{', '"', ' ']));
-        let is_field = owner.is_empty() || (separator != " " && !earlier.ends_with('.'));
-        return labels.contains(&noun(owner)) || (is_field && labels.contains(&label));
+        return labels.contains(&owner(earlier).unwrap_or(label));
     }
     // `/orders/6` is an order, but `orders: 6` is a count.
     let singular = if separator == "/" { label.strip_suffix('s') } else { None };
     labels.iter().any(|known| *known == label || Some(known.as_str()) == singular)
+}
+
+/// Returns the owner of a bare `id` that follows this text: `user` for `user `, `user created ` and `{"user":{"age":3,"`.
+fn owner(text: &str) -> Option<String> {
+    let mut depth = 0;
+    let object_start = text.rfind(|letter: char| {
+        depth += i32::from(letter == '}') - i32::from(letter == '{');
+        depth < 0
+    });
+    let text = &text[..object_start.unwrap_or(text.len())];
+    let (mut earlier, mut name, _) = split_last_name(text.trim_end_matches(['.', '[', ' ']));
+    if name.ends_with("ed") && !name.ends_with("eed") {
+        (earlier, name, _) = split_last_name(earlier);
+    }
+    let name = noun(name);
+    let is_value = earlier.ends_with('=') || !name.starts_with(char::is_alphabetic);
+    (!is_value && !LOG_LEVELS.contains(&name.as_str())).then_some(name)
 }
 
 /// Splits `paid order_id=` into `paid `, `order_id` and `=`.
@@ -114,7 +132,7 @@ pub(crate) fn is_distinctive(value: &str) -> bool {
         _ if is_time_or_prose => false,
         (true, true) => value.len() >= 6,
         (true, false) => value.chars().filter(char::is_ascii_digit).count() >= 10 && !value.contains('.'),
-        (false, _) => value.len() >= 16,
+        (false, _) => value.len() >= LONG_ID && value.chars().all(char::is_alphabetic),
     }
 }
 
@@ -160,20 +178,20 @@ mod tests {
         assert_matches(
             "order_id",
             "6",
-            r#"order 6: paid|é orderId=6,|{"order": {"id": 6}}|PUT /orders/6/pay|Order #6.|order id 6|order-6"#,
+            r#"order 6: paid|é orderId=6,|{"order": {"id": 6}}|PUT /orders/6/pay|Order #6.|order id 6|order created id=6|order-6"#,
             "6|took 6 ms|user_id=6|id=6|order 60|order 6.5|order -6|orders: 6|reorder 6|order 7 try 6|é6",
         );
         assert_matches(
             "id",
             "6",
-            r#"saved id=6|{"id":6}|id 6 is lost"#,
-            "pid=6|thread id 6|user.id=6|request-id: 6",
+            r#"INFO saved id=6|status=ok id=6|{"user":{},"id":6}|{"id":6}|id 6 is lost"#,
+            r#"pid=6|thread id 6|user.id=6|request-id: 6|Client id=6|user created id=6|{"user":{"age":3,"id":6}}"#,
         );
     }
 
     #[test]
     fn distinctive_id_matches_as_a_whole_word() {
-        assert_matches("ref", "item-6", "lost item-6.|job_item-6", "item-60|subitem-6|éééé-6");
+        assert_matches("ref", "item-6", "lost item-6.|job_item-6", "item-60|item-6-2|subitem-6|éééé-6");
         assert_matches(
             "ref",
             "0a1b2c3d-0000-4000-8000-00000000abcd",

@@ -47,15 +47,18 @@ pub(crate) struct Output<'a> {
     /// The time 0 of the history.
     pub(crate) zero: Instant,
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
+    /// The number of bytes that a search reads of each file.
+    pub(crate) max_bytes: u64,
 }
 
 impl Output<'_> {
-    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was readable.
+    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was searched.
     pub(crate) fn search(&self, matcher: &IdMatcher, periods: &[Range<Duration>]) -> (Vec<Mentions>, bool) {
         let mut found = periods.iter().map(|_| Mentions::default()).collect_vec();
         let mut is_complete = true;
         for file in self.files.iter().filter(|file| file.exists()) {
             is_complete &= self.search_file(file, matcher, periods, &mut found).is_ok() && file.removed == 0;
+            is_complete &= file.length() <= self.max_bytes;
         }
         for mentions in &mut found {
             mentions.lines.sort_by_key(|line| line.at);
@@ -77,7 +80,7 @@ impl Output<'_> {
         let mut bytes = Vec::new();
         for (seen, end) in &file.samples {
             let at = seen.checked_duration_since(self.zero);
-            while position < *end {
+            while position < self.max_bytes.min(*end) {
                 match read_line(&mut reader, &mut bytes)? {
                     0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                     length => position += length,
@@ -110,7 +113,13 @@ impl Output<'_> {
 
     /// Returns the part of a line around the ID. Cutting comes last, so that it can't leave half of a secret.
     fn quote(&self, line: &str, id: &str) -> String {
-        let line = (self.conceal)(line.trim_end()).replace('\t', "    ");
+        let mut line = (self.conceal)(line.trim_end()).replace('\t', "    ");
+        // `read_line` may have left too little of a secret to recognize, so drop the word that it cut.
+        if line.ends_with('…')
+            && let Some(end) = line.rfind([' ', '"'])
+        {
+            line.replace_range(end + 1.., "…");
+        }
         let line = history::printable(&line);
         match line.find(id) {
             Some(start) if start + id.len() > MAX_TEXT => {

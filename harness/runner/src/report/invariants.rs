@@ -26,6 +26,8 @@ const MAX_OPS: usize = 5;
 const MAX_VALUE: usize = 44;
 /// A summary cuts the rows of a figure after this many characters.
 const MAX_ROW: usize = 98;
+/// All stories of a run together search at most this much output. Each violation and node gets an equal share.
+const MAX_SEARCHED_BYTES: u64 = 2 << 30;
 
 /// The results of all invariants of a run.
 pub(super) struct Invariants<'a> {
@@ -109,8 +111,10 @@ impl Timeline<'_> {
         let mut involved = finding.ops.clone();
         if let Some(Explanation { story, sentences, ops }) = explanation {
             synopsis.sentences.extend(sentences);
-            // The story already says when things went wrong.
-            synopsis.hint = None;
+            // The log lines of a story already say when things went wrong.
+            if story.events.iter().any(|event| event.op.is_none() && event.fault_id.is_none()) {
+                synopsis.hint = None;
+            }
             finding.story = Some(Box::new(story));
             if involved.is_empty() {
                 involved.extend(ops.into_iter().take(MAX_OPS));
@@ -132,17 +136,27 @@ impl Timeline<'_> {
         &self,
         violation: &application::Finding,
         at: Moment,
-        Invariants { layout, output, .. }: &Invariants<'_>,
+        Invariants { layout, output, results, queries, .. }: &Invariants<'_>,
         history: &History<O, O::Ret>,
     ) -> Option<Explanation> {
-        let conceal = |line: &str| layout.secrets.concealed_log(line);
+        // Looking for truncated secrets is slow, so only do it in lines that were cut.
+        let conceal = |line: &str| {
+            if line.contains('…') {
+                layout.secrets.concealed_message(line)
+            } else {
+                layout.secrets.concealed_log(line)
+            }
+        };
+        let violations = results.iter().filter(|result| result.verdict == Ruling::Invalid).count();
+        let max_bytes = MAX_SEARCHED_BYTES / (violations * output.len()).max(1) as u64;
         let sources = Sources {
             specs: &layout.ops,
             roles: &layout.roles,
             names: &self.names,
             circumstances: &self.circumstances,
             faults: super::faults::recorded(self.played).into_iter().map(|(_, fault)| fault).collect(),
-            output: Output { files: output, zero: self.origin, conceal: &conceal },
+            output: Output { files: output, zero: self.origin, conceal: &conceal, max_bytes },
+            is_capped: queries.get(&violation.name).is_some_and(QueryRecord::is_capped),
         };
         sources.explain(violation, at, history)
     }
@@ -175,6 +189,7 @@ fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRec
     let time = seconds(at.time);
     let Some(QueryRecord { last_held, final_state: Some(final_state), .. }) = query else {
         synopsis.add_sentence(&format!("it failed at the end of the run ({time}): {reason}"));
+        synopsis.sentences.extend(query.and_then(QueryRecord::describe_count));
         synopsis.sentences.extend(query.and_then(|query| query.trend.as_ref()?.describe()));
         if query.is_some_and(|query| query.could_be_watched) {
             let hint = "to see when it first fails, add `every = \"200ms\"` to the invariant";
@@ -185,6 +200,7 @@ fn explain(violation: &application::Finding, at: Moment, query: Option<&QueryRec
 
     let before = last_held.map(|time| format!("held at {}, and ", seconds(time.0))).unwrap_or_default();
     synopsis.add_sentence(&format!("it {before}first failed at {time}: {reason}"));
+    synopsis.sentences.extend(query.and_then(QueryRecord::describe_count));
     synopsis.add_sentence(match final_state {
         FinalState::Violated => "it was still violated at the end of the run",
         FinalState::Holds => "the violation was temporary: the invariant held again at the end of the run",

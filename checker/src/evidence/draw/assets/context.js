@@ -1,6 +1,6 @@
 // The faults, leader changes and log lines that led up to the main finding, in the order of time.
-// A story replaces them, because an invariant may be evaluated long after its cause.
-if (scene.finding && !document.querySelector("main > .story") && (isTimed || scene.logs.lines.length > 0)) {
+// A story with log lines replaces them, because an invariant may be evaluated long after its cause.
+if (scene.finding && !document.querySelector("main > .story .output") && (isTimed || scene.logs.lines.length > 0)) {
   const [MAX_FAULTS, MAX_LEADERS, MAX_PROCESSES, MAX_ROWS] = [2, 2, 2, 10];
   // The harness sees a line a little after the node printed it. Both are in nanoseconds.
   const [LOG_DELAY, LOOKBACK] = [1.5e7, 3e9];

@@ -258,8 +258,9 @@ impl Readme<'_> {
 
     fn logs(&self) -> Vec<String> {
         let BugReport { finding, run, .. } = self.report;
-        // The story has the relevant lines. An invariant may be evaluated long after them.
-        if finding.story.is_some() {
+        // Prefer the log lines of a story, because an invariant may be evaluated long after them.
+        let mut events = finding.story.iter().flat_map(|story| &story.events);
+        if events.any(|event| event.op.is_none() && event.fault_id.is_none()) {
             return Vec::new();
         }
         let Ok(log) = File::open(run.join(LOG)) else { return Vec::new() };

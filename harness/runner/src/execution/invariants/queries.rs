@@ -42,6 +42,22 @@ pub(crate) struct QueryRecord {
     /// The violations that the history records, but with their rows.
     pub(crate) violations: Vec<Finding>,
     pub(crate) trend: Option<Trend>,
+    /// The number of new rows at which the result may be incomplete. `None` unless the invariant is a query.
+    pub(crate) row_limit: Option<usize>,
+}
+
+impl QueryRecord {
+    pub(crate) fn is_capped(&self) -> bool {
+        self.row_limit.is_some_and(|limit| self.violations.iter().any(|one| one.rows.len() >= limit))
+    }
+
+    /// Counts the rows if the reason doesn't quote them all. The reason itself must not change between releases,
+    /// because it is in the history, and so in the checksum of a saved case.
+    pub(crate) fn describe_count(&self) -> Option<String> {
+        let rows = self.violations.first()?.rows.len();
+        let at_least = if rows >= self.row_limit? { "at least " } else { "" };
+        (rows > QUOTED_ROWS).then(|| format!("The query found {at_least}{rows} offending rows."))
+    }
 }
 
 /// The state of a violated invariant at the end of the run.
@@ -171,19 +187,25 @@ impl Watched {
     /// Records the findings of an evaluation during the wait for background work.
     pub(super) fn observe(&self, findings: &[Finding], waited: Duration) {
         let rows = findings.iter().map(|finding| finding.rows.len()).sum();
-        let limit = match self.invariant.subject {
-            Subject::Query { .. } => MAX_ROWS.saturating_sub(self.old_rows().len()),
-            _ => usize::MAX,
-        };
+        let limit = self.row_limit().unwrap_or(usize::MAX);
         self.update_record(|record| {
             record.trend.get_or_insert(Trend::new(rows, waited, limit)).observe(rows, waited)
         });
     }
 
+    fn row_limit(&self) -> Option<usize> {
+        matches!(self.invariant.subject, Subject::Query { .. })
+            .then(|| MAX_ROWS.saturating_sub(self.old_rows().len()))
+    }
+
     pub(super) fn record(&self) -> QueryRecord {
         let could_be_watched = matches!(self.invariant.subject, Subject::Query { every: None, .. })
             && self.invariant.eventually.is_none();
-        QueryRecord { could_be_watched, ..self.update_record(|record| record.clone()) }
+        QueryRecord {
+            could_be_watched,
+            row_limit: self.row_limit(),
+            ..self.update_record(|record| record.clone())
+        }
     }
 
     pub(super) fn update_record<T>(&self, update: impl FnOnce(&mut QueryRecord) -> T) -> T {
@@ -229,11 +251,8 @@ impl Watched {
             return None;
         }
         let others = if new_rows.len() < rows.len() { ", besides rows from before the run" } else { "" };
-        let reason = format!(
-            "its query found {} on {}{others}",
-            self.quoted(&new_rows, rows.len()),
-            self.names.node(node)
-        );
+        let reason =
+            format!("its query found {} on {}{others}", self.quoted(&new_rows), self.names.node(node));
 
         let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
         // PostgreSQL folds the names of columns to lower case.
@@ -250,12 +269,11 @@ impl Watched {
     fn describe_old(&self, rows: &[Row]) -> String {
         format!(
             "it was violated before the run began, by {}; repair such rows, or exclude them from the query",
-            self.quoted(rows, rows.len())
+            self.quoted(rows)
         )
     }
 
-    /// Quotes some of the rows of a query that has `returned` this many.
-    fn quoted(&self, rows: &[Row], returned: usize) -> String {
+    fn quoted(&self, rows: &[Row]) -> String {
         let cell = |(column, text): &(String, Option<String>)| {
             let text = match text {
                 Some(text) if self.secrets.is_named(column) => self.secrets.stand_in(&text.as_str().into()),
@@ -269,12 +287,6 @@ impl Watched {
             .take(QUOTED_ROWS)
             .map(|row| format!("({})", row.iter().map(cell).join(", ")))
             .join(", ");
-        // The count comes first, because a summary may cut the sentence.
-        let at_least = if returned >= MAX_ROWS { "at least " } else { "" };
-        if rows.len() > QUOTED_ROWS {
-            format!("{at_least}{} rows, such as {shown}", rows.len())
-        } else {
-            shown
-        }
+        if rows.len() > QUOTED_ROWS { shown + " and more" } else { shown }
     }
 }

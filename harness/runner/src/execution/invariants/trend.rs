@@ -34,14 +34,14 @@ impl Trend {
             return None;
         }
         let seconds = stable.as_secs_f64();
+        let opening =
+            "While the harness waited for the invariant to hold (`eventually`), the number of offending rows";
         if first == latest {
-            return Some(format!(
-                "The number of offending rows stayed at {latest} for the last {seconds:.1} s of the wait."
-            ));
+            return Some(format!("{opening} stayed at {latest} for the last {seconds:.1} s."));
         }
         let at_least = if first >= limit { "at least " } else { "" };
         Some(format!(
-            "The number of offending rows went from {at_least}{first} to {latest}, and last changed {seconds:.1} s before the wait ended."
+            "{opening} went from {at_least}{first} at the first check to {latest}, and last changed {seconds:.1} s before the last check."
         ))
     }
 }
@@ -61,9 +61,15 @@ mod tests {
     #[test]
     fn backlog_is_told_from_lost_work() {
         assert!(describe(&[3, 3, 3]).unwrap().contains("stayed at 3 for the last 2.0 s"));
-        assert!(describe(&[9, 3, 3, 3]).unwrap().contains("from 9 to 3, and last changed 2.0 s"));
         assert!(
-            describe(&[200, 90, 40]).unwrap().contains("from at least 200 to 40, and last changed 0.0 s")
+            describe(&[9, 3, 3, 3])
+                .unwrap()
+                .contains("from 9 at the first check to 3, and last changed 2.0 s")
+        );
+        assert!(
+            describe(&[200, 90, 40])
+                .unwrap()
+                .contains("from at least 200 at the first check to 40, and last changed 0.0 s")
         );
         assert_eq!((describe(&[200, 200]), describe(&[3])), (None, None));
     }

@@ -15,8 +15,11 @@ use crate::logs::{IdMatcher, is_distinctive, noun};
 
 /// Longer strings are content, not IDs.
 const MAX_LENGTH: usize = 200;
-/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant.
+/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant, and
+/// only counts if a column has its name.
 const MAX_REPEATS: usize = 4;
+/// A string with fewer digits may be a name, and not a random token.
+const MIN_TOKEN_DIGITS: usize = 4;
 
 /// A string or number in the arguments or the result of an operation.
 pub(super) struct Field {
@@ -60,6 +63,13 @@ pub(super) struct Offender {
     pub(super) column: Option<(String, Fit)>,
 }
 
+impl Offender {
+    /// Returns the column if its link to the origin is only a guess.
+    pub(super) fn assumed_column(&self) -> Option<&str> {
+        self.column.as_ref().filter(|(_, fit)| *fit == Fit::Assumed).map(|(name, _)| name.as_str())
+    }
+}
+
 impl Field {
     pub(super) fn name(&self) -> &str {
         self.path.last().map_or("id", String::as_str)
@@ -72,29 +82,44 @@ impl Origin<'_> {
         (&self.op.f, &self.field.path, self.is_generated)
     }
 
-    /// Returns `order` for an `id` inside of `order`, or in the result of `create_order`.
+    fn is_rare_id(&self) -> bool {
+        self.is_id && self.repeats <= MAX_REPEATS
+    }
+
+    /// Returns `order` for an `id` inside of `order`, or in the result of `create_order` or `createOrder`.
     fn owners(&self) -> Vec<String> {
         if noun(self.field.name()) != "id" {
             return Vec::new();
         }
-        let parent = self.field.path.iter().rev().nth(1).map(String::as_str);
+        let parent = self.field.path.iter().rev().nth(1);
         // An envelope says nothing about its content.
-        let parent = parent.filter(|name| !["data", "result"].contains(name));
-        let owner = parent.or_else(|| self.op.f.rsplit(['_', '-']).next()).unwrap_or_default();
-        [owner, owner.trim_end_matches('s')].into_iter().filter(|name| !name.is_empty()).map(noun).collect()
+        let parent = parent.filter(|name| !["data", "result"].contains(&name.as_str()));
+        let owner = parent.cloned().or_else(|| words(&self.op.f).pop()).unwrap_or_default();
+        [owner.as_str(), owner.trim_end_matches('s')]
+            .into_iter()
+            .filter(|name| !name.is_empty())
+            .map(noun)
+            .collect()
+    }
+
+    fn is_named(&self, column: &str) -> bool {
+        noun(column) == noun(self.field.name()) || self.owners().contains(&noun(column))
     }
 
     fn fit(&self, column: &str) -> Option<Fit> {
-        let name = noun(self.field.name());
-        let wanted = noun(column);
         if is_distinctive(&self.field.text) {
-            Some(Fit::Value)
-        } else if wanted == name || self.owners().contains(&wanted) {
-            Some(Fit::Name)
-        } else {
-            let is_plausible = wanted == "id" || (name == "id" && is_id_name(column));
-            is_plausible.then_some(Fit::Assumed)
+            return Some(Fit::Value);
         }
+        if self.is_named(column) {
+            return Some(Fit::Name);
+        }
+        // `checkout` may return any ID, and `book_seat` a `booking_id`, but `create_order` doesn't return a `user_id`.
+        let wanted = noun(column);
+        let op_words = words(&self.op.f);
+        let may_return = op_words.len() == 1 || op_words.iter().any(|word| wanted.starts_with(word.as_str()));
+        let is_plausible =
+            wanted == "id" || (noun(self.field.name()) == "id" && is_id_name(column) && may_return);
+        is_plausible.then_some(Fit::Assumed)
     }
 }
 
@@ -117,7 +142,6 @@ impl<'a> Ids<'a> {
         let sources = specs.flat_map(OpSpec::sources).collect_vec();
         for origin in &mut origins {
             origin.is_id |= sources.iter().any(|source| is_source(origin, *source));
-            origin.is_id &= origin.repeats <= MAX_REPEATS;
         }
         let received = origins.iter().filter(|origin| !origin.is_generated).unique_by(|origin| origin.kind());
         let ambiguous = received.map(|origin| noun(origin.field.name())).duplicates().collect();
@@ -129,8 +153,10 @@ impl<'a> Ids<'a> {
         if !violation.rows.is_empty() {
             // The first operation that a durability rule names is one of its writes.
             let write = violation.anomaly.and(named.first());
-            let is_eligible =
-                |origin: &Origin<'_>| write.map_or(origin.is_id, |write| write.f == origin.op.f);
+            let is_eligible = |origin: &Origin<'_>, column: &str| match write {
+                Some(write) => write.f == origin.op.f,
+                None => origin.is_rare_id() || (origin.is_id && origin.is_named(column)),
+            };
             let offenders = violation.rows.iter().filter_map(|row| self.find_in_row(row, &is_eligible));
             return offenders.unique_by(|offender| offender.origin).collect();
         }
@@ -138,14 +164,15 @@ impl<'a> Ids<'a> {
         // A program or a model has only its own words, and the operations that it names.
         let mut matcher = IdMatcher::default();
         for (index, origin) in self.origins.iter().enumerate() {
-            if origin.is_id && violation.reason.contains(&origin.field.text) {
+            if origin.is_rare_id() && violation.reason.contains(&origin.field.text) {
                 matcher.add(index, &origin.field.text, &self.labels(origin));
             }
         }
         let mut found = matcher.find(&violation.reason).into_iter().map(|(index, _)| index).collect_vec();
         for op in named {
             // The newest ID is the most specific one: an order, and not its customer.
-            let used = self.used_by(op, op.is_write).into_iter().filter(|index| self.origins[*index].is_id);
+            let used =
+                self.used_by(op, op.is_write).into_iter().filter(|index| self.origins[*index].is_rare_id());
             found.extend(used.rev().max_by_key(|index| self.origins[*index].op.invoked.index));
         }
         let found = found.into_iter().unique_by(|index| self.origins[*index].op.invoked.index);
@@ -155,20 +182,26 @@ impl<'a> Ids<'a> {
     fn find_in_row(
         &self,
         row: &[(String, String)],
-        is_eligible: &dyn Fn(&Origin<'_>) -> bool,
+        is_eligible: &dyn Fn(&Origin<'_>, &str) -> bool,
     ) -> Option<Offender> {
         let cells = row.iter().filter_map(|(column, text)| {
             let equal = self.by_value.get(&Id::from_text(text))?.iter().copied();
-            let eligible = equal.filter(|index| is_eligible(&self.origins[*index]));
+            let eligible = equal.filter(|index| is_eligible(&self.origins[*index], column));
             let fits = eligible.filter_map(|index| Some((self.origins[index].fit(column)?, index)));
             let best = fits.max_set_by_key(|(fit, _)| *fit);
             let (fit, origin) = *best.first()?;
             let is_clear = best.iter().map(|(_, index)| self.origins[*index].kind()).all_equal();
             is_clear.then_some((fit, origin, column))
         });
-        // A row may also refer to its owner, such as a customer. The row's own ID is the newer one.
-        let (fit, origin, column) = cells.max_by_key(|(fit, origin, _)| {
-            (*fit != Fit::Assumed, self.origins[*origin].op.invoked.index, *fit)
+        let cells = cells.collect_vec();
+        // A row may also refer to its owner, such as a customer. The row's own ID is in `id` if the same operation
+        // sent that owner. Otherwise, it is the newer one.
+        let (fit, origin, column) = cells.iter().copied().max_by_key(|(fit, index, column)| {
+            let origin = &self.origins[*index];
+            let sent = self.used_by(origin.op, false);
+            let has_sent_owner = cells.iter().any(|(_, other, _)| other != index && sent.contains(other));
+            let is_own = noun(column) == "id" && has_sent_owner;
+            (is_own, *fit != Fit::Assumed, origin.op.invoked.index, origin.is_rare_id(), *fit)
         })?;
         Some(Offender { origin, column: Some((column.clone(), fit)) })
     }
@@ -211,7 +244,10 @@ impl<'a> Ids<'a> {
         let is_batch = !self.origins[start..end].iter().map(Origin::kind).all_unique();
         let is_alias = |other: &usize| {
             let origin = &self.origins[*other];
-            !is_batch && origin.is_id && origin.repeats == 0
+            // A result such as `worker-1` or `sha256` may be rare, and still appear in the lines of other IDs.
+            let has_many_digits = origin.field.text.matches(char::is_numeric).count() >= MIN_TOKEN_DIGITS;
+            let is_specific = origin.is_generated || is_id_name(origin.field.name()) || has_many_digits;
+            !is_batch && origin.is_id && origin.repeats == 0 && is_specific
         };
         (start..end).filter(|other| *other == index || is_alias(other)).collect()
     }
@@ -259,10 +295,21 @@ fn is_source(origin: &Origin<'_>, (f, path): (&str, &[String])) -> bool {
 }
 
 fn is_id_name(name: &str) -> bool {
-    let last = name.rsplit(['_', '-']).next().unwrap_or_default().to_lowercase();
-    ["id", "ids", "key", "number", "pk", "ref"].contains(&last.as_str())
-        || name.ends_with("Id")
-        || name.ends_with("ID")
+    words(name)
+        .last()
+        .is_some_and(|last| ["id", "ids", "key", "number", "pk", "ref"].contains(&last.as_str()))
+}
+
+/// Splits `create_order` or `createOrder` into lowercase words.
+fn words(name: &str) -> Vec<String> {
+    let mut spaced = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(if letter.is_alphanumeric() { letter } else { ' ' });
+    }
+    spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
 fn fields(value: &Value) -> Vec<Field> {

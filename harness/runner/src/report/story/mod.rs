@@ -43,13 +43,15 @@ pub(super) struct Sources<'a> {
     pub(super) circumstances: &'a Circumstances,
     pub(super) faults: Vec<RecordedFault>,
     pub(super) output: Output<'a>,
+    /// True if the query reached its row limit, so that any other ID may be an offender too.
+    pub(super) is_capped: bool,
 }
 
 /// A story, and its contribution to the summary.
 pub(super) struct Explanation {
     pub(super) story: Story,
     pub(super) sentences: Vec<String>,
-    /// The index of the operation that introduced each offending ID.
+    /// The index of the operation that introduced each offending ID, unless that is a guess.
     pub(super) ops: Vec<u64>,
 }
 
@@ -100,7 +102,10 @@ impl Sources<'_> {
             offenders.iter().map(|one| ids.origins[one.origin].op.invoked.index).collect();
         let kind = ids.origins[first.origin].kind();
         let others = ids.origins.iter().positions(|origin| {
-            origin.kind() == kind && origin.op.is_ok && !offending.contains(&origin.op.invoked.index)
+            !self.is_capped
+                && origin.kind() == kind
+                && origin.op.is_ok
+                && !offending.contains(&origin.op.invoked.index)
         });
         let others = others.map(|origin| Offender { origin, column: first.column.clone() }).collect_vec();
         let followed = sample(&offenders, MAX_OFFENDERS);
@@ -128,14 +133,15 @@ impl Sources<'_> {
             suspects: &suspects,
             is_complete,
         };
+        let certain = offenders.iter().filter(|one| one.assumed_column().is_none());
         Some(Explanation {
             story: narrator.story(),
             sentences: narrator.sentences(),
-            ops: offending.into_iter().collect(),
+            ops: certain.map(|one| ids.origins[one.origin].op.invoked.index).sorted().dedup().collect(),
         })
     }
 
-    /// Returns the trace of each ID up to the time `end`, and whether all output was readable.
+    /// Returns the trace of each ID up to the time `end`, and whether all output was searched.
     fn traces<'a>(
         &self,
         wanted: &[&Offender],
@@ -183,17 +189,31 @@ impl Sources<'_> {
             Some(built_in) => self.roles.describe(built_in),
             None => format!("{} {}", fault.kind, self.roles.label(&nodes)),
         };
+        let restarts = built_in.as_ref().is_some_and(Fault::restarts_nodes);
+        let heal_label =
+            if restarts { format!("restart {}", self.roles.label(&nodes)) } else { format!("heal: {label}") };
         let impact = match built_in {
-            // A custom fault may be a kill too.
-            _ if built_in.as_ref().is_none_or(Fault::restarts_nodes) => Impact::Destroys,
-            Some(Fault::Clock { .. }) => Impact::Unclear,
+            _ if restarts => Impact::Destroys,
             _ if fault.took_effect == Some(false) => Impact::Unclear,
+            // A custom fault may be a kill too.
+            None => Impact::Destroys,
+            Some(Fault::Clock { .. }) => Impact::Unclear,
             _ => Impact::Delays,
         };
         let [began, effective, heal_requested, healed] =
             [fault.began, fault.effective, fault.heal_requested, fault.heal_effective]
                 .map(|time| time.since(Time::default()));
-        FaultSpan { kind: fault.kind.clone(), label, nodes, began, effective, heal_requested, healed, impact }
+        FaultSpan {
+            kind: fault.kind.clone(),
+            label,
+            heal_label,
+            nodes,
+            began,
+            effective,
+            heal_requested,
+            healed,
+            impact,
+        }
     }
 }
 

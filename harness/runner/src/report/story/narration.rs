@@ -7,7 +7,7 @@ use engine::words::{count, truncate};
 use itertools::Itertools as _;
 use serde_json::Value;
 
-use super::ids::{Fit, Offender};
+use super::ids::Offender;
 use super::ranking::{Baseline, FaultSpan, Relation, Suspect};
 use super::{MAX_OFFENDERS, Sources, Trace};
 use crate::logs::is_distinctive;
@@ -34,27 +34,19 @@ pub(super) struct Narrator<'a> {
     pub(super) baseline: &'a Baseline<'a>,
     pub(super) faults: &'a [FaultSpan],
     pub(super) suspects: &'a [Suspect],
-    /// False if some output couldn't be read.
+    /// False if some output wasn't searched.
     pub(super) is_complete: bool,
 }
 
 impl Narrator<'_> {
     /// Returns the sentences for the summary.
     pub(super) fn sentences(&self) -> Vec<String> {
-        let mut sentences = Vec::new();
-        for suspect in self.suspects {
-            let opening = match (sentences.is_empty(), self.faults.len()) {
-                (true, 1) => "The only fault so far".to_owned(),
-                (true, all) => format!("Of {all} faults, the best match by timing"),
-                (false, _) => "The next best match".to_owned(),
-            };
-            sentences.push(format!("{opening}: {}.", self.cite(suspect)));
+        let mut sentences = self.assumption().into_iter().collect_vec();
+        for (rank, suspect) in self.suspects.iter().enumerate() {
+            sentences.push(format!("{}: {}.", self.introduce(rank), self.cite(suspect)));
         }
-        if sentences.is_empty() && !self.faults.is_empty() {
-            sentences.push(format!(
-                "No fault was active during the recorded work on {}.",
-                self.ids(self.followed)
-            ));
+        if self.suspects.is_empty() && !self.faults.is_empty() {
+            sentences.push("No fault stands out by its timing.".to_owned());
         }
         let unusual = self.trace.work().filter(|line| !self.baseline.is_usual(line)).last();
         if let Some(line) = unusual.or_else(|| self.trace.work().last()) {
@@ -64,18 +56,49 @@ impl Narrator<'_> {
         sentences
     }
 
+    fn assumption(&self) -> Option<String> {
+        let column = self.offender.assumed_column()?;
+        let origin = self.trace.origin;
+        Some(format!(
+            "This report assumes that the column `{column}` holds the `{}` of `{}`.",
+            origin.field.name(),
+            origin.op.f
+        ))
+    }
+
+    /// Says how the suspect with this rank compares with the others.
+    fn introduce(&self, rank: usize) -> String {
+        let suspect = &self.suspects[rank];
+        let is_tied = |other: &Suspect| other.score == suspect.score;
+        let Some(previous) = self.suspects[..rank].last() else {
+            let tied = if self.suspects.get(1).is_some_and(is_tied) { "tied for " } else { "" };
+            return match self.faults.len() {
+                1 => "The only fault so far".to_owned(),
+                all => format!("Of {all} faults, {tied}the best match by timing"),
+            };
+        };
+        let fault = &self.faults[suspect.fault];
+        if self.faults[previous.fault].overlaps(fault.began, fault.healed) {
+            "Another fault was active at the same time, so the two may have acted together".to_owned()
+        } else if is_tied(previous) {
+            "An equally good match".to_owned()
+        } else {
+            "The next best match".to_owned()
+        }
+    }
+
     fn cite(&self, suspect: &Suspect) -> String {
         let fault = &self.faults[suspect.fault];
         let clause = self.sources.circumstances.describe_fault(&fault.kind, fault.began);
         let clause = clause.unwrap_or_else(|| fault.label.clone());
         let relation = match suspect.relation {
-            Relation::InFlight => "It hit a request in flight for",
-            Relation::Logged => "It hit a node that had logged",
-            Relation::During => "It overlaps the work on",
-            Relation::After => "It followed the last recorded work on",
-            Relation::Before => "It ended just before the work on",
+            Relation::InFlight => "hit a request in flight for",
+            Relation::Logged => "hit a node that had logged",
+            Relation::During => "overlapped the work on",
+            Relation::After => "followed the last recorded work on",
+            Relation::Before => "ended just before the work on",
         };
-        format!("{clause}. {relation} {}", self.ids(suspect.traces.len()))
+        format!("{clause}. This fault {relation} {}", self.ids(suspect.traces.len()))
     }
 
     fn ids(&self, number: usize) -> String {
@@ -114,15 +137,14 @@ impl Narrator<'_> {
     }
 
     fn fault_events(&self, id: usize) -> Vec<StoryEvent> {
-        let FaultSpan { label, began, effective, heal_requested, .. } = &self.faults[id];
+        let FaultSpan { label, heal_label, began, effective, heal_requested, .. } = &self.faults[id];
         // A node can resume its work before the heal is confirmed.
-        let mut stages = vec![(*began, ""), (*heal_requested, "heal: ")];
+        let mut stages = vec![(*began, label.clone()), (*heal_requested, heal_label.clone())];
         // On a busy machine, a process can keep working for a while after its kill has begun.
         if *effective > *began + SLOW_INJECTION {
-            stages.insert(1, (*effective, "in effect: "));
+            stages.insert(1, (*effective, format!("in effect: {label}")));
         }
-        let events =
-            stages.into_iter().map(|(at, stage)| event(at, "fault".to_owned(), format!("{stage}{label}")));
+        let events = stages.into_iter().map(|(at, text)| event(at, "fault".to_owned(), text));
         events.update(|event| event.fault_id = Some(id)).collect()
     }
 
@@ -134,6 +156,7 @@ impl Narrator<'_> {
         let mut responses = Vec::new();
         for op in self.shown_ops() {
             let stage = |at, text: String| {
+                let text = (self.sources.output.conceal)(&text);
                 let mut event =
                     event(at, names.client(op.process), truncate(&history::printable(&text), MAX_TEXT));
                 event.op = Some(op.invoked.index);
@@ -156,21 +179,22 @@ impl Narrator<'_> {
 
     fn notes(&self, other_faults: usize) -> Vec<String> {
         let Trace { origin, ops, log, .. } = self.trace;
-        let name = origin.field.name();
-        let mut notes = Vec::new();
-        if let Some((column, Fit::Assumed)) = &self.offender.column {
-            notes.push(format!(
-                "This assumes that the column `{column}` holds the `{name}` of `{}`.",
-                origin.op.f
-            ));
+        let mut notes = self.assumption().into_iter().collect_vec();
+        if self.sources.is_capped {
+            notes.push(
+                "The query reached its row limit, so there are no known good IDs to compare with.".to_owned(),
+            );
         }
         if !self.is_complete {
-            notes.push("Some output of the nodes could not be searched.".to_owned());
+            notes.push(
+                "Some output of the nodes was not searched, because it was too large or unreadable."
+                    .to_owned(),
+            );
         } else if !log.has_dropped_shapes {
             for (line, ids) in self.baseline.missing(self.trace, Duration::MAX).iter().take(MAX_MISSING_LINES)
             {
                 notes.push(format!(
-                    "Missing here, but logged for {ids} of {} other IDs: a line like \"{}\" from {}.",
+                    "Not found for this ID, but logged for {ids} of {} other IDs: a line like \"{}\" from {}.",
                     self.others,
                     line.text,
                     self.sources.names.node(line.node)

@@ -38,6 +38,7 @@ pub(super) struct FaultSpan {
     pub(super) kind: String,
     /// A description with roles, such as `kill worker (n2)`.
     pub(super) label: String,
+    pub(super) heal_label: String,
     pub(super) nodes: Nodes,
     pub(super) began: Duration,
     pub(super) effective: Duration,
@@ -73,6 +74,7 @@ type Links = Vec<Option<(Relation, usize)>>;
 /// A fault that a report names.
 pub(super) struct Suspect {
     pub(super) fault: usize,
+    pub(super) score: usize,
     pub(super) relation: Relation,
     /// The indexes of the offending traces that have this relation.
     pub(super) traces: Vec<usize>,
@@ -104,6 +106,12 @@ impl<'a> Baseline<'a> {
         let counted = lines.iter().unique_by(|line| &line.shape).map(|line| (*line, counts[&line.shape]));
         let usual =
             counted.filter(|(_, count)| *count >= MIN_OTHERS && count * 100 >= others.len() * USUAL_PERCENT);
+        // A single trace may lack a step or log it late, so order the lines by their mean position.
+        let usual = usual.sorted_by_cached_key(|(usual, count)| {
+            let positions =
+                others.iter().filter_map(|trace| trace.work().position(|line| line.shape == usual.shape));
+            positions.sum::<usize>() * 1000 / count
+        });
         // Faults delay many IDs, so the median would overestimate the time that the work takes.
         let lengths = others.iter().map(|trace| trace.end().saturating_sub(trace.start()));
         let length = lengths.sorted().nth(others.len() / 4).unwrap_or_default();
@@ -158,13 +166,14 @@ impl<'a> Baseline<'a> {
             {
                 let traces =
                     links.iter().filter(|((own, _), _)| *own == relation).map(|(_, trace)| *trace).collect();
-                scored.push((score, Suspect { fault, relation, traces }));
+                scored.push(Suspect { fault, score, relation, traces });
             }
         }
-        scored.sort_by_key(|(score, _)| Reverse(*score));
-        let best = scored.first().map_or(0, |(score, _)| *score);
-        scored.retain(|(score, _)| score * 100 >= best * CITED_PERCENT);
-        scored.into_iter().take(MAX_CITED).map(|(_, suspect)| suspect).collect()
+        scored.sort_by_key(|suspect| Reverse(suspect.score));
+        let best = scored.first().map_or(0, |suspect| suspect.score);
+        scored.retain(|suspect| suspect.score > 0 && suspect.score * 100 >= best * CITED_PERCENT);
+        scored.truncate(MAX_CITED);
+        scored
     }
 
     fn relate(&self, trace: &Trace<'_>, faults: &[FaultSpan]) -> Links {

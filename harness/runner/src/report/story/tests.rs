@@ -20,6 +20,8 @@ struct Run {
     lines: Vec<Value>,
     output: Vec<(u64, u16, String)>,
     faults: Vec<RecordedFault>,
+    is_capped: bool,
+    max_bytes: Option<u64>,
 }
 
 impl Run {
@@ -63,6 +65,10 @@ impl Run {
     }
 
     fn story(&self, violation: &application::Finding) -> Option<Story> {
+        Some(self.explain(violation)?.story)
+    }
+
+    fn explain(&self, violation: &application::Finding) -> Option<Explanation> {
         let directory = tempfile::tempdir().unwrap();
         let path = |node: u16| directory.path().join(node.to_string());
         let zero = Instant::now();
@@ -74,7 +80,7 @@ impl Run {
         let text = self.lines.iter().sorted_by_key(|line| line["time"].as_u64()).join("\n") + "\n";
         let history = history::Reader::<_, Call>::new(text.as_bytes()).read_all().unwrap();
         let mut specs: Ops =
-            ["order", "add_user", "add_job", "get"].map(|f| (f.to_owned(), OpSpec::default())).into();
+            ["order", "add_user", "addJob", "get"].map(|f| (f.to_owned(), OpSpec::default())).into();
         specs.get_mut("order").unwrap().arguments.insert("order_id".to_owned(), Argument::Unique);
         specs.get_mut("get").unwrap().only_reads = true;
         let sources = Sources {
@@ -83,10 +89,16 @@ impl Run {
             names: &Names::default(),
             circumstances: &Circumstances::new(&history, None, &Names::default()),
             faults: self.faults.clone(),
-            output: Output { files: &files, zero, conceal: &|line| line.replace("hunter2", "***") },
+            output: Output {
+                files: &files,
+                zero,
+                conceal: &|line| line.replace("hunter2", "***"),
+                max_bytes: self.max_bytes.unwrap_or(u64::MAX),
+            },
+            is_capped: self.is_capped,
         };
         let end = Moment { index: u64::MAX, time: 200_000 * MILLISECOND };
-        Some(sources.explain(violation, end, &history)?.story)
+        sources.explain(violation, end, &history)
     }
 }
 
@@ -119,7 +131,7 @@ fn lost_job_names_the_kill_after_its_last_line() {
     assert_eq!(logged(&story), ["order 77 stored", "order 77 taken", "GET /orders/77"]);
     assert_eq!(
         story.notes[0],
-        r#"Missing here, but logged for 9 of 9 other IDs: a line like "order 1 paid" from n2."#
+        r#"Not found for this ID, but logged for 9 of 9 other IDs: a line like "order 1 paid" from n2."#
     );
 }
 
@@ -171,7 +183,7 @@ fn distant_fault_is_not_named() {
 fn received_number_is_followed_only_under_its_own_name() {
     let mut run = Run::healthy();
     run.op(100, "add_user", &json!({}), &json!({ "id": 6 }));
-    run.op(200, "add_job", &json!({}), &json!({ "data": [{ "id": 6, "ticket": 31 }] }));
+    run.op(200, "addJob", &json!({}), &json!({ "data": [{ "id": 6, "ticket": 31 }] }));
     run.log(300, WORKER, "user 6 left\nid=6\njob 6 failed\n6 retries\nticket 31 closed");
 
     assert_eq!(logged(&run.story(&rows("job_id", &[6])).unwrap()), ["job 6 failed"]);
@@ -207,4 +219,92 @@ fn rare_line_survives_a_flood_and_is_redacted() {
     let story = run.story(&rows("order_id", &[77])).unwrap();
     assert!(logged(&story)[4].ends_with("é order 77 dropped by ***"), "{story:?}");
     assert_eq!(story.notes.last().unwrap(), "Not shown: 1997 more log lines.");
+}
+
+#[test]
+fn cut_leaves_no_part_of_a_secret() {
+    let mut run = Run::default();
+    for padding in 140..170 {
+        run.lines.clear();
+        run.op(0, "order", &json!({ "order_id": 77, "text": "x".repeat(padding) + "hunter2" }), &json!({}));
+        run.output = vec![(5, API, format!("{} order 77 hunter2 ok", "x".repeat(4082)))];
+        let text = run.story(&rows("order_id", &[77])).unwrap().lines().join("\n");
+        assert!(text.contains("order 77 …") && !text.contains("hun"), "{text}");
+    }
+}
+
+#[test]
+fn row_is_followed_by_its_own_id_and_guesses_are_marked() {
+    let mut run = Run::default();
+    run.op(0, "order", &json!({ "order_id": "ref-123" }), &json!({ "id": 6 }));
+    let mut violation = rows("id", &[6]);
+    violation.rows[0].push(("owner".to_owned(), "ref-123".to_owned()));
+    assert_eq!(run.story(&violation).unwrap().value, "6");
+
+    let guess = run.explain(&rows("purchase_id", &[6])).unwrap();
+    assert!(guess.ops.is_empty() && guess.sentences[0].contains("assumes"));
+}
+
+#[test]
+fn duplicated_id_is_followed_without_false_aliases() {
+    let mut run = Run::default();
+    run.op(
+        0,
+        "addJob",
+        &json!({}),
+        &json!({ "id": 6, "by": "worker-1", "hash": "sha256", "why": "insufficient_funds" }),
+    );
+    for at in 1..7 {
+        run.op(at * 100, "addJob", &json!({}), &json!({ "id": 6 }));
+    }
+    run.log(900, WORKER, "job 6 failed\nuser id=6\nworker-1 is idle\nsha256\ninsufficient_funds");
+    assert_eq!(logged(&run.story(&rows("job_id", &[6])).unwrap()), ["job 6 failed"]);
+    assert_eq!(run.story(&rows("user_id", &[6])), None);
+}
+
+#[test]
+fn tied_and_concurrent_faults_are_described_as_such() {
+    let mut run = Run::healthy();
+    run.fault(10_000, "pause", API);
+    run.fault(10_000, "pause", WORKER);
+    let sentences = run.explain(&rows("order_id", &[1])).unwrap().sentences;
+    assert!(sentences[0].contains("tied") && sentences[1].contains("at the same time"), "{sentences:?}");
+}
+
+#[test]
+fn fault_that_matches_other_ids_better_is_not_named() {
+    let mut run = Run::healthy();
+    run.fault(10_500, "pause", API);
+    run.faults[0].heal_effective = Time::seconds(99);
+    assert_eq!(
+        run.explain(&rows("order_id", &[1])).unwrap().sentences[0],
+        "No fault stands out by its timing."
+    );
+}
+
+#[test]
+fn ineffective_custom_fault_hits_nothing() {
+    let mut run = Run::healthy();
+    run.order(15_000, 77);
+    run.fault(15_200, "evict", WORKER);
+    run.faults[0].targets.nodes.insert(NodeId(WORKER));
+    for took_effect in [true, false] {
+        run.faults[0].took_effect = Some(took_effect);
+        let sentences = run.explain(&rows("order_id", &[77])).unwrap().sentences;
+        assert_eq!(sentences[0].contains("This fault hit"), took_effect, "{sentences:?}");
+    }
+}
+
+#[test]
+fn absent_lines_are_listed_in_order_unless_a_limit_was_reached() {
+    let mut run = Run::healthy();
+    run.output.retain(|(.., text)| text != "order 1 stored" && !text.contains('9'));
+    let first_note = |run: &Run| run.story(&rows("order_id", &[9])).unwrap().notes.remove(0);
+    assert!(first_note(&run).contains("order 2 stored"));
+    run.max_bytes = Some(10);
+    assert!(first_note(&run).contains("was not searched"));
+    assert!(logged(&run.story(&rows("order_id", &[8])).unwrap()).is_empty());
+    run.max_bytes = None;
+    run.is_capped = true;
+    assert!(!run.story(&rows("order_id", &[9])).unwrap().notes.concat().contains("Not found"));
 }
