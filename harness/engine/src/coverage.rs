@@ -119,6 +119,9 @@ pub struct Coverage {
     /// The number of runs with each workload. Only a search counts them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     workloads: BTreeMap<String, u64>,
+    /// The number of runs with each one-way cut between roles. Only a search counts them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    link_cuts: BTreeMap<String, u64>,
     /// How often each maintenance command that was started has succeeded.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     maintenance: BTreeMap<String, u64>,
@@ -147,6 +150,11 @@ impl Coverage {
     /// Counts runs with this workload. With 0, it notes that a search could have chosen the workload.
     pub fn add_workload(&mut self, name: &str, runs: u64) {
         *self.workloads.entry(name.to_owned()).or_default() += runs;
+    }
+
+    /// Counts runs with a one-way cut, such as `partition:api->db`. With 0, it notes that the cut was possible.
+    pub fn add_link_cut(&mut self, name: &str, runs: u64) {
+        *self.link_cuts.entry(name.to_owned()).or_default() += runs;
     }
 
     /// Returns each workload of a search, with its number of runs.
@@ -182,6 +190,9 @@ impl Coverage {
     pub fn merge(&mut self, other: &Coverage) {
         other.faults().for_each(|(kind, times)| self.add_faults(kind, times));
         other.workloads().for_each(|(name, runs)| self.add_workload(name, runs));
+        for (name, runs) in &other.link_cuts {
+            self.add_link_cut(name, *runs);
+        }
         other.facts().for_each(|(name, times)| self.add_named(name, times));
         other.situations().for_each(|(name, times)| self.add_situation(name, times));
         for (kind, roles) in &other.faults_by_role {
@@ -297,6 +308,10 @@ impl Coverage {
             _ => vec![format!("the workloads {}", untried.join(", "))],
         };
         phrases.extend(self.spared_roles());
+        let uncut = self.link_cuts.iter().filter(|(_, runs)| **runs == 0).map(|(name, _)| name).join(", ");
+        if !uncut.is_empty() {
+            phrases.push(uncut);
+        }
         phrases
     }
 
@@ -433,8 +448,10 @@ mod tests {
             for name in ["set", "bank", "watch"] {
                 run.add_workload(name, (name == used).into());
             }
+            run.add_link_cut("partition:a->b", (used == "set").into());
+            run.add_link_cut("partition:b->a", 0);
             all.merge(&run);
         }
-        assert_eq!(all.not_tried().unwrap(), "the workload watch");
+        assert_eq!(all.not_tried().unwrap(), "the workload watch; partition:b->a");
     }
 }

@@ -37,7 +37,7 @@ pub struct Rule {
     pub enough_runs: u64,
     /// True if a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
-    /// The minimum number of valid runs in the whole series.
+    /// The minimum number of valid runs in the whole series. If any run has faults, only runs with faults count.
     pub min_valid_runs: u64,
     /// True if a series in which faults hit the leader must include at least one leader change.
     pub requires_failover: bool,
@@ -78,6 +78,8 @@ pub enum Doubt {
         valid: u64,
         /// The required number of valid runs.
         needed: u64,
+        /// The number of further valid runs that don't count, because they had no faults.
+        fault_free: u64,
     },
     /// Faults hit the leader, but no other node ever took over.
     NoFailover,
@@ -122,7 +124,12 @@ impl Rule {
             known_runs,
             ..Totals::default()
         };
-        let Some(first) = finding else { return totals };
+        let Some(first) = finding else {
+            if self.min_valid_runs > 0 && totals.known_runs == 0 && totals.faults.is_empty() {
+                totals.fault_free_runs = 1;
+            }
+            return totals;
+        };
 
         // By default, a single inconclusive run isn't reported as a finding. Keep its reason, which is shown if most
         // runs turn out to be inconclusive.
@@ -169,8 +176,10 @@ impl Rule {
         }
         // Require a minimum number of valid runs. Skip this check if a run hit a bug listed with `--known`, because
         // that already proves that the series can find bugs.
-        if is_whole && totals.known_runs == 0 && totals.valid_runs() < self.min_valid_runs {
-            doubts.push(Doubt::TooFewRuns { valid: totals.valid_runs(), needed: self.min_valid_runs });
+        let fault_free = if totals.faults.is_empty() { 0 } else { totals.fault_free_runs };
+        let valid = totals.valid_runs().saturating_sub(fault_free);
+        if is_whole && totals.known_runs == 0 && valid < self.min_valid_runs {
+            doubts.push(Doubt::TooFewRuns { valid, needed: self.min_valid_runs, fault_free });
         }
         if totals.runs == 0 {
             return doubts;
@@ -225,8 +234,9 @@ impl fmt::Display for Doubt {
                 }
                 why.iter().try_for_each(|why| write!(f, ": {why}"))
             }
-            Doubt::TooFewRuns { valid, needed } => {
-                write!(f, "too few valid runs: {valid} of the required {needed}")
+            Doubt::TooFewRuns { valid, needed, fault_free } => {
+                let runs = if *fault_free > 0 { "runs with faults" } else { "runs" };
+                write!(f, "too few valid {runs}: {valid} of the required {needed}")
             }
             Doubt::Incomplete(sentence) => f.write_str(sentence),
         }
@@ -341,5 +351,19 @@ mod tests {
         outcome.set_findings([flipped, Finding::new(Kind::History, "lost", "")]);
         let totals = Rule::default().count(outcome);
         assert_eq!(totals.ordered_failures().next().unwrap().0, "lost");
+    }
+
+    #[test]
+    fn runs_without_faults_count_only_if_no_run_has_faults() {
+        let rule = Rule { min_valid_runs: 2, ..Rule::default() };
+        let mut totals = rule.count(Outcome::default());
+        totals.add(rule.count(Outcome::default()));
+        assert!(rule.doubts(&totals, true).is_empty());
+
+        let mut killed = Outcome::default();
+        killed.requested_faults.insert("kill".to_owned());
+        killed.coverage.add_faults("kill", 1);
+        totals.add(rule.count(killed));
+        assert_eq!(rule.doubts(&totals, true), [Doubt::TooFewRuns { valid: 1, needed: 2, fault_free: 2 }]);
     }
 }

@@ -43,6 +43,9 @@ pub struct Totals {
     /// The number of runs that failed with known findings only.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub known_runs: u64,
+    /// The number of valid runs that requested no faults. Only a series with a minimum of valid runs counts them.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) fault_free_runs: u64,
     /// The runs that make their series unknown, by the signature of their finding.
     pub unknown: BTreeMap<String, Group>,
     /// The first of the runs that prove nothing but are tolerated.
@@ -173,6 +176,7 @@ impl Totals {
             self.known.entry(directory).or_insert(Known { name, ..Known::default() }).seeds.extend(seeds);
         }
         self.known_runs += other.known_runs;
+        self.fault_free_runs += other.fault_free_runs;
         let candidates = [self.first_inconclusive.take(), other.first_inconclusive];
         self.first_inconclusive = candidates.into_iter().flatten().min();
     }

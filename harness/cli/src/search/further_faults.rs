@@ -7,7 +7,7 @@ use engine::Targets;
 use frontend::exit::Refusal;
 use frontend::recheck::SavedFinding;
 use itertools::Itertools as _;
-use nemesis::{Aim, AnyStep, Fault, Grudge, Roles};
+use nemesis::{Aim, AnyStep, Fault, Grudge, Kind, Roles};
 use runner::RealRun;
 
 use super::reduce::first_candidate;
@@ -35,6 +35,19 @@ pub(super) fn without_known_faults(
         candidate.steps.iter().filter_map(|step| remainder(step, &candidate.roles, run, known)).collect_vec();
     candidate.replace_steps(&steps);
     Ok(Some(candidate.to_case()))
+}
+
+/// Returns the case of a run without flipped bits, and without the `posix` crash model if the search chose it.
+pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, Refusal> {
+    let (mut candidate, ..) = first_candidate(case, run)?;
+    let mut steps = candidate.steps.clone();
+    steps.retain(|step| step.aim.built_in().is_none_or(|aim| aim.kind() != Kind::BitFlip));
+    candidate.replace_steps(&steps);
+    let generated = &mut candidate.base.generated;
+    if generated.has("crash-model") {
+        generated.crash_model = generated.crash_model.with_posix(false);
+    }
+    Ok(candidate.to_case())
 }
 
 fn is_known(known: &[&SavedFinding], kind: &str, target: &str) -> bool {
@@ -73,7 +86,7 @@ fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFindin
 
 #[cfg(test)]
 mod tests {
-    use nemesis::{AnySchedule, Kind, NodeId, Role};
+    use nemesis::{AnySchedule, NodeId, Role};
 
     use super::*;
     use crate::conditions::finding_of;

@@ -11,7 +11,7 @@ use frontend::exit::Refusal;
 use frontend::recheck::{SavedEngine, SavedFinding};
 use itertools::Itertools as _;
 
-use super::further_faults::without_known_faults;
+use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
 use super::recorded::record_of;
 use super::variations::FAULT_NOT_TESTED;
@@ -118,14 +118,27 @@ impl KnownFindings {
         outcome: &mut Outcome,
         run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
     ) -> Result<(), Refusal> {
+        // Compare a finding under its plain name if it didn't need the damage that preceded it.
+        let ordinary = self.known_without_damage(case, outcome, run)?;
+        for finding in outcome.finding.iter_mut().chain(&mut outcome.other_findings) {
+            if ordinary.contains(finding) {
+                *finding = without_precondition(finding);
+            }
+        }
+
         let mut matches = self.matches(case, outcome)?;
         for name in matches.iter().map(|known| known.saved.name.clone()).unique().collect_vec() {
             let saved =
                 matches.iter().map(|known| &known.saved).filter(|saved| saved.name == name).collect_vec();
             let Some(record) = record_of(outcome)? else { break };
             let Some(rest) = without_known_faults(case, &record, &saved)? else { continue };
-            let has_recurred =
-                |run: &Outcome| run.findings().any(|finding| saved.iter().any(|saved| saved.names(finding)));
+            let has_recurred = |run: &Outcome| {
+                run.findings().any(|finding| {
+                    saved
+                        .iter()
+                        .any(|saved| saved.names(finding) || saved.names(&without_precondition(finding)))
+                })
+            };
             match self.repeat(rest, run)? {
                 Repetition::Passed => {}
                 Repetition::Failed(failed) if !has_new_bug(outcome, &matches) => {
@@ -150,7 +163,44 @@ impl KnownFindings {
             }
         }
         self.move_out(&matches, seed, outcome);
+
+        // A finding that is new after all needs the name under which its run recorded it.
+        for finding in outcome.finding.iter_mut().chain(&mut outcome.other_findings) {
+            if let Some(original) =
+                ordinary.iter().find(|original| without_precondition(original) == *finding)
+            {
+                finding.clone_from(original);
+            }
+        }
         Ok(())
+    }
+
+    /// Returns the findings with a precondition that recur as known findings when the run is repeated without the
+    /// damage. Removing only the known faults wouldn't settle this, because the `posix` model acts through them.
+    fn known_without_damage(
+        &self,
+        case: &Case,
+        outcome: &Outcome,
+        run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
+    ) -> Result<Vec<Finding>, Refusal> {
+        let is_saved = |finding: &Finding| self.0.iter().any(|known| known.saved.explains(finding, outcome));
+        let mut findings = outcome.findings().cloned().collect_vec();
+        findings.retain(|finding| !is_saved(finding) && is_saved(&without_precondition(finding)));
+        if findings.is_empty() {
+            return Ok(findings);
+        }
+        let Some(record) = record_of(outcome)? else { return Ok(Vec::new()) };
+        let undamaged = without_damage(case, &record)?;
+        let mut matches = Vec::new();
+        for _ in 0..REPEATS {
+            if matches.is_empty()
+                && let Ended::Outcome(rerun) = run(&undamaged)?
+            {
+                matches = self.matches(&undamaged, &rerun)?;
+            }
+        }
+        findings.retain(|finding| is_matched(&without_precondition(finding), &matches));
+        Ok(findings)
     }
 
     fn repeat(
@@ -206,6 +256,13 @@ impl KnownFindings {
         }
         outcome.set_findings(new);
     }
+}
+
+fn without_precondition(finding: &Finding) -> Finding {
+    let mut plain = finding.clone();
+    finding.plain_name().clone_into(&mut plain.signature);
+    plain.precondition = None;
+    plain
 }
 
 fn is_matched(finding: &Finding, matches: &[&KnownFinding]) -> bool {
@@ -298,6 +355,27 @@ mod tests {
         assert_eq!(separate(Some(Kind::History)), (false, false));
         assert_eq!(separate(Some(Kind::Undecided)), (false, true));
         assert_eq!(separate(Some(Kind::Inconclusive)), (false, true));
+
+        // After damage, the known finding must also recur without that damage.
+        for recurs in [true, false] {
+            let mut damaged = Finding::new(Kind::History, "lost write (after damage)", "");
+            damaged.precondition = Some("after damage".to_owned());
+            let mut outcome = Outcome::default();
+            outcome.coverage = record.coverage.clone();
+            outcome.folder = Some(directory.path().to_owned());
+            outcome.set_findings([damaged]);
+            let repeat = |case: &Case| {
+                let mut rerun = Outcome::default();
+                if recurs && case.schedule.as_ref().unwrap().contains("kill") {
+                    rerun.coverage = coverage(&["kill"]);
+                    rerun.set_findings([Finding::new(Kind::History, "lost write", "")]);
+                }
+                Ok(Ended::Outcome(Box::new(rerun)))
+            };
+            let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
+            known.separate(1, &mut case, &mut outcome, &repeat).unwrap();
+            assert_eq!(outcome.has_only_known_findings(), recurs);
+        }
     }
 
     #[test]

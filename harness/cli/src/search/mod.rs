@@ -4,7 +4,7 @@
 //! A search has four steps:
 //!
 //! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
-//! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](Pace) of its faults to those measurements.
+//! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](Mix::set_pace) of its faults to those measurements.
 //! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
 //! 4. Each new finding is [reduced](reduce) and gets a [bug report](bug_report). The search then runs [variations] of
 //!    the case to measure how often it fails. Findings that the user listed with [`--known`](known) skip this step.
@@ -49,7 +49,7 @@ use runner::Password;
 
 use self::calibration::Calibration;
 use self::known::KnownFindings;
-use self::mix::{Mix, Pace};
+use self::mix::Mix;
 use self::novelty::Novelty;
 use self::output::Reductions;
 use self::process::Launcher;
@@ -107,11 +107,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     mix.first_seed = seeds.start;
     let calibration =
         if series.unfinished().is_empty() { None } else { calibrate(&mut mix, &launcher, budget)? };
-    if calibration::is_needed(&mix) {
-        // If calibration failed, assume that the system is fast. The search still tests a slow system, because some of
-        // its runs get a long-lasting fault regardless of the calibration.
-        mix.pace = Some(Pace { calibration: calibration.unwrap_or_default(), budget });
-    }
+    mix.set_pace(calibration, budget);
 
     // Run the search, and then reduce its findings. Calibration doesn't count toward `--for`.
     series.restart_clock();

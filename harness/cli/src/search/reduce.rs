@@ -138,7 +138,7 @@ pub(super) fn reduce_run(
     // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may need one of them.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
-    let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, recorded.naming());
+    let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, &recorded);
     let faults_left = AtomicUsize::new(candidate.steps.len());
     let smallest = progress::while_reducing(&faults_left, || {
         let mut smallest =
@@ -148,7 +148,8 @@ pub(super) fn reduce_run(
             smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
         }
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
-            let name = tries.name().expect("a run has shown the target");
+            let plain_name = tries.plain_target(&outcome).map(|finding| finding.signature.as_str());
+            let name = plain_name.or(tries.name()).expect("a run has shown the target");
             // The conditions must not come from a run that may show a different bug.
             let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
             let saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;

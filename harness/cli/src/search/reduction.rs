@@ -217,9 +217,13 @@ impl Reduction {
             example.steps.clone_from(&after.steps);
         }
         example.repeat.clone_from(&self.repeat);
+        let has_lost_precondition = example.precondition != finding.precondition;
+        example.precondition.clone_from(&finding.precondition);
         example.sentence.clone_from(&finding.sentence);
         example.evidence.clone_from(&finding.evidence);
-        example.synopsis.clone_from(&finding.synopsis);
+        // The default headline is the name of the group, whose precondition the reducer may have removed.
+        example.synopsis =
+            if has_lost_precondition { Some(finding.synopsis()) } else { finding.synopsis.clone() };
     }
 }
 

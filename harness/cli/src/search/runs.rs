@@ -23,7 +23,7 @@ use super::process::{Ended, Launcher, discount};
 use super::progress::Announcer;
 use super::reduce::{self, Original};
 use super::tries::Target;
-use super::unsupported::{Unsupported, lacks_successes};
+use super::unsupported::{Unsupported, has_single_node, lacks_successes};
 use super::{overload, real_time};
 use crate::args::{KeepArg, SearchArgs};
 use crate::case::{Case, run_command};
@@ -142,7 +142,7 @@ impl<'a> Search<'a> {
             response = run(&case)?;
         }
         // An operation can lose every race for a few seconds. That is only suspicious in a run of full length.
-        if let Some(longer) = Mix::lengthened(&case)
+        if let Some(longer) = self.mix.lengthened(&case)
             && lacks_successes(&response.ended)
         {
             case = longer;
@@ -259,7 +259,12 @@ impl<'a> Search<'a> {
                     target: Target::Signature(signature.clone()),
                     must_report,
                 };
-                reduce::reduce_run(original, &report, self.launcher, budget)
+                let is_single = has_single_node(&original.case);
+                let mut reduction = reduce::reduce_run(original, &report, self.launcher, budget)?;
+                if is_single && let Some(after) = &mut reduction.after {
+                    after.outcome.finding.iter_mut().for_each(mention_single_node);
+                }
+                Ok::<_, Refusal>(reduction)
             };
 
             // If that run doesn't fail again, it may have depended on lucky timing. Try other runs with the same
@@ -304,10 +309,10 @@ impl Engine for Search<'_> {
         if let Ended::Outcome(outcome) = &mut ended {
             let original = outcome.folder.clone();
             let out = folder.join("without-known-faults");
+            self.mix.add_coverage(&case, outcome);
             self.known.separate(seed, &mut case, outcome, &|case| self.repeat(case, &out))?;
-            // List the other workloads too, so that the summary can name those that no run got to.
-            for workload in self.mix.all_workloads() {
-                outcome.coverage.add_workload(&workload, (workload == self.mix.workload_of(&case)).into());
+            if has_single_node(&case) {
+                outcome.finding.iter_mut().chain(&mut outcome.other_findings).for_each(mention_single_node);
             }
             if outcome.folder != original {
                 shown = out.join(Folder::LATEST);
@@ -389,6 +394,13 @@ pub(super) fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());
     outcome
+}
+
+/// Says in the headline that the run had a single node, because some systems rely on replicas for durability.
+fn mention_single_node(finding: &mut Finding) {
+    let mut synopsis = finding.synopsis();
+    synopsis.headline = format!("on a single node: {}", synopsis.headline);
+    finding.synopsis = Some(synopsis);
 }
 
 /// Returns the output directory of the run with this seed.

@@ -5,6 +5,8 @@
 //!
 //! One of these failures must have the exact name of the finding. Otherwise, the case of a `lost write` could shrink to
 //! one with only stale reads, because both bugs can appear as a `missed write`.
+//!
+//! A finding loses its precondition, such as `after a flipped bit`, once a candidate shows it without that damage.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -15,6 +17,7 @@ use std::time::{Duration, Instant};
 use engine::{Finding, Kind, Naming, Outcome, Reducible, Verdict, run_seeds};
 use frontend::exit::Refusal;
 use frontend::signals::is_interrupted;
+use runner::RealRun;
 
 use super::admission::Admission;
 use super::candidate::Candidate;
@@ -52,6 +55,10 @@ pub(super) struct Tries<'a> {
     naming: Naming,
     /// The current signature of the target, once a run has certainly shown it.
     signature: OnceLock<String>,
+    /// The name of the target without its precondition, if it has one.
+    plain_name: Option<String>,
+    /// True once an accepted candidate has shown the plain name. All later candidates must show it too.
+    requires_plain_name: AtomicBool,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
     /// Set when the original case has failed again.
@@ -65,8 +72,12 @@ impl<'a> Tries<'a> {
         scratch: &'a Path,
         threads: usize,
         target: Target,
-        naming: Naming,
+        original: &RealRun,
     ) -> Tries<'a> {
+        let after_damage = original.findings.iter().find(|finding| {
+            finding.precondition.is_some()
+                && matches!(&target, Target::Signature(name) if *name == finding.signature)
+        });
         Tries {
             settings,
             launcher,
@@ -75,7 +86,9 @@ impl<'a> Tries<'a> {
             threads: if settings.layout.has_running_nodes() { 1 } else { threads },
             admission: Admission::new(0, !settings.layout.has_containers()),
             target,
-            naming,
+            naming: original.naming(),
+            plain_name: after_damage.map(|finding| finding.plain_name().to_owned()),
+            requires_plain_name: AtomicBool::new(false),
             signature: OnceLock::new(),
             needed: 1.into(),
             deadline: OnceLock::new(),
@@ -151,7 +164,7 @@ impl<'a> Tries<'a> {
             return Err(errors[0].refusal());
         }
         // The first run goes into the bug report, so prefer one that certainly shows the target.
-        failed.sort_by_key(|run| !self.is_certain(run));
+        failed.sort_by_key(|run| (self.plain_target(run).is_none(), !self.is_certain(run)));
         Ok(Batch { failed })
     }
 
@@ -172,11 +185,25 @@ impl<'a> Tries<'a> {
 
     /// True if a run has the target itself, and not just a finding that may be the same bug.
     pub(super) fn is_certain(&self, run: &Outcome) -> bool {
+        if self.plain_target(run).is_some() {
+            return true;
+        }
         let Some(name) = self.signature.get() else { return false };
         run.findings().any(|finding| finding.has_name(name, Naming::Current))
     }
 
+    /// Returns the finding of a run that shows that the target doesn't need its precondition.
+    pub(super) fn plain_target<'o>(&self, run: &'o Outcome) -> Option<&'o Finding> {
+        let name = self.plain_name.as_deref()?;
+        run.findings()
+            .find(|finding| finding.verdict() == Verdict::Invalid && finding.has_name(name, Naming::Current))
+    }
+
     fn find_target<'o>(&self, outcome: &'o Outcome) -> Option<&'o Finding> {
+        let plain = self.plain_target(outcome);
+        if plain.is_some() || self.requires_plain_name.load(Ordering::Relaxed) {
+            return plain;
+        }
         if let Target::Verdict(verdict) = self.target {
             let first = outcome.findings().find(|finding| explains_verdict(finding, verdict))?;
             self.signature.get_or_init(|| first.signature.clone());
@@ -235,7 +262,12 @@ impl Reducible for Tries<'_> {
     fn fails_alike(&self, batch: &Batch) -> bool {
         let is_original = self.deadline.get().is_none();
         let has_certain = batch.failed.iter().any(|run| self.is_certain(run));
-        (is_original || has_certain) && batch.failed.len() >= self.needed.load(Ordering::Relaxed)
+        let is_accepted =
+            (is_original || has_certain) && batch.failed.len() >= self.needed.load(Ordering::Relaxed);
+        if is_accepted && batch.failed.iter().any(|run| self.plain_target(run).is_some()) {
+            self.requires_plain_name.store(true, Ordering::Relaxed);
+        }
+        is_accepted
     }
 
     fn cost(&self, _: &Batch) -> u64 {

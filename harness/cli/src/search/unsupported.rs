@@ -160,19 +160,27 @@ fn compare(
     (matches!(control, Ended::Outcome(_)) && outage(&control).is_none()).then_some(reason)
 }
 
-fn has_single_node(case: &Case) -> bool {
+/// True if the search chose a single node for this case.
+pub(super) fn has_single_node(case: &Case) -> bool {
     case.generated.common.chosen_nodes() == Some(1)
 }
 
-/// Describes how the system failed to start or to serve. A wrong result is a bug on any number of nodes, so it
-/// doesn't count.
+/// Describes how the system failed to start or to serve. Returns `None` if the run has a wrong result or a crash under
+/// load, which is a bug on any number of nodes.
 fn outage(ended: &Ended) -> Option<String> {
     match ended {
         Ended::Failure(failure) => Some(failure.why.replace('\n', " ")),
         Ended::Outcome(outcome) => {
+            let has_bug = outcome.findings().any(|finding| match finding.kind {
+                Kind::History | Kind::Invariant => true,
+                Kind::Crash | Kind::Restart => outcome.ops > 0,
+                _ => false,
+            });
+            if has_bug {
+                return None;
+            }
             let finding = outcome.finding.as_ref()?;
             match finding.kind {
-                Kind::History => None,
                 Kind::Inconclusive => symptom(ended),
                 _ => Some(finding.sentence.clone()),
             }
@@ -218,4 +226,25 @@ fn operation_that_always_fails(figures: &runner::report::Figures) -> Option<Stri
 fn may_be_unsupported(outcome: &Outcome) -> bool {
     let is_proven = |kind, verdict| verdict == Verdict::Invalid && kind != Kind::Liveness;
     outcome.finding.is_some() && !outcome.findings().any(|finding| is_proven(finding.kind, finding.verdict()))
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::Finding;
+
+    use super::*;
+
+    #[test]
+    fn bug_on_a_single_node_is_not_an_outage() {
+        let is_outage = |kinds: &[Kind], ops| {
+            let mut outcome = Outcome::default();
+            outcome.ops = ops;
+            outcome.set_findings(kinds.iter().map(|kind| Finding::new(*kind, format!("{kind:?}"), "")));
+            outage(&Ended::Outcome(Box::new(outcome))).is_some()
+        };
+        assert!(is_outage(&[Kind::Crash], 0));
+        assert!(is_outage(&[Kind::Liveness], 9));
+        assert!(!is_outage(&[Kind::Crash], 9));
+        assert!(!is_outage(&[Kind::Liveness, Kind::Invariant], 9));
+    }
 }

@@ -62,7 +62,8 @@ impl Finding {
         }
     }
 
-    fn plain_name(&self) -> &str {
+    /// Returns the signature without the [precondition](Finding::precondition).
+    pub fn plain_name(&self) -> &str {
         self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 

@@ -53,7 +53,7 @@ impl Timeline<'_> {
     }
 
     fn follows_lost_directory_change(&self, finding: &Finding) -> bool {
-        let mut losses = self.played.power_losses.iter().filter(|loss| loss.has_lost_names);
+        let mut losses = self.played.power_losses.iter().filter(|loss| loss.has_lost_directory_change);
         losses.any(|loss| self.time_of(loss.at) < detected_by(finding) && can_cause(loss.node, finding))
     }
 

@@ -14,6 +14,7 @@ use super::Mix;
 use super::dimension::{FAULT, LINKS, LONG_FAULT, PATTERN, POSIX};
 use super::planner::Draft;
 use crate::args::RunFlags;
+use crate::search::calibration;
 
 /// The maximum number of kinds of fault in one run.
 pub(super) const MAX_KINDS: usize = 4;
@@ -38,7 +39,7 @@ pub(super) const MAINTENANCE: &str = "maintenance";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Pattern {
     /// No generated faults.
-    Calm,
+    NoFaults,
     /// A few kinds of fault.
     Mixed,
     /// One of the [`PAIRS`], without other faults that would get in between.
@@ -60,7 +61,7 @@ impl Mix {
         let mut options = vec![
             (Pattern::Mixed, 10),
             // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
-            (Pattern::Calm, if self.system.protocol().isolates() { 6 } else { 1 }),
+            (Pattern::NoFaults, if self.system.protocol().isolates() { 6 } else { 1 }),
             // If the leader is hidden, no other pattern can cause a slow failover.
             (Pattern::Long, if self.is_leader_hidden() { 5 } else { 2 }),
             (Pattern::LinkCuts, 4),
@@ -70,26 +71,39 @@ impl Mix {
             options.push((Pattern::Pair(pair), if is_steered { 4 } else { 2 }));
         }
         options.retain(|(pattern, _)| self.allows(*pattern));
-        draft.choose(PATTERN, &options).unwrap_or(Pattern::Calm)
+        draft.choose(PATTERN, &options).unwrap_or(Pattern::NoFaults)
     }
 
     /// True if the system and the user's flags allow runs with this pattern.
     pub(super) fn allows(&self, pattern: Pattern) -> bool {
         match pattern {
-            Pattern::Calm => {
+            Pattern::NoFaults => {
                 let has_fault_flag = FAULT_FLAGS.iter().any(|flag| self.is_fixed(flag));
                 let asks_for_faults = self.named_faults.is_some() || self.chain.is_some() || has_fault_flag;
                 self.faults.is_empty() || !asks_for_faults
             }
             Pattern::Mixed => !self.faults.is_empty(),
-            Pattern::Pair(pair) => pair.iter().all(|name| self.has_untargeted(name)),
+            Pattern::Pair(pair) => {
+                let has_long_kind = pair.iter().any(|name| can_last_long(&FaultEntry::new(name, None)));
+                pair.iter().all(|name| self.has_untargeted(name))
+                    && (has_long_kind || !self.is_fixed("long-fault"))
+            }
             Pattern::Long => {
                 let has_peers = self.settings.layout.roles().nodes().len() > 1;
-                let has_free_timing = self.pace.is_some() && !self.is_fixed("time-limit");
-                has_peers && has_free_timing && self.aimed_faults.iter().any(can_last_long)
+                let has_free_timing =
+                    self.pace.is_some() && calibration::is_needed(self) && !self.is_fixed("time-limit");
+                has_peers
+                    && has_free_timing
+                    && self.aimed_faults.iter().any(|entry| self.suits_long_run(entry))
             }
             Pattern::LinkCuts => !self.link_cuts().is_empty(),
         }
+    }
+
+    /// True if this can be the long fault of [`Pattern::Long`]. If the leader is hidden, it must hit the leader's role.
+    pub(super) fn suits_long_run(&self, entry: &FaultEntry) -> bool {
+        let can_hit_leader = entry.kind().is_some_and(|kind| self.is_on_default_role(entry, kind));
+        can_last_long(entry) && (can_hit_leader || !self.is_leader_hidden())
     }
 
     fn has_untargeted(&self, name: &str) -> bool {
@@ -157,7 +171,7 @@ impl Mix {
         flags: &mut RunFlags,
     ) {
         let faults: FaultList = match pattern {
-            Pattern::Calm => return,
+            Pattern::NoFaults => return,
             Pattern::Mixed | Pattern::Long => self.choose_kinds(draft, pattern, pool).into(),
             Pattern::Pair(pair) => Vec::from(pair.map(|name| FaultEntry::new(name, None))).into(),
             Pattern::LinkCuts => draft.choose(LINKS, &self.link_cuts()).unwrap_or_default(),
@@ -183,13 +197,21 @@ impl Mix {
     }
 
     fn choose_kinds(&self, draft: &mut Draft<'_>, pattern: Pattern, pool: &[FaultEntry]) -> Vec<FaultEntry> {
+        let mut pool = pool.to_vec();
+        if pattern == Pattern::Long {
+            // A chain extends the first fault that can last long, so each such fault must be suitable.
+            pool.retain(|entry| !can_last_long(entry) || self.suits_long_run(entry));
+        }
+        let needs_long =
+            (pattern == Pattern::Long || self.is_fixed("long-fault")) && pool.iter().any(can_last_long);
+        let goal_has_long = pool.iter().any(|entry| can_last_long(entry) && draft.requires(FAULT, entry));
         let count = match draft.required_count(FAULT) {
             0 => draft.choose("kinds", &[(1, 1), (2, 2), (3, 2), (MAX_KINDS, 1)]).unwrap_or(1),
-            required => required,
+            required => required + usize::from(needs_long && !goal_has_long),
         };
         let mut chosen = Vec::new();
         for _ in 0..count.min(self.max_faults()) {
-            let must_last_long = pattern == Pattern::Long && chosen.is_empty();
+            let must_last_long = needs_long && chosen.is_empty();
             let fits =
                 |entry: &&FaultEntry| !chosen.contains(*entry) && (!must_last_long || can_last_long(entry));
             let options = pool.iter().filter(fits).map(|entry| (entry.clone(), weight(entry))).collect_vec();

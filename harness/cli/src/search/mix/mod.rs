@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::Rule;
+use engine::{Outcome, Rule, Verdict};
 use frontend::exit::Refusal;
 use frontend::flags::{count, quote};
 use frontend::series::Definition;
@@ -27,8 +27,9 @@ use runner::system::System;
 use runner::{Plan, Variation};
 use workload::registry;
 
-pub(super) use self::pace::Pace;
+use self::pace::Pace;
 use self::sampling::Batch;
+use super::calibration::{Calibration, Failover};
 use super::known::KnownFindings;
 use crate::args::{NodeCount, RunArgs, RunFlags};
 use crate::case::Case;
@@ -81,8 +82,8 @@ pub(super) struct Mix {
     pub(super) stops_at_violation: bool,
     /// The first seed of the search, where the opening begins.
     pub(super) first_seed: u64,
-    /// Present once the system has been calibrated.
-    pub(super) pace: Option<Pace>,
+    /// Present if the search chooses the timing of its runs.
+    pace: Option<Pace>,
     /// The calls between nodes that calibration has seen.
     pub(super) calls: Vec<Link>,
     batch: Mutex<Batch>,
@@ -143,7 +144,44 @@ impl Mix {
         mix.check_variations()?;
         mix.aimed_faults = mix.faults_on_each_role();
         mix.single_node_faults = mix.faults_on_single_node();
+        if mix.is_fixed("long-fault") && !mix.single_node_faults.iter().any(faults::can_last_long) {
+            mix.single_node_faults.clear();
+        }
         Ok(mix)
+    }
+
+    /// Fits the runs to the `budget` of the search, unless the user decides their timing.
+    pub(super) fn set_pace(&mut self, measured: Option<Calibration>, budget: Duration) {
+        if self.is_fixed("interval") || self.is_fixed("schedule") || self.has_running_nodes() {
+            return;
+        }
+        // Without a measurement, assume that the system is fast unless a flag says otherwise.
+        let mut calibration = measured.unwrap_or_default();
+        let duration = |seconds: Option<f64>| Duration::try_from_secs_f64(seconds?).ok();
+        if let Some(time) = duration(self.fixed.chosen.failover_time) {
+            calibration.failover = Failover::After(time);
+        }
+        calibration.recovery = duration(self.fixed.chosen.recovery_time).or(calibration.recovery);
+        self.pace = Some(Pace { calibration, budget });
+    }
+
+    /// Counts the workload and the one-way cut that a run tested. It lists the others too, so that the summary can
+    /// name those that no run got to.
+    pub(super) fn add_coverage(&self, case: &Case, outcome: &mut Outcome) {
+        let is_conclusive =
+            outcome.finding.as_ref().is_none_or(|finding| finding.verdict() == Verdict::Invalid);
+        for workload in self.all_workloads() {
+            let is_tested = is_conclusive && workload == self.workload_of(case);
+            outcome.coverage.add_workload(&workload, is_tested.into());
+        }
+        let has_cut = is_conclusive && outcome.coverage.effective(Kind::Partition.name()) > 0;
+        for (cuts, _) in self.link_cuts() {
+            // Links without traffic share a list, and would only clutter the summary.
+            if let [cut] = &cuts.entries[..] {
+                let is_tested = has_cut && case.generated.common.nemesis().entries.contains(cut);
+                outcome.coverage.add_link_cut(&cut.to_string(), is_tested.into());
+            }
+        }
     }
 
     /// The faults that the system allows, and that this machine can cause.
@@ -151,6 +189,8 @@ impl Mix {
         let fair = self.system.allowed_faults().into_iter().filter(|kind| kind.is_fair());
         let built_in = fair.map(|kind| FaultEntry::new(kind.name(), None));
         let own = self.settings.layout.roles().own_faults().map(|name| FaultEntry::new(name, None));
+        // Maintenance affects the other users of an external cluster, so it must be requested by name.
+        let own = own.filter(|entry| !(self.has_running_nodes() && entry.is(faults::MAINTENANCE)));
         built_in.chain(own).filter(|entry| self.accepts_fault(entry, None)).collect()
     }
 

@@ -7,7 +7,7 @@ use nemesis::{FaultEntry, Kind};
 
 use super::Mix;
 use super::dimension::{FAULT, LINKS, LONG_FAULT, NODES, PATTERN, POSIX, WORKLOAD, variation};
-use super::faults::{MAINTENANCE, MAX_KINDS, PAIRS, Pattern, can_last_long, may_need_repair, weight};
+use super::faults::{MAINTENANCE, MAX_KINDS, PAIRS, Pattern, may_need_repair, weight};
 use super::planner::{Choice, Goal};
 use super::sampling::LOSS_REVEALING_WORKLOADS;
 
@@ -53,7 +53,7 @@ impl Mix {
 
     /// Covers every workload, without faults unless the user has asked for faults.
     fn workload_goals(&self) -> Vec<Goal> {
-        let pattern = if self.allows(Pattern::Calm) { Pattern::Calm } else { Pattern::Mixed };
+        let pattern = if self.allows(Pattern::NoFaults) { Pattern::NoFaults } else { Pattern::Mixed };
         let mut goals = Vec::new();
         for name in self.all_workloads() {
             let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(WORKLOAD, &name)];
@@ -74,7 +74,8 @@ impl Mix {
         // If the leader is hidden, only the longest fault is likely to outlast a slow failover.
         let durations = self.long_faults();
         let duration = if self.is_leader_hidden() { durations.last() } else { durations.first() };
-        let mut goal = self.goal(Pattern::Long, self.aimed_faults.iter().find(|entry| can_last_long(entry)));
+        let mut goal =
+            self.goal(Pattern::Long, self.aimed_faults.iter().find(|entry| self.suits_long_run(entry)));
         goal.extend(duration.map(|(seconds, _)| Choice::new(LONG_FAULT, seconds)));
         vec![goal]
     }

@@ -29,10 +29,10 @@ const BATCH_SIZE: u64 = 64;
 /// In these workloads, no later write hides a lost one.
 pub(super) const LOSS_REVEALING_WORKLOADS: [&str; 2] = ["set", "list-append"];
 /// The length of a run without faults in seconds, during the opening and later.
-const SHORT_CALM_SECONDS: f64 = 4.0;
-const CALM_SECONDS: f64 = 20.0;
+const SHORT_FAULT_FREE_SECONDS: f64 = 4.0;
+const FAULT_FREE_SECONDS: f64 = 20.0;
 /// At a low rate, a short run is extended so that it has this many operations.
-const MIN_CALM_OPS: f64 = 100.0;
+const MIN_FAULT_FREE_OPS: f64 = 100.0;
 
 /// The cases that have been generated for consecutive seeds.
 #[derive(Default)]
@@ -63,10 +63,12 @@ impl Mix {
     }
 
     /// Returns a case at its full length, if it is one of the short runs without faults.
-    pub(in crate::search) fn lengthened(case: &Case) -> Option<Case> {
+    pub(in crate::search) fn lengthened(&self, case: &Case) -> Option<Case> {
         let mut longer = case.clone();
-        let seconds = longer.generated.common.time_limit.replace(CALM_SECONDS)?;
-        (seconds < CALM_SECONDS && case.generated.common.nemesis.is_none()).then_some(longer)
+        let seconds = longer.generated.common.time_limit.replace(FAULT_FREE_SECONDS)?;
+        self.shorten(&mut longer.generated, Duration::from_secs_f64(FAULT_FREE_SECONDS));
+        let is_longer = longer.generated.common.time_limit > Some(seconds);
+        (is_longer && case.generated.common.nemesis.is_none()).then_some(longer)
     }
 
     fn generate(&self, seed: u64, planner: &mut Planner) -> Result<Case, Refusal> {
@@ -125,22 +127,24 @@ impl Mix {
 
         flags.fail_fast = self.stops_at_violation;
         // A schedule has a length of its own.
-        if pattern == Pattern::Calm && !self.is_fixed("schedule") {
-            flags.common.time_limit = Some(self.calm_seconds(draft, &flags));
+        if pattern == Pattern::NoFaults && !self.is_fixed("schedule") {
+            flags.common.time_limit = Some(self.fault_free_seconds(draft, &flags));
             // A bug that needs no fault ends the other runs of its workload early, and could hide a second bug.
             flags.fail_fast &= self.is_fixed("time-limit");
         }
         Ok(flags.without(&self.fixed.chosen))
     }
 
-    fn calm_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
+    fn fault_free_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
         // Anomalies of transactions are rare, so their main workload gets a full run from the start.
         let tests_isolation = self.system.protocol().isolates() && flags.common.workload.is_none();
-        if !draft.has_goal() || tests_isolation {
-            return CALM_SECONDS;
+        // A background worker may still be starting when a short run ends, so its jobs would appear to be lost.
+        let is_application = self.settings.workload.entry().name() == workload::application::NAME;
+        if !draft.has_goal() || tests_isolation || is_application {
+            return FAULT_FREE_SECONDS;
         }
-        let for_ops = if self.plan.rate > 0.0 { (MIN_CALM_OPS / self.plan.rate).ceil() } else { 0.0 };
-        for_ops.clamp(SHORT_CALM_SECONDS, CALM_SECONDS)
+        let for_ops = if self.plan.rate > 0.0 { (MIN_FAULT_FREE_OPS / self.plan.rate).ceil() } else { 0.0 };
+        for_ops.clamp(SHORT_FAULT_FREE_SECONDS, FAULT_FREE_SECONDS)
     }
 
     /// Chooses from the system's `vary`. Most runs are far from the defaults, where rare paths are common.
@@ -173,7 +177,7 @@ impl Mix {
         if usual >= 3 {
             options.push((usual + 2, 2));
         }
-        if !self.single_node_faults.is_empty() && matches!(pattern, Pattern::Calm | Pattern::Mixed) {
+        if !self.single_node_faults.is_empty() && matches!(pattern, Pattern::NoFaults | Pattern::Mixed) {
             options.push((1, 3));
         }
         if let Some(count) = draft.choose(NODES, &options).filter(|count| *count != usual) {
@@ -203,7 +207,7 @@ impl Mix {
         let defaults = self.settings.layout.defaults();
         // Many clients and slow links keep more operations in flight at a fault. Without faults, they only lower the
         // number of operations that succeed.
-        let with_faults = u32::from(pattern != Pattern::Calm);
+        let with_faults = u32::from(pattern != Pattern::NoFaults);
         let rates = if defaults.contains_key("rate") {
             // A system that names a rate may not take much more.
             vec![(self.plan.rate, 1), (3.0 * self.plan.rate, 1)]
@@ -213,7 +217,7 @@ impl Mix {
         } else if self.system.protocol().isolates() {
             // Anomalies need transactions that overlap.
             vec![(0.0, 2), (300.0, with_faults)]
-        } else if pattern == Pattern::Calm {
+        } else if pattern == Pattern::NoFaults {
             // Without faults, only races between operations can show a bug.
             vec![(400.0, 3), (1000.0, 1)]
         } else {

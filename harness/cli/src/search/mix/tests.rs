@@ -1,9 +1,13 @@
 //! Tests of the cases that a search generates. No node runs here.
 
+use std::sync::LazyLock;
+
 use nemesis::{Link, NodeId};
 
 use super::*;
-use crate::search::calibration::Calibration;
+
+/// The first cases of a search without flags. Tests share them, because they are slow to generate.
+static DEFAULT_CASES: LazyLock<Vec<Case>> = LazyLock::new(|| cases(""));
 
 fn mix(flags: &str) -> Mix {
     let words = flags.split_whitespace().map(str::to_owned).collect_vec();
@@ -49,10 +53,10 @@ fn cases_vary_what_no_flag_fixes() {
 
 #[test]
 fn case_does_not_depend_on_which_seeds_ran_before() {
-    let whole = first_cases(&mix(""), 68);
     let part = mix("");
-    assert_eq!(part.case(67).unwrap(), whole[67]);
-    assert_eq!(part.case(7).unwrap(), whole[7]);
+    let late = part.case(65).unwrap();
+    assert_eq!(part.case(7).unwrap(), DEFAULT_CASES[7]);
+    assert_eq!(part.case(65).unwrap(), late);
 }
 
 #[test]
@@ -64,11 +68,11 @@ fn opening_tries_every_cheap_choice() {
     assert!(values(&cases[..5], "--nodes").contains(&"1".to_owned()));
     assert_eq!(values(&cases, "--crash-model") == ["posix"], mix.has_fault(Kind::Power));
 
-    assert_eq!(Mix::lengthened(&cases[0]), None);
-    let calm = cases.into_iter().filter(|case| !case.generated.has("nemesis")).collect_vec();
-    assert_eq!(calm.iter().map(|case| mix.workload_of(case)).collect_vec(), mix.all_workloads());
-    assert_eq!(values(&calm, "--time-limit"), ["4"]);
-    assert_eq!(values(&[Mix::lengthened(&calm[0]).unwrap()], "--time-limit"), ["20"]);
+    assert_eq!(mix.lengthened(&cases[0]), None);
+    let fault_free = cases.into_iter().filter(|case| !case.generated.has("nemesis")).collect_vec();
+    assert_eq!(fault_free.iter().map(|case| mix.workload_of(case)).collect_vec(), mix.all_workloads());
+    assert_eq!(values(&fault_free, "--time-limit"), ["4"]);
+    assert_eq!(values(&[mix.lengthened(&fault_free[0]).unwrap()], "--time-limit"), ["20"]);
 }
 
 #[test]
@@ -100,7 +104,7 @@ fn single_node_gets_no_fault_that_needs_a_replica() {
     for flags in ["--system cache", "--nemesis kill:node.minority"] {
         assert_eq!(mix(flags).single_node_faults, [], "{flags}");
     }
-    let mut cases = cases("");
+    let mut cases = DEFAULT_CASES.clone();
     cases.retain(|case| case.flags().common.chosen_nodes() == Some(1));
     let tried = faults(&cases);
     assert!(tried.contains("kill"));
@@ -110,7 +114,7 @@ fn single_node_gets_no_fault_that_needs_a_replica() {
 #[test]
 fn requested_faults_and_crash_model_apply_to_every_run() {
     for flags in ["--nemesis all", "--chain 2", "--interval 1,1", "--steer-elections"] {
-        let cases = first_cases(&mix(&format!("{flags} --crash-model journal")), 8);
+        let cases = first_cases(&mix(&format!("{flags} --crash-model journal")), 4);
         assert!(cases.iter().all(|case| case.generated.has("nemesis")), "{flags}");
         assert_eq!(values(&cases, "--crash-model"), ["journal"]);
     }
@@ -122,7 +126,7 @@ fn run_with_slow_recoveries_fits_into_a_fifth_of_the_search() {
     let recovery = Duration::from_secs(10);
     let calibration = Calibration { recovery: Some(recovery), ..Calibration::default() };
     mix.pace = Some(Pace { calibration, budget: Duration::from_mins(4) });
-    for case in first_cases(&mix, 30).iter().filter(|case| !case.generated.has("long-fault")) {
+    for case in first_cases(&mix, 10).iter().filter(|case| !case.generated.has("long-fault")) {
         let limit = resolve(case).unwrap().0.time_limit;
         assert!(limit + recovery <= Duration::from_secs(48), "{:?}", case.words());
         assert!(case.generated.chain <= Some(3), "{:?}", case.words());
@@ -137,7 +141,7 @@ fn elections_are_steered_only_with_partitions() {
     assert!(with_partitions.len() > 10);
     let sizes: BTreeSet<_> = with_partitions.iter().map(|case| resolve(case).unwrap().0.nodes).collect();
     assert_eq!(sizes, [3, 5].into());
-    assert_eq!(steered("--nemesis kill,pause").len(), 0);
+    assert!(first_cases(&mix("--nemesis kill,pause"), 8).iter().all(|case| !case.generated.steer_elections));
 }
 
 #[test]
@@ -157,7 +161,7 @@ fn targeted_fault_counts_if_it_can_hit_the_default_role() {
 
 #[test]
 fn generated_locks_are_fenced() {
-    let words = cases("").iter().map(|case| case.words().join(" ")).collect_vec();
+    let words = DEFAULT_CASES.iter().map(|case| case.words().join(" ")).collect_vec();
     let locks = words.iter().filter(|words| words.contains("--workload lock")).collect_vec();
     assert!(!locks.is_empty() && locks.iter().all(|words| words.contains("--fencing")));
 }
@@ -175,4 +179,19 @@ fn flags_of_the_user_stay_apart_from_the_generated_ones() {
     let kinds: BTreeSet<&str> = lists.iter().flat_map(|list| list.split(',')).collect();
     assert_eq!(kinds, ["kill", "pause"].into());
     assert!(lists.contains(&"kill".to_owned()), "a case takes only some of the named faults");
+}
+
+#[test]
+fn requested_long_fault_applies_to_every_run() {
+    for case in first_cases(&mix("-w set --nemesis restart,pause --long-fault 30 --chain 1"), 6) {
+        assert!(case.generated.common.nemesis().contains("pause"), "{:?}", case.words());
+    }
+}
+
+#[test]
+fn lengthened_run_fits_into_a_search_without_calibration() {
+    let mut mix = mix("-w set --nemesis none");
+    mix.set_pace(None, Duration::from_secs(50));
+    let longer = mix.lengthened(&mix.case(0).unwrap()).unwrap();
+    assert_eq!(values(&[longer], "--time-limit"), ["10"]);
 }

@@ -27,7 +27,7 @@ pub(crate) struct PowerLoss {
     /// The greatest losses, such as "bytes 0 to 1113 of `nodes.conf`".
     pub(crate) lost: String,
     /// True if a change to a directory was lost, such as a rename.
-    pub(crate) has_lost_names: bool,
+    pub(crate) has_lost_directory_change: bool,
 }
 
 impl PowerLoss {
@@ -86,7 +86,7 @@ impl Cluster {
                 node,
                 number,
                 lost: listed + &more,
-                has_lost_names: names > 0,
+                has_lost_directory_change: names > 0,
             });
         }
         Ok(Loss { bytes, names })

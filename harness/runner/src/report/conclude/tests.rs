@@ -166,7 +166,7 @@ fn finding_after_a_flipped_bit_has_its_own_name() {
 
 #[test]
 fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change() {
-    let name = |model, node, has_lost_names| {
+    let name = |model, node, has_lost_directory_change| {
         let mut results = results_after(|run| {
             run.overrides.disks.rules.names = model;
             let loss = PowerLoss {
@@ -174,7 +174,7 @@ fn failed_restart_names_the_posix_model_only_if_its_node_lost_a_directory_change
                 node: NodeId(node),
                 number: 1,
                 lost: String::new(),
-                has_lost_names,
+                has_lost_directory_change,
             };
             run.ending.played.power_losses.push(loss);
             let mut failure = node_failure(engine::Kind::Restart, "failed restart");
@@ -528,7 +528,7 @@ fn failed_restart_names_the_data_that_its_node_has_lost() {
             node: NodeId(node),
             number: 1,
             lost: lost.to_owned(),
-            has_lost_names: false,
+            has_lost_directory_change: false,
         };
         run.ending.played.power_losses =
             vec![loss(1, "bytes 0 to 9 of nodes.conf"), loss(2, "bytes 0 to 5 of log")];
