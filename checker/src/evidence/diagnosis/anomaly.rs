@@ -41,7 +41,7 @@ pub(super) struct Anomaly<'e> {
 }
 
 pub(super) enum Example<'e> {
-    Miss(Figure),
+    Miss(Box<Figure>),
     BadResult(&'e BadResult),
     Objection(&'e Objection),
 }
@@ -272,7 +272,7 @@ fn is_assignment<O: Operation>(op: &Attempt<O, O::Ret>) -> bool {
 
 impl From<Figure> for Anomaly<'_> {
     fn from(figure: Figure) -> Self {
-        Anomaly { name: Some(figure.miss.fate.name()), example: Example::Miss(figure) }
+        Anomaly { name: Some(figure.miss.fate.name()), example: Example::Miss(Box::new(figure)) }
     }
 }
 
