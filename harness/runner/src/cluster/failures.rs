@@ -123,7 +123,8 @@ impl Cluster {
 
     pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
         // A server may respond while it still loads its files. After a power failure, it must also have served.
-        let is_restart = self.members[&node].incarnation.is_restarting() || self.is_recovering(node);
+        let is_restart =
+            self.members[&node].incarnation.is_restarting() || self.is_recovering_from_power_failure(node);
         let how = format!("({}); {}", describe(status), self.last_words(node));
         let when = if is_restart { " while restarting" } else { "" };
         let sentence = format!("{node} exited unexpectedly{when} {how}");

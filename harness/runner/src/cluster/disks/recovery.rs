@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// True if the node was restarted after a power failure, and has not served since.
-    pub(in crate::cluster) fn is_recovering(&self, node: NodeId) -> bool {
+    pub(in crate::cluster) fn is_recovering_from_power_failure(&self, node: NodeId) -> bool {
         self.failed_attempts(node) > Some(0)
     }
 
