@@ -93,7 +93,7 @@ impl Faults {
             if let Some(fault) = roles.named_fault(name) {
                 let targets =
                     if roles.is_maintenance(name) && target.is_none_or(|target| target == Roles::ALL) {
-                        // The default target is only without commands if every role is.
+                        // This fails if no role has maintenance commands.
                         fault.aimed_at(&fault.role, roles)?;
                         roles.maintained().map(|role| Some(role.name())).collect()
                     } else {

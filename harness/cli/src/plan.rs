@@ -96,7 +96,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let nemesis = generated.kinds();
     let schedule =
         case.schedule.as_deref().map(|text| parse_schedule(text, common.schedule.as_deref(), layout.roles()));
-    let faults = schedule.transpose()?.map_or(generated, Faults::from).with_style(chain_style(&args)?);
+    let mut style = chain_style(&args)?;
+    style.omits_recovery_crashes = case.has_old_chain;
+    let faults = schedule.transpose()?.map_or(generated, Faults::from).with_style(style);
     let schedule = faults.schedule();
 
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;

@@ -35,7 +35,7 @@ pub trait Target {
     /// Kills these nodes; all of them before it waits for any. A node that had already ended is reported as
     /// it ended.
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>>;
-    /// Starts those of these nodes that are not running, with the data on their disks.
+    /// Starts each given node that is not running, with the data on their disks.
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>>;
     /// Stops these nodes by a signal; all of them before it waits for any. Nodes that have ended are skipped.
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>>;

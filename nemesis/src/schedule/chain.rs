@@ -136,7 +136,7 @@ impl Faults {
         let patterns = interruptions::Patterns { faults: self, roles };
         steps = patterns.add_crashes(steps, rng);
         // A short chain should stay short, and a long fault already keeps a node away.
-        if length >= 3 && long_step.is_none() && rng.random() {
+        if length >= 3 && long_step.is_none() && !self.style.omits_recovery_crashes && rng.random() {
             patterns.add_absence(&mut steps, rng);
         }
         steps.into()

@@ -28,6 +28,9 @@ pub struct ChainStyle {
     /// True if some partitions [favor](crate::Favorite) one node in the next election, and the chain has other patterns that
     /// test the return of a deposed leader.
     pub steers_elections: bool,
+    /// True if the chain gets no extra steps that crash a recovering node or stagger restarts. Crashes during maintenance
+    /// and the patterns of `steers_elections` remain.
+    pub omits_recovery_crashes: bool,
 }
 
 impl ChainStyle {

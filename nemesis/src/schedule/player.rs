@@ -146,7 +146,7 @@ pub(crate) struct Applied {
     /// If it began at a moment: since when it had waited, and for what.
     waited: Option<(Time, Moment)>,
     /// If it began although its moment never came: how long it had been due.
-    waited_in_vain: Duration,
+    missed_moment_wait: Duration,
     /// Whether it was active together with a fault of the same name that was aimed at the leader.
     is_beside_leader: bool,
 }
@@ -241,7 +241,7 @@ impl Nemesis {
         Nemesis { recovery_wait: style.recovery_wait(), ..self }
     }
 
-    /// Tells it the current leader of another role than the default one.
+    /// Records the current leader of a role other than the default one.
     pub fn observe_leader(&mut self, role: &str, leader: Option<NodeId>) {
         let before = match leader {
             Some(leader) => self.leaders.insert(role.to_owned(), leader),
@@ -252,12 +252,12 @@ impl Nemesis {
         }
     }
 
-    /// Tells it how many writes have succeeded so far.
+    /// Records how many writes have succeeded so far.
     pub fn observe_writes(&mut self, writes: u64) {
         self.writes = writes;
     }
 
-    /// Tells it that a heal is still in progress, such as a slow restart. [`Trigger::Serving`] waits for a later write.
+    /// Records that a heal is still in progress, such as a slow restart. [`Trigger::Serving`] waits for a later write.
     pub fn observe_unfinished_heal(&mut self, now: Time) {
         self.latest_heal = (now, self.writes);
     }
@@ -286,7 +286,7 @@ impl Nemesis {
         self.steps[step].step.aim.clone()
     }
 
-    /// Tells it that an [awaited moment](Nemesis::awaited_moments) has come.
+    /// Records that an [awaited moment](Nemesis::awaited_moments) has come.
     pub fn moment_has_come(&mut self, step: usize) {
         if let Some(moment) = self.steps.get(step).and_then(|planned| planned.step.moment.clone()) {
             self.moment_has_come_as(step, moment);
@@ -437,7 +437,7 @@ impl Nemesis {
             }
             // The replay has no such moment to wait for, and must not begin earlier.
             if let Some(cue) = &mut step.start_cue {
-                let millis = u64::try_from(done.waited_in_vain.as_millis()).unwrap_or(u64::MAX);
+                let millis = u64::try_from(done.missed_moment_wait.as_millis()).unwrap_or(u64::MAX);
                 cue.delay = Span(cue.delay.0.saturating_add(Span::millis(millis).0));
             }
             steps.push(AnyStep { moment, hits_previous, ..step });
@@ -610,7 +610,7 @@ impl Nemesis {
         let step = &self.steps[due.index].step;
         let waited = due.watch.as_ref().and_then(|watch| Some((watch.since, watch.come.clone()?)));
         let has_missed_moment = step.moment.is_some() && waited.is_none();
-        let waited_in_vain = if has_missed_moment { at.since(due.since) } else { Duration::ZERO };
+        let missed_moment_wait = if has_missed_moment { at.since(due.since) } else { Duration::ZERO };
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
@@ -643,7 +643,7 @@ impl Nemesis {
             reaction,
             aim,
             waited,
-            waited_in_vain,
+            missed_moment_wait,
             is_beside_leader,
         });
         self.view.take();

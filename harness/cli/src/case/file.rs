@@ -33,6 +33,9 @@ struct CaseFile {
     password_variable: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     schedule: Option<String>,
+    /// True if `--chain` generates crashes during recovery. Release 0.1.5 had neither them nor this key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    recovery_crashes: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ops: Option<Vec<ScriptedOp>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,6 +75,7 @@ impl Case {
             chosen: Some(case.chosen.to_object()),
             generated: Some(case.generated.to_object()),
             flags: None,
+            recovery_crashes: self.flags().chain.is_some() && !self.has_old_chain,
             password_variable: case.password_variable,
             schedule: case.schedule,
             ops: case.ops,
@@ -131,6 +135,7 @@ impl Case {
         }
         case.chosen.check_limits()?;
         case.generated.check_limits()?;
+        case.has_old_chain = case.flags().chain.is_some() && !file.recovery_crashes;
         let CaseFile { password_variable, schedule, ops, catch_up_s, checksum, environment, .. } = file;
         Ok(Case { schedule, ops, catch_up_s, checksum, environment, password_variable, ..case })
     }

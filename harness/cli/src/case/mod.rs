@@ -40,6 +40,9 @@ pub(crate) struct Case {
     pub(crate) generated: RunFlags,
     /// The faults, in the format of `--schedule`.
     pub(crate) schedule: Option<String>,
+    /// True if the case was saved before chains had crashes during recovery. Its seed must still give the same steps.
+    #[serde(default)]
+    pub(crate) has_old_chain: bool,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The extra seconds that invariants with `eventually` get, because a recheck has lengthened the faults.
@@ -120,6 +123,7 @@ impl Case {
 
     /// Removes all faults, and the time limit that they needed.
     pub(crate) fn clear_faults(&mut self) {
+        self.has_old_chain = false;
         self.schedule = None;
         for flags in [&mut self.chosen, &mut self.generated] {
             flags.common.nemesis = None;
@@ -144,8 +148,10 @@ impl Case {
     /// Returns the arguments of `harness run` that repeat this case.
     pub(crate) fn words(&self) -> Vec<String> {
         let flags = self.flags();
-        // No flag can give a list of operations, or a schedule that has no file of its own.
-        let needs_file = self.ops.is_some() || self.schedule.is_some() && flags.common.schedule.is_none();
+        // No flag can give a list of operations, an old chain, or a schedule that has no file of its own.
+        let needs_file = self.ops.is_some()
+            || self.has_old_chain
+            || self.schedule.is_some() && flags.common.schedule.is_none();
         match &self.file {
             Some(file) if needs_file => [replay_flag(file), flags.words()].concat(),
             _ => flags.words(),

@@ -221,3 +221,11 @@ fn saved_run_belongs_to_the_checkout_that_holds_it() {
     assert!(saved.matches(&Identity::from_case(&second)));
     assert!(!saved.matches(&Identity::from_case(&first)));
 }
+
+#[test]
+fn old_chain_stays_old_when_it_is_saved_again() {
+    let mut case = Case::from_json(r#"{"format":2,"chosen":{"chain":3}}"#).unwrap();
+    assert!(Case::from_json(&case.to_json()).unwrap().has_old_chain);
+    case.has_old_chain = false;
+    assert!(!Case::from_json(&case.to_json()).unwrap().has_old_chain);
+}

@@ -53,8 +53,13 @@ fn schedule_of(
     } else {
         let wait = layout.failover_timeout().unwrap_or(faults.style().failover_wait());
         let failover = layout.can_show_failover().then_some(wait);
+        // An in-memory system must recover before its next crash, so these steps would only wait.
+        let mut style = faults.style();
+        style.omits_recovery_crashes |= system.loses_data();
         let drawn = match faults.chain() {
-            Some(length) => faults.draw_chain(length, plan.seed, &layout.roles, failover),
+            Some(length) => {
+                faults.clone().with_style(style).draw_chain(length, plan.seed, &layout.roles, failover)
+            }
             None => with_telling_power_failures(drawn(plan, faults, system, nodes, limit)),
         };
         if system.loses_data() { one_at_a_time(drawn) } else { drawn }
@@ -200,11 +205,6 @@ fn leader_behind(nodes: usize) -> Vec<Aim> {
 
 /// The same faults, but none ends several nodes at once.
 fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
-    // A chain adds these crashes to hit a cluster that hasn't recovered, so they would only wait.
-    schedule.steps.retain(|step| {
-        let is_staggered = matches!(step.aim.built_in(), Some(Aim::Exactly(fault)) if fault.restarts_nodes());
-        !step.hits_previous && !is_staggered
-    });
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
             && harm.ends_nodes()

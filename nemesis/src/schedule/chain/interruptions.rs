@@ -1,6 +1,6 @@
 //! Patterns that crash a node while it replays its log, repairs its files, catches up or runs maintenance.
 //!
-//! Every chain with `kill` or `power` gets them, because they need neither a visible leader nor several nodes. They only
+//! By default, a chain with `kill` or `power` gets them, because they need neither a visible leader nor several nodes. They only
 //! use the kinds of fault that were requested for a role.
 
 use std::time::Duration;
@@ -56,6 +56,9 @@ impl Patterns<'_> {
             let aim = Aim::Harm { who: Who::One, harm: *self.crashes(&role).choose(rng)? };
             let crash = self.interruption(aim, Trigger::PreviousBegan, rng);
             return Some(AnyStep { hits_previous: true, scope: step.scope.clone(), ..crash });
+        }
+        if self.faults.style.omits_recovery_crashes {
+            return None;
         }
         let who = match step.aim.built_in()? {
             Aim::Harm { harm, .. } if !harm.only_stops_nodes() => return None,
