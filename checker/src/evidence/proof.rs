@@ -241,6 +241,10 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Window>) -> Option<String> {
     let roles = roles(nemesis).unwrap_or_else(|| vec![nodes(ops, nemesis)]);
     let graph = CallGraph::new(roles, &nodes(ops, &[]), &calls(nemesis).unwrap_or_default());
+    // Maintenance breaks nothing, so an op that succeeds during it doesn't show that the system tolerates faults.
+    for line in nemesis.iter().filter(|line| line.f == "maintenance" && line.value.get("command").is_some()) {
+        windows.retain(|window| window.from != line.index);
+    }
     // A fault that lasted while no op was in progress says nothing about the system. It is reported
     // elsewhere.
     windows.retain(|window| ops.iter().any(|op| op.invoked < window.to && op.completed > window.from));

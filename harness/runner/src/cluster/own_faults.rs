@@ -80,9 +80,15 @@ impl Cluster {
         &self,
         name: &str,
         nodes: &Nodes,
+        number: usize,
     ) -> AbortOnDropHandle<Result<(), String>> {
-        let launches =
+        let mut launches =
             nodes.iter().map(|node| self.maintenance[&(*node, name.to_owned())].clone()).collect_vec();
+        // Each step has its own output file, because an earlier command may still be running.
+        for launch in &mut launches {
+            launch.stdout.as_mut_os_string().push(format!(".{number}"));
+            launch.stderr.clone_from(&launch.stdout);
+        }
         let limit = self.layout.timeouts.for_setup();
         let secrets = Arc::clone(&self.layout.secrets);
         let programs = self.programs.clone();

@@ -46,7 +46,7 @@ impl Cluster {
         Ok(Evidence { disks, births: self.begin_restart(&fault.nodes())?, ..Evidence::default() })
     }
 
-    /// Does the second half, which adds how the nodes have fared to the `evidence`.
+    /// Finishes a heal, and adds the result of each restart to the `evidence`.
     pub(crate) fn finish_heal(&mut self, fault: &Fault, evidence: &mut Evidence) -> io::Result<()> {
         evidence.refusals = self.refusals(&fault.nodes())?;
         if let Fault::BitFlip { nodes } = fault {
@@ -55,7 +55,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts those of these nodes that are not running.
+    /// Starts each given node that is not running.
     pub(super) fn begin_restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
         let mut starts = Vec::new();
         for &node in nodes {
@@ -81,7 +81,8 @@ impl Cluster {
         let probes = self.probes.clone();
         let is_user_defined = self.system.is_user_defined();
         // A check may start a program, and must leave CPU time for the node.
-        let pause = move || tokio::time::sleep((began.elapsed() / 10).clamp(POLL, MAX_POLL));
+        let min_pause = self.poll_interval(&[node].into(), POLL);
+        let pause = move || tokio::time::sleep((began.elapsed() / 10).min(MAX_POLL).max(min_pause));
         let watch = self.runtime.spawn(async move {
             let probe = probes.of(node);
             // A user's node may only pass the `ready` check of its system file.

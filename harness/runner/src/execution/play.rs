@@ -210,6 +210,14 @@ fn ends_nodes(fault: &Fault) -> bool {
     matches!(fault, Fault::Membership { .. }) || fault.harm().is_some_and(|(harm, _)| harm.ends_nodes())
 }
 
+/// True if `fault` must wait until the nodes of `healing` have started. Crashes may overlap a startup, but an operator
+/// would delay a planned restart, and damage to a second node could destroy the last copy of some data.
+fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
+    let is_planned = matches!(fault, Fault::Restart { .. } | Fault::Membership { .. });
+    let damages_disk = |fault: &Fault| fault.kind().spec().may_need_repair;
+    is_planned || damages_disk(fault) || (damages_disk(healing) && ends_nodes(fault))
+}
+
 impl Player {
     /// Injects and heals faults until `stop`, then heals those that are active. If the whole run is cancelled,
     /// they stay, except those of the user: the cluster is about to be stopped anyway. Returns the cluster.
@@ -350,6 +358,9 @@ impl Player {
             played.elections.is_healthy
         });
         let mut may_begin = |fault: &Fault| {
+            if played.heals.iter().any(|heal| waits_for_heal(fault, &heal.active.fault)) {
+                return false;
+            }
             let is_safe = !ends_nodes(fault) || !cluster.loses_data();
             is_safe || !is_ending && recovery.is_complete(cluster, runtime)
         };
@@ -543,6 +554,16 @@ pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
 mod tests {
     use super::*;
     use crate::execution::findings::Standing;
+
+    #[test]
+    fn planned_and_damaging_faults_wait_for_a_starting_node() {
+        let kill = Fault::Kill { nodes: nemesis::cluster(1) };
+        let wipe = Fault::Wipe { nodes: nemesis::cluster(1) };
+        assert!(!waits_for_heal(&kill, &kill));
+        assert!(waits_for_heal(&Fault::Restart { nodes: nemesis::cluster(1) }, &kill));
+        assert!(waits_for_heal(&wipe, &kill));
+        assert!(waits_for_heal(&kill, &wipe));
+    }
 
     #[test]
     fn faults_without_effect_are_named() {

@@ -95,6 +95,10 @@ impl ElectionWatch {
         self.active_faults += 1;
         self.absent_leader = None;
         let was_healthy = std::mem::take(&mut self.is_healthy);
+        // Unlike a user-defined fault, maintenance can't leave a node disabled.
+        if fault.command().is_some() {
+            return;
+        }
         let Some(fault) = fault.built_in().filter(|fault| !may_disable_a_node(fault.kind())) else {
             self.timeout = None;
             return;

@@ -218,8 +218,9 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
     // A fault of the system file may be a kill too, especially on an external cluster.
     let can_lose_data = |fault: &Fault| fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. });
-    let could_lose_data =
-        played.faults.iter().any(|report| can_lose_data(&report.fault)) || !played.own.reports.is_empty();
+    // Maintenance steps are reported in the same list, but lose no data.
+    let has_own_faults = played.own.reports.len() > played.maintenance.started;
+    let could_lose_data = played.faults.iter().any(|report| can_lose_data(&report.fault)) || has_own_faults;
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 

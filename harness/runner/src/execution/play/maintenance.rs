@@ -1,9 +1,10 @@
 //! Runs maintenance commands in the background, so that other faults can hit their nodes meanwhile.
 //!
-//! A step ends when its time is over and its command has exited, or was interrupted by a fault. It counts only if
+//! A step ends when its time is over and its command has exited, timed out or been interrupted. It counts only if
 //! the command is known to work: it succeeded, or it was interrupted and had succeeded earlier in the run.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use engine::Coverage;
 use itertools::Itertools as _;
@@ -20,10 +21,15 @@ use crate::execution::recorder::ClientState;
 /// The name of the history lines that end a step.
 const HEAL: &str = "heal-maintenance";
 
+/// How long a command may outlast its step. Later steps and the end of the run wait for it.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+
 /// The maintenance of a run.
 #[derive(Default)]
 pub(crate) struct Maintenance {
     pub(super) active: Vec<ActiveCommand>,
+    /// The number of steps that have begun.
+    pub(crate) started: usize,
     /// The results of each command that was started, by name.
     results: BTreeMap<String, Results>,
 }
@@ -103,8 +109,9 @@ impl Maintenance {
 }
 
 impl ActiveCommand {
-    fn has_ended(&self) -> bool {
-        self.due.is_some() && self.task.as_ref().is_none_or(AbortOnDropHandle::is_finished)
+    fn has_ended(&self, now: Time) -> bool {
+        let Some(due) = self.due else { return false };
+        now >= due.after(GRACE_PERIOD) || self.task.as_ref().is_none_or(AbortOnDropHandle::is_finished)
     }
 }
 
@@ -118,7 +125,8 @@ impl Player {
         let began = self.recorder.nemesis(fault.name(), line_value(fault, None))?;
         self.recorder.fault_began();
         let clients = self.recorder.client_state(&fault.nodes());
-        let task = Some(self.cluster.start_maintenance(name, &fault.nodes()));
+        played.maintenance.started += 1;
+        let task = Some(self.cluster.start_maintenance(name, &fault.nodes(), played.maintenance.started));
         self.recorder.nemesis(fault.name(), line_value(fault, Some("the command is starting")))?;
         self.report(&self.describe_own(fault));
         let command =
@@ -138,11 +146,18 @@ impl Player {
 
     /// Reports the steps that have ended.
     pub(super) fn finish_maintenance(&self, played: &mut Played) -> Result<(), Error> {
-        while let Some(index) = played.maintenance.active.iter().position(ActiveCommand::has_ended) {
+        let now = self.recorder.time();
+        while let Some(index) = played.maintenance.active.iter().position(|command| command.has_ended(now)) {
             let ActiveCommand { fault, name, began, clients, task, due } =
                 played.maintenance.active.remove(index);
-            let result =
-                task.map(|task| self.cluster.wait_for(task).expect("running a command does not panic"));
+            let result = task.map(|task| {
+                if task.is_finished() {
+                    self.cluster.wait_for(task).expect("running a command does not panic")
+                } else {
+                    // Dropping the task kills the command.
+                    Err(format!("it was still running {} s after its step", GRACE_PERIOD.as_secs()))
+                }
+            });
             let Standing { bit: took_effect, because } = played.maintenance.record(&name, result).into();
             self.recorder.fault_ended();
             let heal_effective = self.recorder.nemesis(HEAL, line_value(&fault, Some(&because)))?;
