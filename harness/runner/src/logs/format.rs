@@ -9,7 +9,7 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 
 /// How many bytes of a node's line are read. The rest is skipped.
-const MAX_LINE: usize = 4096;
+pub(super) const MAX_LINE: usize = 4096;
 
 const KINDS: [(LogKind, char); 4] =
     [(LogKind::Output, '|'), (LogKind::Reported, '!'), (LogKind::Mark, '*'), (LogKind::Gap, '~')];
@@ -51,6 +51,15 @@ pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str,
 /// The first `max` bytes of a text, and `…` if it has more.
 pub(super) fn shortened(text: &str, max: usize) -> String {
     if text.len() <= max { text.to_owned() } else { format!("{}…", &text[..text.floor_char_boundary(max)]) }
+}
+
+/// Drops the word that [`read_line`] cut from a redacted line. It may be too little of a secret to recognize.
+pub(super) fn without_cut_word(mut line: String) -> String {
+    if line.ends_with('…') {
+        let start = line.rfind([' ', '"']).map_or(line.floor_char_boundary(line.len() / 2), |end| end + 1);
+        line.replace_range(start.., "…");
+    }
+    line
 }
 
 /// Reads up to [`MAX_LINE`] bytes of the next line into `line`. Returns the length of the whole line, or 0 at the end.

@@ -13,7 +13,7 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 
 use super::follower::Growth;
-use super::format::{read_line, shortened, without_escapes};
+use super::format::{read_line, shortened, without_cut_word, without_escapes};
 use super::id_matcher::IdMatcher;
 
 /// The limits for one ID in one file. Any further shapes are treated as a single one.
@@ -113,13 +113,7 @@ impl Output<'_> {
 
     /// Returns the part of a line around the ID. Cutting comes last, so that it can't leave half of a secret.
     fn quote(&self, line: &str, id: &str) -> String {
-        let mut line = (self.conceal)(line.trim_end()).replace('\t', "    ");
-        // `read_line` may have left too little of a secret to recognize, so drop the word that it cut.
-        if line.ends_with('…')
-            && let Some(end) = line.rfind([' ', '"'])
-        {
-            line.replace_range(end + 1.., "…");
-        }
+        let line = without_cut_word((self.conceal)(line.trim_end())).replace('\t', "    ");
         let line = history::printable(&line);
         match line.find(id) {
             Some(start) if start + id.len() > MAX_TEXT => {

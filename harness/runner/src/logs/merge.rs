@@ -13,7 +13,7 @@ use nemesis::NodeId;
 use system_file::OutputPatterns;
 
 use super::follower::Growth;
-use super::format::{read_line, without_escapes, written};
+use super::format::{MAX_LINE, read_line, without_cut_word, without_escapes, written};
 use super::reported::LogReport;
 
 /// How many bytes of all nodes are copied, and how many are searched.
@@ -174,8 +174,12 @@ impl Merge<'_> {
             let line = String::from_utf8_lossy(&bytes);
             let line = without_escapes(&line);
             let line = line.trim_end();
+            let conceal = |text: &str| {
+                let text = (self.conceal)(text);
+                if bytes.len() > MAX_LINE { without_cut_word(text) } else { text }
+            };
             let reported = if is_searched {
-                sink.report.search(node, chunk.seconds, line, patterns, self.conceal)
+                sink.report.search(node, chunk.seconds, line, patterns, &conceal)
             } else {
                 0
             };
@@ -184,7 +188,7 @@ impl Merge<'_> {
                 left_out += length;
             } else if !line.is_empty() {
                 let kind = if reported > 0 { LogKind::Reported } else { LogKind::Output };
-                copied += sink.write(chunk.seconds, Some(node), kind, &(self.conceal)(line))?;
+                copied += sink.write(chunk.seconds, Some(node), kind, &conceal(line))?;
             }
         }
 
