@@ -189,7 +189,7 @@ impl Watched {
         let rows = findings.iter().map(|finding| finding.rows.len()).sum();
         let limit = self.row_limit().unwrap_or(usize::MAX);
         self.update_record(|record| {
-            record.trend.get_or_insert(Trend::new(rows, waited, limit)).observe(rows, waited)
+            record.trend.get_or_insert(Trend::new(rows, waited, limit)).observe(rows, waited);
         });
     }
 
