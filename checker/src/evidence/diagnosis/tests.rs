@@ -301,6 +301,7 @@ fn counter_is_judged_by_its_sums() {
         ("add 1, add 2, read 1, recover, read 3", "stale read"),
         ("add 1, add 2, read 1, recover, read 1", "lost write"),
         ("add 1, add 2, read 1, info add 2, recover, read 3", "missed write"),
+        ("add 1, add 2, read 1, read 3, add 5, recover, read 3", "lost write, stale read"),
         ("add 1, read 5", ""),
     ];
     assert_names(&counter::counter(), &cases);

@@ -351,7 +351,12 @@ impl KeyHistory<'_> {
                 sum if sum + deficit > ceiling(other) => Sight::Shows,
                 _ => Sight::Unclear,
             };
-            misses.push(self.miss(&reads, position, &self.writes[add], proof.op, &sight));
+            let mut miss = self.miss(&reads, position, &self.writes[add], proof.op, &sight);
+            // If the sum has recovered in between, a low final read shows a separate loss.
+            if self.proof_of_survival(&reads, position, &self.writes[add], &sight).is_some() {
+                miss.fate = Fate::Survived;
+            }
+            misses.push(miss);
         }
         misses
     }
