@@ -162,7 +162,9 @@ fn target_of_step(step: &AnyStep, roles: &Roles) -> String {
     let (role, isolated) = step.target_in(roles);
     let has_role = roles.as_slice().len() > 1 && roles.get(&role).is_some();
     let in_role = if has_role { format!(" in the role {role}") } else { String::new() };
+    let is_single = has_role && roles.get(&role).is_some_and(|role| role.nodes().len() == 1);
     let nodes = |who: &Who| match who {
+        Who::Leader if is_single => format!("the only node{in_role}"),
         Who::Leader => format!("the leader{in_role}"),
         Who::One => format!("one node{in_role}"),
         Who::Minority => format!("a minority of the nodes{in_role}"),
@@ -330,7 +332,7 @@ mod tests {
         );
         assert_eq!(
             describe(Aim::Harm { who: Who::Leader, harm: Harm::Kill }),
-            "At 1 s, kill the leader in the role db. Restart it 1.0 s later."
+            "At 1 s, kill the only node in the role db. Restart it 1.0 s later."
         );
     }
 }

@@ -206,6 +206,7 @@ fn overview() -> String {
         let rows = topic.rows();
         let words = match topic {
             Topic::Options => vec![format!("{} system options, for --set", rows.len())],
+            Topic::Examples => vec![format!("{} examples, for `harness init`", rows.len())],
             Topic::Bugs => {
                 // A bug in shared code has a row for each server.
                 let count = rows.iter().map(|(name, _)| name).unique().count();

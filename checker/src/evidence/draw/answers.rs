@@ -199,7 +199,9 @@ impl<'a> Answers<'a> {
         let mut detail = if is_long {
             format!("From {from} to {to}{during}.")
         } else {
-            format!("This is the longest time without a successful write. It began at {from}{during}.")
+            format!(
+                "This is the longest that clients tried to write without success. It began at {from}{during}."
+            )
         };
         if !outage.is_over {
             detail.push_str(" No write succeeded afterwards.");

@@ -64,7 +64,7 @@ fn fault_before_the_first_op_is_shown_with_its_own_times() {
         writeln!(history, "{{:time {time} :process {process} :type :{kind} :f :{f} :value {value}}}")
             .unwrap();
     }
-    assert_contains(&check(&[history], ""), "the fault `pause` was active from 0.00 s to 4.00 s");
+    assert_contains(&check(&[history], ""), "the fault `pause` was active from 100.00 s to 104.00 s");
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub(super) static EXAMPLES: &[Example] = &[
         about: "scripts that reproduce findings in Valkey, Tantivy, rocksdict, Gitea and NATS",
         files: files!("docs/examples/findings":
             "power-cut.sh", "valkey-node-id.sh", "tantivy-commit.py", "rocksdict-open.py",
-            "gitea-counters.py", "nats-failover.py"),
+            "gitea-counters.py", "nats-failover.py", "etcd-snapshot.toml"),
         commands: &["./power-cut.sh ext4 ./tantivy-commit.py    # as root, after `pip install tantivy`"],
     },
     Example {

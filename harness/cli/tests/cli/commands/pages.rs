@@ -43,9 +43,10 @@ fn arrows(graph: &Value) -> Vec<&str> {
 #[test]
 fn page_has_the_verdict_and_the_evidence() {
     let folder = tempfile::tempdir().unwrap();
-    for (history, word, sentence, exit) in
-        [(BAD, "invalid", "<p>n1 returned 1 at 0.007 s, but ", 1), (GOOD, "valid", "<h1>No violation in ", 0)]
-    {
+    for (history, word, sentence, exit) in [
+        (BAD, "invalid", "<p>n1 returned 1 at 0.008 s (index 7), but ", 1),
+        (GOOD, "valid", "<h1>No violation in ", 0),
+    ] {
         let page = folder.path().join(format!("{word}.html"));
         let output = harness(&["check", history, "--html", page.to_str().unwrap()]);
         assert_eq!(output.status.code(), Some(exit));

@@ -51,7 +51,11 @@ impl Narrator<'_> {
         let unusual = self.trace.work().filter(|line| !self.baseline.is_usual(line)).last();
         if let Some(line) = unusual.or_else(|| self.trace.work().last()) {
             let node = self.sources.names.node(line.node);
-            sentences.push(format!("At {:.2} s, {node} logged: {}", line.at.as_secs_f64(), line.text));
+            sentences.push(format!(
+                "At {:.2} s, {node} logged about an offending ID: {}",
+                line.at.as_secs_f64(),
+                line.text
+            ));
         }
         sentences
     }
