@@ -58,7 +58,7 @@ pub struct Layout {
     pub(crate) secrets: Arc<Secrets>,
     /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
     pub(crate) can_check_durability: bool,
-    /// What each invariant of the system file requires, by its name.
+    /// The requirement of each invariant in the system file, by name.
     pub(crate) requirements: BTreeMap<String, String>,
     /// The files beside the start command of each node.
     pub(crate) start_files: BTreeMap<NodeId, Files>,

@@ -59,7 +59,7 @@ mod dimension {
 pub(super) struct Mix {
     /// The user's flags, except `--nemesis` and `--chain`.
     fixed: Case,
-    /// The same flags as a JSON object, because each generated case looks up many of them.
+    /// The user's flags as a JSON object, because each generated case looks up many of them.
     fixed_flags: serde_json::Value,
     /// The run that these flags alone would make.
     plan: Plan,
