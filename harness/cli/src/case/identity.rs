@@ -25,6 +25,8 @@ pub(crate) struct Identity {
     settings: BTreeMap<String, Option<String>>,
     /// The names of the settings that the user chose. A search sampled the others.
     chosen: Vec<String>,
+    /// False if a run matches whatever a search sampled for this case.
+    pub(crate) requires_sampled: bool,
 }
 
 impl Identity {
@@ -45,6 +47,7 @@ impl Identity {
             directory: directory_name(system),
             settings: settings.collect(),
             chosen: case.chosen.settings.iter().map(|setting| setting.name.clone()).collect(),
+            requires_sampled: true,
         }
     }
 
@@ -73,10 +76,12 @@ impl Identity {
             (Some(None), _) | (_, Some(None)) => true,
             (saved, current) => saved == current,
         };
+        let required =
+            self.settings.keys().filter(|name| self.requires_sampled || self.chosen.contains(name));
         let is_named_by_directory = self.name.is_none() && self.directory.is_some();
         self.name == run.name
             && (!is_named_by_directory || self.directory == run.directory)
-            && self.settings.keys().chain(&run.chosen).all(has_same_value)
+            && required.chain(&run.chosen).all(has_same_value)
     }
 }
 

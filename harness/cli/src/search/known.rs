@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use engine::{Finding, Kind, Outcome, RunRecord, Verdict};
+use engine::{Finding, Kind, Naming, Outcome, RunRecord, Verdict};
 use frontend::Board;
 use frontend::exit::Refusal;
 use frontend::recheck::{SavedEngine, SavedFinding};
@@ -73,7 +73,10 @@ impl KnownFindings {
                 let mut saved = saved.clone();
                 saved.name = name;
                 let path = directory.to_string_lossy().into_owned();
-                known.push(KnownFinding { path, saved, identity: Identity::read(&directory)? });
+                let mut identity = Identity::read(&directory)?;
+                // A report of 0.1.5 was known whatever the search sampled, so the same search must still pass.
+                identity.requires_sampled = saved.naming != Naming::Former;
+                known.push(KnownFinding { path, saved, identity });
             }
         }
         Ok(KnownFindings(known))
@@ -391,7 +394,9 @@ mod tests {
         let report = tempfile::tempdir().unwrap();
         let saved = r#"{"format": 1, "engine": "run", "name": "history: watch", "faults": [],
             "rate": {"failed": 5, "runs": 5}, "threads": 1}"#;
-        let case = r#"{"format": 2, "chosen": {"workload": "watch"}, "generated": {}, "flags": ["--workload=watch"]}"#;
+        let case = r#"{"format": 2, "chosen": {"system": "etcd", "workload": "watch"},
+            "generated": {"set": ["snapshot-count=500"]},
+            "flags": ["--set=snapshot-count=500", "--system=etcd", "--workload=watch"]}"#;
         std::fs::write(report.path().join(SavedFinding::FILE), saved).unwrap();
         std::fs::write(report.path().join(case::FILE), case).unwrap();
 
@@ -400,9 +405,9 @@ mod tests {
         let mut outcome = Outcome::default();
         outcome.set_findings([renamed]);
         let known = KnownFindings::read(&[report.path().to_owned()]).unwrap();
-        known
-            .separate(1, &mut Case::read(report.path()).unwrap(), &mut outcome, &|_| unreachable!())
-            .unwrap();
+        let mut case = Case::read(report.path()).unwrap();
+        case.generated.settings.clear();
+        known.separate(1, &mut case, &mut outcome, &|_| unreachable!()).unwrap();
         assert!(outcome.has_only_known_findings());
     }
 }
