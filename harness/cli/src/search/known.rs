@@ -14,7 +14,7 @@ use itertools::Itertools as _;
 use super::further_faults::{without_damage, without_known_faults};
 use super::process::Ended;
 use super::recorded::record_of;
-use super::variations::FAULT_NOT_TESTED;
+use super::variations::{FAULT_NOT_TESTED, allow_missed_steps};
 use crate::case::{self, Case, Identity};
 use crate::conditions::{self, requests};
 use crate::saved_findings::{self, Located};
@@ -229,6 +229,8 @@ impl KnownFindings {
                 return Ok(Repetition::Failed(Box::new((case, outcome))));
             }
             self.move_out(&matches, 0, &mut outcome);
+            // Without the known faults, the requests of their error handlers no longer occur.
+            allow_missed_steps(&mut outcome);
             // Faults that were injected without any effect can't have caused the finding. Any other doubt means
             // that the run may have missed a second bug.
             let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());

@@ -37,6 +37,8 @@ use crate::saved_findings::Located;
 const MAX_DELAY_MILLIS: u64 = 1000;
 /// The signature of the doubt that a run has if no fault took effect.
 pub(super) const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
+/// The signature of the doubt that a run has if only some of its steps at requests fired.
+const STEP_NEVER_FIRED: &str = "a step never fired";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
@@ -226,6 +228,8 @@ impl RunVariations {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
+                // `missed_request` and the survey decide which steps have to fire.
+                allow_missed_steps(&mut outcome);
                 // No flags can give the schedule of a variation.
                 if let Some(folder) = &outcome.folder {
                     outcome.repeat = run_command(&case.replay_words(folder));
@@ -248,6 +252,13 @@ impl RunVariations {
             Ended::Interrupted | Ended::NotStarted => Ok(None),
         }
     }
+}
+
+/// Removes the doubt about steps that never fired. A generated schedule can name requests that occur in few runs.
+pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
+    let findings: Vec<Finding> =
+        outcome.findings().filter(|doubt| doubt.signature != STEP_NEVER_FIRED).cloned().collect();
+    outcome.set_findings(findings);
 }
 
 /// Returns the record of a run in which the system worked, whether or not its faults were injected.

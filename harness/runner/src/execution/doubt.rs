@@ -22,6 +22,8 @@ pub(crate) enum Reason {
     Interrupted,
     /// A requested fault was not injected, or had no effect.
     FaultUntested,
+    /// A step waited in vain for its request, although other steps hit theirs.
+    StepNeverFired,
     /// The clients didn't execute the operations that could show a violation.
     TooFewOps,
     /// The faults erased all copies of the data, so no result after that counts.
@@ -74,6 +76,7 @@ impl Reason {
         match self {
             Reason::Interrupted => (Inconclusive, "interrupted"),
             Reason::FaultUntested => (Inconclusive, "a requested fault was not tested"),
+            Reason::StepNeverFired => (Inconclusive, "a step never fired"),
             Reason::TooFewOps => (Inconclusive, "the run proves too little"),
             Reason::LossAllowed => (Inconclusive, "the faults erased all copies of the data"),
             Reason::NoFailover => (Undecided, "no failover happened"),
@@ -101,6 +104,9 @@ impl Reason {
             Reason::Interrupted => "let the run finish, or choose a shorter --time-limit",
             Reason::FaultUntested => {
                 "a fault needs time and traffic: raise --time-limit, or change its timing with --interval"
+            }
+            Reason::StepNeverFired => {
+                "compare the step with `requests` in results.json, or raise --time-limit"
             }
             Reason::TooFewOps => {
                 "raise --time-limit or --rate; `harness run --check` shows which operations work"

@@ -266,6 +266,9 @@ impl Facts<'_> {
     fn doubts(&self, untested: &[Untested], has_contradiction: bool) -> Vec<Doubt> {
         let Facts { settings, ending, checked, .. } = *self;
         let mut doubts = ending.doubts.clone();
+        if self.has_all_faults() {
+            doubts.extend(ending.played.requests.missed_step_doubt());
+        }
         let mut add = |reason: Reason, sentences: &mut dyn Iterator<Item = String>| {
             doubts.extend(sentences.map(|sentence| reason.because(sentence)));
         };

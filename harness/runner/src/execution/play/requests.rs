@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 
 use super::{Played, Player, ends_nodes};
 use crate::error::Error;
+use crate::execution::doubt::{Doubt, Reason};
 use crate::execution::findings::OwnFaultReport;
 use crate::execution::recorder::ClientState;
 
@@ -32,6 +33,8 @@ pub(crate) struct RequestFaults {
     /// The bytes that each fault has hit, by the `id` in its description.
     pub(crate) excerpts: BTreeMap<u64, Excerpt>,
     pub(crate) table: RequestTable,
+    /// A description of each step whose request never came.
+    pub(crate) missed_steps: Vec<String>,
     overflows: Vec<(String, String)>,
     next_save: Time,
 }
@@ -53,6 +56,21 @@ impl RequestFaults {
         };
         (self.is_enabled && self.injected.is_empty())
             .then(|| format!("no fault was injected at a request: {why}"))
+    }
+
+    /// Returns a doubt if only some of the steps have fired. [`Self::doubt`] covers a run in which none has.
+    pub(crate) fn missed_step_doubt(&self) -> Option<Doubt> {
+        if self.injected.is_empty() {
+            return None;
+        }
+        let sentence = match &self.missed_steps[..] {
+            [] => return None,
+            [only] => only.clone(),
+            [first, rest @ ..] => {
+                format!("{first} (and {} more under `skipped` in results.json)", rest.len())
+            }
+        };
+        Some(Reason::StepNeverFired.because(sentence))
     }
 
     pub(crate) fn add_to(&self, coverage: &mut Coverage) {
@@ -124,10 +142,9 @@ impl Player {
         for (index, step) in self.nemesis.missed_request_steps() {
             let Some(moment) = &step.moment else { continue };
             played.note_missed_moment(&step.aim);
-            played.skip(
-                &step.aim,
-                format!("step {} ({}): not injected, {moment} never came", index + 1, step.aim.name()),
-            );
+            let line = format!("step {} ({}): not injected, {moment} never came", index + 1, step.aim.name());
+            played.requests.missed_steps.push(line.clone());
+            played.skip(&step.aim, line);
         }
     }
 

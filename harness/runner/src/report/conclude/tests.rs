@@ -145,6 +145,18 @@ fn signatures(findings: &[Finding]) -> Vec<&str> {
 }
 
 #[test]
+fn run_is_unknown_if_one_of_its_request_steps_never_fired() {
+    let fire = |run: &mut Scenario| {
+        run.ending.played.requests.injected.insert(Time::seconds(1), json!({}));
+    };
+    assert_verdict("valid", "", fire);
+    assert_verdict("unknown", "step 2", |run| {
+        fire(run);
+        run.ending.played.requests.missed_steps.push("step 2".to_owned());
+    });
+}
+
+#[test]
 fn finding_after_a_flipped_bit_has_its_own_name() {
     let finding = |began, took_effect| {
         let mut results = results_after(|run| {
