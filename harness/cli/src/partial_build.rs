@@ -169,6 +169,19 @@ mod tests {
     }
 
     #[test]
+    fn client_of_every_role_is_needed() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("system.toml");
+        let text = "protocol = 'http'\nconnect-to = 'api'\nop.pay.request = 'POST /'\n\
+                    invariant = [{ name = 'holds', command = ['true'] }]\n\
+                    role.db = { system = 'mariadb' }\nrole.api = { start = ['api', '{host}', '{port}'] }";
+        std::fs::write(&file, text).unwrap();
+        let system = runner::system::find(file.to_str().unwrap()).unwrap();
+        let is_missing = !cfg!(feature = "full");
+        assert_eq!(system.missing_feature(), is_missing.then_some("mysql"));
+    }
+
+    #[test]
     fn only_benchmarks_leave_the_quick_build() {
         let build = |line: &str| Build::for_command_line(&words(line), true);
         assert_eq!(build("harness bench raft"), Build::Release);

@@ -306,7 +306,14 @@ impl System for Described {
     }
 
     fn missing_feature(&self) -> Option<&'static str> {
-        self.running.missing_feature().or(self.protocol.missing_feature())
+        // Probes and invariants use each role's own protocol. The options aren't known here, so optional roles count.
+        let conditions = self.file.roles.iter().map(|role| role.only_if.clone()).unique();
+        let rosters =
+            conditions.filter_map(|condition| self.roster(None, &condition.into_iter().collect()).ok());
+        let mut roles = rosters.flat_map(|roster| roster.roles);
+        let for_role =
+            roles.find_map(|role| registry::client(role.spec.protocol?)?.protocol().missing_feature());
+        self.running.missing_feature().or(self.protocol.missing_feature()).or(for_role)
     }
 
     fn has_running_nodes(&self) -> bool {
