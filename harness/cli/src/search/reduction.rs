@@ -171,7 +171,7 @@ impl Reduction {
         let mut summary = TerminalSummary::new(Verdict::Invalid);
         summary.finding(Verdict::Invalid, &finding.synopsis());
         if !after.steps.is_empty() {
-            summary.field("steps", after.steps.join(" "));
+            summary.steps(&after.steps);
         }
         summary.sentence(self.sentence());
         // The path that the user gave may go through `latest`, which makes it much shorter.

@@ -144,8 +144,9 @@ fn all_runs(summary: &Summary, page: &Path) -> String {
         let _ = writeln!(out, "<p class=\"facts\">This list omits {omitted} without a report.</p>");
     }
     let has_workloads = runs.iter().any(|run| run.workload.is_some());
-    let workload_cell =
-        |tag: &str, name: &str| if has_workloads { format!("<{tag}>{}", text(name)) } else { String::new() };
+    let workload_cell = |tag: &str, name: &str| {
+        if has_workloads { format!("<{tag} class=\"workload\">{}", text(name)) } else { String::new() }
+    };
     let _ = writeln!(
         out,
         "<div class=\"card runs\"><table>\n<tr><th>Seed<th>Verdict<th>Finding{}<th>Faults that took effect<th>",

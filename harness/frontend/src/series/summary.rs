@@ -171,7 +171,8 @@ impl Summary {
         if let Some(first) = self.totals.first_inconclusive.as_ref().filter(|_| !is_explained) {
             lines.push(format!("seed {} was inconclusive: {}", first.seed, first.sentence));
         }
-        lines
+        // A note can quote several lines of a program's output.
+        lines.iter().map(|note| note.split_whitespace().join(" ")).collect()
     }
 
     /// A line for each group of unknown runs, and for each doubt.

@@ -34,7 +34,7 @@ impl Engine for Recorded {
         outcome.coverage.add_faults("kill", (*letter != b'n').into());
         outcome.coverage.add_faults("pause", 0);
         if *letter == b'n' {
-            outcome.notes.insert("idle".to_owned(), format!("<idle {seed}>"));
+            outcome.notes.insert("idle".to_owned(), format!("<idle\n  {seed}>\n"));
         }
         Some(outcome)
     }
