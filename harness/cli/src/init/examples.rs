@@ -67,7 +67,7 @@ pub(super) static EXAMPLES: &[Example] = &[
             "schedules/no-outbox.toml", "schedules/done-before-work.toml"),
         commands: &[
             "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
-            "{harness} run --system system.toml --schedule schedules/no-idempotency-key.toml --time-limit 5",
+            "{harness} search --system system.toml --fail-fast",
         ],
     },
     Example {
