@@ -203,14 +203,6 @@ impl Evaluation {
         }
     }
 
-    fn merged_lines(&self) -> Result<Option<MergedLines>, String> {
-        if !self.has_retries {
-            return Ok(None);
-        }
-        let history = block_in_place(|| read_history(&self.history))?;
-        Ok(Some(MergedLines::new(history.attempts)))
-    }
-
     /// Evaluates an invariant until it holds, or its time is over.
     async fn evaluate_in_time(&self, watched: &Watched, recorder: &Recorder) -> Results {
         let Some(allowed) = watched.invariant.eventually else {
@@ -246,7 +238,13 @@ impl Evaluation {
             Subject::Durability { .. } => return durability::check(watched, &self.history, self.limit).await,
             Subject::Query { .. } => watched.ask_at_end(self.limit).await,
             Subject::Program(launch) => {
-                let program = unredacted(launch, self.merged_lines()?)?;
+                let merged = if self.has_retries {
+                    let history = block_in_place(|| read_history(&self.history))?;
+                    Some(MergedLines::new(history.attempts))
+                } else {
+                    None
+                };
+                let program = unredacted(launch, merged)?;
                 run_program(name, &program, self.limit, recorder.next_index()).await
             }
             Subject::Model { launch, scope } => {

@@ -42,7 +42,9 @@ pub(super) fn search(
                     // `order-12` is not part of `order-123`.
                     let is_prefix =
                         window.is_ascii() && bytes.get(start + window.len()).is_some_and(u8::is_ascii_digit);
-                    found.extend((!is_prefix).then_some(position));
+                    if !is_prefix {
+                        found.insert(position);
+                    }
                 } else if is_whole_value(bytes, start, window.len()) {
                     if at < origin.op.start() {
                         coincidences.insert(alias);

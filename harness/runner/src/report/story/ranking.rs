@@ -120,7 +120,7 @@ impl FaultSpan {
         self.contents.has_only_others && self.affects_one_connection()
     }
 
-    /// Scores the offending IDs in this exchange, together with those of equal faults at the same request.
+    /// Scores the offending IDs in this exchange and in all others with the same fault and request.
     fn content_score(&self, faults: &[FaultSpan]) -> usize {
         if self.contents.offenders.is_empty() {
             return 0;
