@@ -1,4 +1,9 @@
-//! Writes a system file for a Compose project. It never contains a value from the services' environment.
+//! Writes a system file for a Compose project. It copies nothing but port numbers from the services' environment.
+
+mod evidence;
+mod ranking;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Write as _;
 
@@ -6,13 +11,14 @@ use itertools::Itertools as _;
 use system_file::role_name_for;
 use toml::Value;
 
+use self::evidence::{COMMAND, HTTP, has_word};
+use self::ranking::Candidate;
 use super::databases::{Inspected, Kind};
 use super::roles::inspect;
 use crate::containers::Project;
 
 /// A service whose name has one of these words is probably a one-shot service.
-const ONE_SHOT_WORDS: [&str; 8] =
-    ["bootstrap", "init", "migrate", "migration", "migrations", "provision", "seed", "setup"];
+const ONE_SHOT_WORDS: &str = "bootstrap init migrate migration migrations provision seed setup";
 
 /// Why it isn't certain what a project should be tested with.
 #[derive(Debug, thiserror::Error)]
@@ -83,9 +89,8 @@ pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String,
 pub(super) fn for_application(project: &Project, file_name: &str) -> String {
     let services = inspect(project);
     let looks_one_shot = |service: &Inspected<'_>| {
-        let name = service.service.name.to_lowercase();
-        let has_word = name.split(['-', '_', '.']).any(|word| ONE_SHOT_WORDS.contains(&word));
-        matches!(service.kind, Kind::Setup) || (has_word && service.service.ports.is_empty())
+        let is_named = has_word(&service.service.name, ONE_SHOT_WORDS);
+        matches!(service.kind, Kind::Setup) || (is_named && service.service.ports.is_empty())
     };
     // At least one service must be left to test.
     let is_one_shot =
@@ -112,37 +117,38 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
         roles.push((unused_name(&role_name_for(stem), &members, &services), members));
     }
 
-    // Clients most likely use an application with a port that is built here, and on which no other service depends.
-    let rank = |(_, members): &&(String, Vec<&Inspected<'_>>)| {
-        let Inspected { service, kind, .. } = members[0];
-        let is_awaited = services.iter().any(|other| other.service.depends_on.contains_key(&service.name));
-        (!matches!(kind, Kind::Unknown), service.ports.is_empty(), service.build.is_none(), is_awaited)
-    };
-    let (client_role, members) = roles.iter().min_by_key(rank).expect("a project has a long-running service");
-    let database = members[0].database();
+    let candidates = ranking::rank(&roles);
+    let best = candidates.first().expect("a project has a long-running service");
+    let (client_role, members) = &roles[best.role];
+    let is_well_known = members[0].database().is_some();
 
     let mut text =
         "# Drafted from the Compose file. Check the guesses, and add your operations and invariants.\n"
             .to_owned();
     text += &header(file_name, &services, is_one_shot);
     let _ = writeln!(text, "\n# A guess: how clients talk to the system, and which role they connect to.");
-    let _ = writeln!(
-        text,
-        "protocol = \"{}\"\nconnect-to = \"{client_role}\"",
-        database.map_or("http", |database| database.protocol)
-    );
+    if let Some(doubt) = best.doubt {
+        let _ = writeln!(text, "# This draft is unsure, because {doubt}. The candidates are:");
+        for Candidate { role, protocol, port, .. } in &candidates {
+            let _ = writeln!(text, "#   {}: {protocol} on port {port}", roles[*role].0);
+        }
+    }
+    let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{client_role}\"", best.protocol);
+    if best.protocol == COMMAND {
+        text += "client = [\"./client\"]    # write this program, which executes the operations\n";
+    } else if !is_well_known && ["postgres", "mysql"].contains(&best.protocol) {
+        text += "# The login is unknown, so set `user`, `password` and `database` here.\n";
+    }
     for (name, members) in &roles {
         // Any other service is a role of its own anyway.
         if members.len() > 1 || name == client_role {
             text += &role_table(name, members);
         }
-        if name == client_role && database.is_none() {
-            let port = members[0].port().or(members[0].service.ports.first().map(|(port, _)| *port));
-            let _ =
-                writeln!(text, "port = {}    # a guess: the port inside the container", port.unwrap_or(80));
+        if name == client_role && !is_well_known {
+            let _ = writeln!(text, "port = {}    # a guess: the port inside the container", best.port);
         }
     }
-    if database.is_some() { text } else { text + EXAMPLES }
+    if best.protocol == HTTP { text + EXAMPLES } else { text }
 }
 
 const EXAMPLES: &str = r#"
