@@ -54,8 +54,10 @@ jobs:
         env:
           PART: ${{ matrix.part }}
           LONG: ${{ inputs.long && 'yes' || '' }}
-      # The action refuses sockets, which a killed database leaves in its folder.
-      - run: sudo find target/nightly -type s -delete
+      # The action rejects the sockets that a killed database leaves behind, and can't read root's data directories.
+      - run: |
+          sudo find target/nightly -type s -delete
+          sudo chown -R "$(id -u)" target/nightly
         if: failure() || cancelled()
       - uses: actions/upload-artifact@v7
         if: failure() || cancelled()
