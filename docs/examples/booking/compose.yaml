@@ -5,6 +5,8 @@ services:
       POSTGRES_PASSWORD: ${DB_PASSWORD:-example}
     healthcheck:
       test: pg_isready --host localhost --username postgres
+      interval: 1s
+      retries: 120
     volumes:
       - data:/var/lib/postgresql/data
 

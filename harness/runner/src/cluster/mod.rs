@@ -6,6 +6,7 @@ pub(crate) mod addresses;
 pub(crate) mod claims;
 pub(crate) mod cleanup;
 pub(crate) mod clocks;
+mod deadline;
 pub(crate) mod disks;
 pub(crate) mod failures;
 pub(crate) mod foreign_data;
@@ -46,6 +47,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::foreign_clock::ForeignClock;
 use crate::cluster::clocks::{Clocks, Folders};
+use crate::cluster::deadline::Deadline;
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
 use crate::cluster::failures::{Incarnation, NodeFailure};
@@ -168,18 +170,25 @@ impl Member {
 
 impl Cluster {
     /// Waits until all nodes that run serve clients, but no longer than this. Returns the nodes that do not.
+    /// Time spent waiting for the scheduled health check of a container doesn't count.
     pub async fn await_health(&mut self, patience: Duration) -> Vec<NodeId> {
-        let deadline = Instant::now() + patience;
+        self.place.refresh_health();
+        let mut deadline = Deadline::new(patience, Instant::now());
         loop {
             let missing = self.probes.missing().await;
             let ended = self.ended();
             if missing.iter().all(|node| ended.iter().any(|(other, _)| other == node))
-                || Instant::now() >= deadline
+                || deadline.has_expired(&self.place.health_waits(), Instant::now())
             {
                 return missing;
             }
             tokio::time::sleep(self.poll_interval(&self.layout.roles.nodes(), POLL)).await;
         }
+    }
+
+    /// Describes the last health check of a node's container, if it has failed.
+    pub(crate) fn health_error(&self, node: NodeId) -> Option<String> {
+        self.place.health_error(node)
     }
 
     /// The time from one question to these nodes to the next: `preferred`, unless their place needs more.

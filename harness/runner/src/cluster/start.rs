@@ -23,6 +23,7 @@ use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::cleanup::Cleanup;
 use crate::cluster::clocks::Clocks;
 use crate::cluster::clocks::foreign_clock::{ForeignClock, patch_scope};
+use crate::cluster::deadline::Deadline;
 use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::MountedDisks;
 use crate::cluster::disks::needs_mounts;
@@ -264,10 +265,10 @@ impl Cluster {
     /// Waits for what else the system file can tell: that a node leads, and that all agree.
     async fn await_settled(&mut self) -> Result<(), Error> {
         let limit = self.layout.timeouts.for_start();
-        let deadline = Instant::now() + limit;
+        let mut deadline = Deadline::new(limit, Instant::now());
         while let Err(missing) = self.settled().await {
             self.check_running()?;
-            if Instant::now() >= deadline {
+            if deadline.has_expired(&self.place.health_waits(), Instant::now()) {
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             tokio::time::sleep(SETTLE_POLL).await;
@@ -363,6 +364,7 @@ impl Cluster {
     async fn await_start(&mut self, nodes: &Nodes, readiness: &Readiness) -> Result<(), Error> {
         let limit = self.layout.timeouts.for_start();
         let began = Instant::now();
+        let mut deadline = Deadline::new(limit, began);
         loop {
             let asked = Instant::now();
             let missing = self.behind(nodes, readiness).await;
@@ -370,7 +372,7 @@ impl Cluster {
                 return Ok(());
             }
             self.check_running()?;
-            if began.elapsed() >= limit {
+            if deadline.has_expired(&self.place.health_waits(), Instant::now()) {
                 let why = self.why_not_ready(missing[0]).await + &self.last_answer(missing[0], "ready");
                 let why = self.place.pending_startup()?.into_iter().chain([why]).join("; ");
                 let hint = self.place.startup_hint(missing[0]);

@@ -46,7 +46,12 @@ impl Engine {
     pub(crate) fn find() -> Result<Engine, ContainerError> {
         let host = env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()).or_else(host_of_context);
         let engine = Engine::at(socket_of(host.as_deref())?)?;
-        let info = engine.get("/info").map_err(ContainerError::engine("query the container engine"))?;
+        let query =
+            |path: &str| engine.get(path).map_err(ContainerError::engine("query the container engine"));
+        if is_podman(&query("/version")?) {
+            return Err(ContainerError::Podman);
+        }
+        let info = query("/info")?;
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         check_kernel(&info, kernel.trim())?;
         Ok(engine)
@@ -105,26 +110,28 @@ impl Engine {
 
     /// Runs a command in a container. Returns whether it succeeded, and the beginning of its output.
     pub(crate) fn exec(&self, container: &str, exec: &Exec, timeout: Duration) -> io::Result<(bool, String)> {
-        let deadline = Instant::now() + timeout;
         let request = json!({
             "Cmd": exec.words, "User": exec.user, "WorkingDir": exec.directory, "Env": exec.environment,
             "AttachStdout": true, "AttachStderr": true,
         });
         let created = self.post(&format!("/containers/{container}/exec"), &request)?;
         let id = created["Id"].as_str().unwrap_or_default();
-        let stream = self.post_for_stream(&format!("/exec/{id}/start"), &json!({}), Some(timeout))?;
+        let stream = self.post_for_stream(&format!("/exec/{id}/start"), &json!({}), Some(TIMEOUT))?;
+        // The time that a busy engine takes to respond doesn't count against the command.
+        let mut stream = ExecStream { stream, began: Instant::now(), timeout };
         let mut output = Vec::new();
-        copy_output(stream, |_, bytes| output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len())))?;
+        copy_output(&mut stream, |_, bytes| {
+            output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len()))
+        })?;
 
         // The engine closes the stream shortly before it records the exit code.
-        while Instant::now() < deadline {
+        loop {
             let state = self.get(&format!("/exec/{id}/json"))?;
             if state["Running"] != true {
                 return Ok((state["ExitCode"] == 0, String::from_utf8_lossy(&output).trim().to_owned()));
             }
-            thread::sleep(Duration::from_millis(10));
+            thread::sleep(stream.remaining()?.min(Duration::from_millis(10)));
         }
-        Err(ErrorKind::TimedOut.into())
     }
 
     /// Sends a request, and returns the connection at the start of the response's body.
@@ -165,6 +172,35 @@ impl Engine {
         };
         let message = read_json(response).ok().and_then(|body| Some(body["message"].as_str()?.to_owned()));
         Err(io::Error::new(kind, message.unwrap_or_else(|| format!("status {status}"))))
+    }
+}
+
+/// The output of a command, with one timeout for all reads together.
+struct ExecStream {
+    stream: BufReader<UnixStream>,
+    began: Instant,
+    timeout: Duration,
+}
+
+impl ExecStream {
+    fn remaining(&self) -> io::Result<Duration> {
+        let remaining = self.timeout.saturating_sub(self.began.elapsed());
+        if remaining.is_zero() {
+            return Err(io::Error::new(ErrorKind::TimedOut, format!("timed out after {:?}", self.timeout)));
+        }
+        Ok(remaining)
+    }
+}
+
+impl Read for ExecStream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            self.stream.get_ref().set_read_timeout(Some(self.remaining()?))?;
+            match self.stream.read(buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+        }
     }
 }
 
@@ -209,6 +245,12 @@ fn socket_of(host: Option<&str>) -> Result<&Path, ContainerError> {
     host.strip_prefix("unix://").map(Path::new).ok_or_else(|| ContainerError::RemoteEngine(without_login()))
 }
 
+/// Podman serves Docker's API, but names itself among the components of its version.
+fn is_podman(version: &Value) -> bool {
+    let mut components = version["Components"].as_array().into_iter().flatten();
+    components.any(|component| component["Name"].as_str().is_some_and(|name| name.contains("Podman")))
+}
+
 /// Rejects an engine in a virtual machine or behind a forwarded socket. File descriptors can't cross kernels.
 fn check_kernel(info: &Value, own_kernel: &str) -> Result<(), ContainerError> {
     if info["OperatingSystem"].as_str().is_some_and(|name| name.contains("Docker Desktop")) {
@@ -241,6 +283,20 @@ mod tests {
             remote.starts_with("the container engine at ssh://build.example is not supported"),
             "{remote}"
         );
+    }
+
+    #[test]
+    fn podman_is_recognized_by_its_version() {
+        assert!(is_podman(&json!({ "Components": [{ "Name": "Podman Engine" }, { "Name": "Conmon" }] })));
+        assert!(!is_podman(&json!({ "Components": [{ "Name": "Engine" }, { "Name": "containerd" }] })));
+    }
+
+    #[test]
+    fn command_that_hangs_times_out() {
+        let (socket, _peer) = UnixStream::pair().unwrap();
+        let timeout = Duration::from_millis(5);
+        let stream = ExecStream { stream: BufReader::new(socket), began: Instant::now(), timeout };
+        assert_eq!(copy_output(stream, |_, _| {}).unwrap_err().to_string(), "timed out after 5ms");
     }
 
     #[test]

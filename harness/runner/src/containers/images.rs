@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::engine::Engine;
 use super::error::ContainerError;
+use super::health::HealthTiming;
 use super::project::Project;
 use super::service::{HealthCheck, Service};
 use super::yaml::{entries, texts};
@@ -27,6 +28,7 @@ pub(crate) struct Image {
     pub(crate) entrypoint: Vec<String>,
     pub(crate) command: Vec<String>,
     pub(crate) health_check: HealthCheck,
+    pub(crate) health_timing: HealthTiming,
     /// The directories that it declares with `VOLUME`.
     pub(super) volumes: Vec<String>,
 }
@@ -50,6 +52,7 @@ impl Image {
             entrypoint: texts(&config["Entrypoint"]),
             command: texts(&config["Cmd"]),
             health_check: HealthCheck::from_test(&texts(&config["Healthcheck"]["Test"])),
+            health_timing: HealthTiming::from_image(&config["Healthcheck"]),
             volumes: entries(&config["Volumes"])
                 .map(|(path, _)| path.trim_end_matches('/').to_owned())
                 .collect(),

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use super::engine::Exec;
 use super::error::ContainerError;
+use super::health::HealthTiming;
 use super::keys;
 use super::mounts::{self, Mount, Source};
 use super::yaml::{entries, text, texts};
@@ -49,8 +50,9 @@ pub(crate) struct Service {
 
     pub(crate) depends_on: BTreeMap<String, Condition>,
     /// The services that it has `links` to, each with its alias.
-    pub(super) links: Vec<(String, String)>,
+    pub(crate) links: Vec<(String, String)>,
     pub(crate) health_check: HealthCheck,
+    pub(crate) health_timing: HealthTiming,
     pub(crate) post_start: Vec<Exec>,
     restart: RestartPolicy,
     /// True if it runs once before the clients start.
@@ -138,6 +140,7 @@ impl Service {
             depends_on,
             links,
             health_check: HealthCheck::from_section(&service["healthcheck"]),
+            health_timing: HealthTiming::from_section(&service["healthcheck"]),
             post_start: service["post_start"].as_array().into_iter().flatten().map(hook).collect(),
             restart: restart_policy(service),
             is_one_shot: false,

@@ -92,7 +92,7 @@ fn etcd_survives_faults_and_the_users_data_is_untouched() {
     let services = ["a", "b", "c"].map(|node| etcd_service(name, node, members) + waits).concat();
     let compose = format!(
         "services:{services}
-    healthcheck: {{ test: [CMD, etcdctl, version] }}
+    healthcheck: {{ test: [CMD, etcdctl, version], interval: 500ms }}
   wipe:
     image: {name}
     command: [sh, -ec, 'echo password $$PASSWORD; test ! -e /live/file; rm /files/file; echo changed >/single']

@@ -99,6 +99,19 @@ pub(crate) trait Place: Send + Sync {
         probe
     }
 
+    /// Returns the containers whose scheduled health checks have yet to pass, each with how long that may take.
+    fn health_waits(&self) -> Vec<(NodeId, Duration)> {
+        Vec::new()
+    }
+
+    /// Discards the results of health checks that faults may have outdated.
+    fn refresh_health(&self) {}
+
+    /// Describes the last health check of a node, if it has failed.
+    fn health_error(&self, _node: NodeId) -> Option<String> {
+        None
+    }
+
     /// Returns what `run.json` records about the container of a node.
     fn record(&self, _node: NodeId) -> Option<Value> {
         None

@@ -95,6 +95,7 @@ impl Run {
         let nodes = missing.iter().join(" ");
         let refusal = cluster.probes().of(*first).refusal().await;
         let refusal = refusal.map(|why| self.settings.layout.secrets.concealed(&why));
+        let refusal = refusal.or_else(|| cluster.health_error(*first));
         let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
 
         // More time would only help a node that is still running.

@@ -18,12 +18,11 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::dns::DnsEntry;
-use super::health::Health;
 use super::hosts::Host;
 use super::output::Output;
 use crate::cluster::places::Opening;
 use crate::cluster::supervision;
-use crate::containers::{Condition, Engine, Image, Prepared, Project, Service};
+use crate::containers::{Condition, Engine, Health, Image, Prepared, Project, Service};
 use crate::error::Error;
 use crate::logs::quotes::excerpt;
 
@@ -39,7 +38,6 @@ pub(super) struct Container {
     pub(super) engine: Engine,
     /// Its name in the engine.
     pub(super) name: String,
-    pub(super) health: Health,
     project: Arc<Project>,
     output: Output,
     /// The client port, if it is a well-known database.
@@ -66,6 +64,8 @@ pub(super) struct State {
     /// True once a fault or the end of the run has asked it to exit.
     pub(super) must_end: bool,
     pub(super) is_paused: bool,
+    /// `None` before its first start, or if it has no health check.
+    pub(super) health: Option<Health>,
     /// The service that it is waiting for, as a sentence.
     waits_for: Option<String>,
     /// Why the run can't go on.
@@ -97,7 +97,6 @@ impl Container {
         let directory =
             if service.is_one_shot { folder.one_shot(&host.name)? } else { folder.node(host.id)? };
         Ok(Container {
-            health: Health::new(service, &image),
             host: host.clone(),
             image,
             engine: prepared.engine.clone(),
@@ -129,16 +128,16 @@ impl Container {
         self.state().phase == Phase::Finished
     }
 
-    pub(super) fn has_health_check(&self) -> bool {
-        self.health.is_defined()
+    /// Returns the last line of output of its last health check, if that check has failed.
+    pub(super) fn health_error(&self) -> Option<String> {
+        let output = self.output.concealed(self.state().health.as_ref()?.last_failure()?);
+        let line = history::printable(output.lines().last().unwrap_or("no output"));
+        Some(format!("health check fails: {line}"))
     }
 
-    /// Returns the result of its last health check if that has failed, as the end of a sentence.
+    /// Returns the error of its health check as the end of a sentence.
     pub(super) fn health_note(&self) -> String {
-        let failure = self.health.last_failure().map(|output| self.output.concealed(&output));
-        failure.map_or(String::new(), |output| {
-            format!(", whose health check fails: {}", history::printable(&output))
-        })
+        self.health_error().map_or(String::new(), |error| format!(", whose {error}"))
     }
 
     pub(super) fn failure(&self) -> Option<String> {
@@ -160,7 +159,7 @@ impl Container {
     }
 
     /// Runs the container until it has ended for good.
-    pub(super) fn supervise(&self, dependencies: &[(Arc<Container>, Condition)]) {
+    pub(super) fn supervise(self: &Arc<Self>, dependencies: &[(Arc<Container>, Condition)]) {
         let killed = Phase::Exited(ExitStatus::from_raw(Signal::SIGKILL as i32));
         let is_ready = dependencies.iter().all(|(other, condition)| self.await_dependency(other, *condition));
         let ended = if is_ready { self.run_with_restarts() } else { Ok(None) };
@@ -188,7 +187,7 @@ impl Container {
     }
 
     /// Returns its last phase, or `None` if it was asked to end while it wasn't running.
-    fn run_with_restarts(&self) -> io::Result<Option<Phase>> {
+    fn run_with_restarts(self: &Arc<Self>) -> io::Result<Option<Phase>> {
         let service = self.service();
         for restarts in 0.. {
             let Some(status) = self.run_once()? else { break };
@@ -217,7 +216,7 @@ impl Container {
     }
 
     /// Starts the container, and copies its output until it exits.
-    fn run_once(&self) -> io::Result<Option<ExitStatus>> {
+    fn run_once(self: &Arc<Self>) -> io::Result<Option<ExitStatus>> {
         let state = self.changed.wait_while(self.state(), |state| state.is_paused && !state.must_end);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
         if state.must_end {
@@ -237,6 +236,7 @@ impl Container {
         state.starts += 1;
         let runs_hooks = !state.is_initialized && !self.service().post_start.is_empty();
         state.is_initialized = !runs_hooks;
+        self.start_health_checks(&mut state)?;
         drop(state);
         self.changed.notify_all();
 
@@ -269,7 +269,7 @@ impl Container {
         });
     }
 
-    /// Returns false if this container was asked to end in the meantime.
+    /// Returns false if this container was asked to end in the meantime, or if the dependency is unhealthy.
     fn await_dependency(&self, other: &Container, condition: Condition) -> bool {
         let goal = match condition {
             Condition::Started => "start",
@@ -280,6 +280,15 @@ impl Container {
         while !other.satisfies(condition, &mut started) {
             let own = &self.host.name;
             let awaited = &other.host.name;
+            if condition == Condition::Healthy && other.is_unhealthy() {
+                let failure = format!(
+                    "the service {own} depends on the unhealthy service {awaited}{}; if {awaited} needs more time, \
+                     raise `start_period`, `retries` or `timeout` in its health check",
+                    other.health_note()
+                );
+                self.state().failure = Some(failure);
+                return false;
+            }
             self.state().waits_for =
                 Some(format!("{own} is waiting for {awaited} to {goal}{}", other.health_note()));
             if !self.sleep(DEPENDENCY_POLL) {
@@ -299,11 +308,11 @@ impl Container {
             return false;
         }
         // A database image first runs a temporary server without TCP, which already passes the usual health checks.
-        // Docker rarely sees that server, because it waits for a whole interval before its first check.
+        // A check with a short interval can see that server.
         let is_late = started.get_or_insert_with(Instant::now).elapsed() > DATABASE_TIMEOUT;
         let listens = |address| TcpStream::connect_timeout(&address, DEPENDENCY_POLL).is_ok();
         (is_late || self.database.is_none_or(listens))
-            && (condition == Condition::Started || self.health.check(&self.engine, &self.name))
+            && (condition == Condition::Started || self.passes_health_check())
     }
 
     /// Returns false if the container was asked to end before the time was up.

@@ -37,14 +37,19 @@ impl Dns {
         Dns { entries, unknown: Mutex::default() }
     }
 
-    /// Returns a task that responds to the queries of one container.
-    pub(super) fn serve(self: Arc<Dns>, socket: std::net::UdpSocket) -> io::Result<impl Future<Output = ()>> {
+    /// Returns a task that responds to the queries of one container. Only that container knows the aliases of its
+    /// `links`.
+    pub(super) fn serve(
+        self: Arc<Dns>,
+        socket: std::net::UdpSocket,
+        links: Vec<(String, String)>,
+    ) -> io::Result<impl Future<Output = ()>> {
         socket.set_nonblocking(true)?;
         let socket = UdpSocket::from_std(socket)?;
         Ok(async move {
             let mut query = [0; 1500];
             while let Ok((length, sender)) = socket.recv_from(&mut query).await {
-                if let Some(response) = self.respond(&query[..length]) {
+                if let Some(response) = self.respond(&query[..length], &links) {
                     // Resolvers repeat a query whose response is lost.
                     let _ = socket.send_to(&response, sender).await;
                 }
@@ -52,12 +57,15 @@ impl Dns {
         })
     }
 
-    pub(super) fn respond(&self, query: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn respond(&self, query: &[u8], links: &[(String, String)]) -> Option<Vec<u8>> {
         let query = Packet::parse(query).ok()?;
         let question = query.questions.first()?.clone();
         let name = question.qname.to_string().to_lowercase();
-        let is_named = |entry: &&DnsEntry| {
-            entry.host.names.contains(&name) || reverse_name(entry.host.address()) == name
+        // An alias hides any other container with the same name.
+        let link = links.iter().find(|(_, alias)| alias.eq_ignore_ascii_case(&name));
+        let is_named = |entry: &&DnsEntry| match link {
+            Some((service, _)) => entry.host.service == *service,
+            None => entry.host.names.contains(&name) || reverse_name(entry.host.address()) == name,
         };
         let named = self.entries.iter().filter(is_named).collect_vec();
         if named.is_empty() && question.qtype == QTYPE::TYPE(TYPE::A) {

@@ -1,56 +1,90 @@
-//! Runs the health check of a container.
+//! Runs the health check of a container on Docker's schedule, and adds its result to the node's probe.
+//!
+//! The engine's own monitor isn't used, because it reports a paused container as unhealthy, and old engines don't
+//! support `start_interval`.
 
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
-use super::container::Container;
+use super::container::{Container, Phase, State};
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
-use crate::containers::{Engine, Exec, HealthCheck, Image, Service};
+use crate::containers::{Exec, Health, HealthCheck};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The health check of a service or of its image, and its last result.
-pub(super) struct Health {
-    command: Option<Exec>,
-    last_failure: Mutex<Option<String>>,
-}
-
-impl Health {
-    pub(super) fn new(service: &Service, image: &Image) -> Health {
-        let check = if service.health_check == HealthCheck::Inherited {
-            &image.health_check
-        } else {
-            &service.health_check
+impl Container {
+    /// Starts the health checks of a container that has just started.
+    pub(super) fn start_health_checks(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+        let service = self.service();
+        let check = match &service.health_check {
+            HealthCheck::Inherited => &self.image.health_check,
+            own => own,
         };
-        let command = match check {
-            HealthCheck::Command(words) => Some(Exec { words: words.clone(), ..Exec::default() }),
-            HealthCheck::Inherited | HealthCheck::Disabled => None,
-        };
-        Health { command, last_failure: Mutex::default() }
+        let HealthCheck::Command(words) = check else { return Ok(()) };
+        let command = Exec { words: words.clone(), ..Exec::default() };
+        state.health = Some(Health::new(service.health_timing.or(self.image.health_timing), Instant::now()));
+
+        // The thread is never joined, so that a slow check can't delay a kill.
+        let container = Arc::clone(self);
+        let start = state.starts;
+        let run = move || container.run_health_checks(&command, start);
+        thread::Builder::new().name("health".to_owned()).spawn(run).map(drop)
     }
 
-    pub(super) fn is_defined(&self) -> bool {
-        self.command.is_some()
+    /// Runs checks until the process from this `start` of the container ends.
+    fn run_health_checks(&self, command: &Exec, start: u32) {
+        let mut result = None;
+        let mut state = self.state();
+        while state.starts == start && state.phase == Phase::Running && !state.must_end {
+            let now = Instant::now();
+            let is_paused = state.is_paused;
+            let health = state.health.as_mut().expect("the container has a health check");
+            if let Some(result) = result.take() {
+                health.end_check(result, now);
+            }
+            let wait = health.next_check().saturating_duration_since(now);
+            if is_paused {
+                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            } else if wait.is_zero() {
+                let timeout = health.begin_check(now);
+                drop(state);
+                result = Some(match self.engine.exec(&self.name, command, timeout) {
+                    Ok((true, _)) => Ok(()),
+                    Ok((false, output)) => Err(output),
+                    Err(error) => Err(error.to_string()),
+                });
+                state = self.state();
+            } else {
+                state = self.changed.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner).0;
+            }
+        }
     }
 
-    /// Runs the check once. A container without a check is healthy.
-    pub(super) fn check(&self, engine: &Engine, container: &str) -> bool {
-        let Some(command) = &self.command else { return true };
-        let failure = match engine.exec(container, command, TIMEOUT) {
-            Ok((true, _)) => None,
-            Ok((false, output)) => Some(output.lines().last().unwrap_or("no output").to_owned()),
-            Err(error) => Some(error.to_string()),
-        };
-        let is_healthy = failure.is_none();
-        *self.last_failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
-        is_healthy
+    /// True if it has no health check, or if it is running and its last check has passed.
+    pub(super) fn passes_health_check(&self) -> bool {
+        let state = self.state();
+        let is_running = state.phase == Phase::Running && !state.is_paused;
+        state.health.as_ref().is_none_or(|health| is_running && health.is_passing())
     }
 
-    pub(super) fn last_failure(&self) -> Option<String> {
-        self.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn is_unhealthy(&self) -> bool {
+        self.state().health.as_ref().is_some_and(Health::is_unhealthy)
+    }
+
+    /// If it is running and its check has yet to pass, returns how long that may take.
+    pub(super) fn health_wait(&self) -> Option<Duration> {
+        let state = self.state();
+        let health = state.health.as_ref()?;
+        (state.phase == Phase::Running && !health.is_passing()).then(|| health.max_wait())
+    }
+
+    pub(super) fn refresh_health(&self) {
+        if let Some(health) = &mut self.state().health {
+            health.refresh(Instant::now());
+        }
+        self.changed.notify_all();
     }
 }
 
@@ -74,7 +108,8 @@ impl Probe for ContainerProbe {
     }
 
     fn responds(&self) -> BoxFuture<'_, bool> {
-        self.inner.responds()
+        // A restarted node that passes its own probe is back, even if its first health check isn't due yet.
+        async { self.inner.responds().await || self.inner.serves().await }.boxed()
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {
@@ -82,13 +117,9 @@ impl Probe for ContainerProbe {
             if self.blocking(Container::has_finished).await {
                 return true;
             }
-            // The cheap checks come first.
             self.inner.serves().await
                 && self.blocking(|container| container.state().is_initialized).await
-                && (!self.checks_health
-                    || self
-                        .blocking(|container| container.health.check(&container.engine, &container.name))
-                        .await)
+                && (!self.checks_health || self.blocking(Container::passes_health_check).await)
         };
         serves.boxed()
     }

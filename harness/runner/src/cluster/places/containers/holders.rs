@@ -69,7 +69,8 @@ impl<'a> HolderImage<'a> {
 
         let (id, connection) = connected?;
         connection.set_read_timeout(Some(START_TIMEOUT))?;
-        let (host, dns) = HeldHost::receive(connection, host.id, host.addresses.clone(), host.names.clone())?;
+        let names = host.names.iter().chain(&host.link_aliases).cloned().collect();
+        let (host, dns) = HeldHost::receive(connection, host.id, host.addresses.clone(), names)?;
         Ok(Holder { id, host, dns })
     }
 

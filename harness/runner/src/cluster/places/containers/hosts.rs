@@ -22,6 +22,8 @@ pub(super) struct Host {
     pub(super) hostname: String,
     /// All names that resolve to it, in lower case.
     pub(super) names: Vec<String>,
+    /// The aliases of links to it. The clients know them too, because a server may redirect them to such a name.
+    pub(super) link_aliases: Vec<String>,
     /// Names resolve to the first address.
     pub(super) addresses: Vec<Ipv4Addr>,
 }
@@ -80,6 +82,19 @@ impl Hosts {
         for host in all.iter_mut().filter(|host| deployment.nodes.contains_key(&host.id)) {
             host.names.extend(Some(host.id.to_string()).filter(|name| !used.contains(name)));
         }
+
+        // The clients only get the aliases that mean the same service everywhere.
+        let links = project.services.values().flat_map(|service| &service.links);
+        let links = links.map(|(target, alias)| (target, alias.to_lowercase())).unique().collect_vec();
+        for (target, alias) in &links {
+            let is_ambiguous = links.iter().any(|(other, name)| name == alias && other != target);
+            if is_ambiguous || used.contains(alias) || alias.contains(char::is_whitespace) {
+                continue;
+            }
+            for host in all.iter_mut().filter(|host| host.service == **target) {
+                host.link_aliases.push(alias.clone());
+            }
+        }
         Ok(Hosts { all, clients: next_address()? })
     }
 }
@@ -103,5 +118,13 @@ fn host(id: NodeId, service: &Service, replica: u16, project: &str, addresses: V
     // A name with white space would add lines to the clients' `hosts` file.
     let names =
         names.iter().filter(|name| !name.contains(char::is_whitespace)).map(|name| name.to_lowercase());
-    Host { id, service: own.clone(), name, hostname, names: names.unique().collect(), addresses }
+    Host {
+        id,
+        service: own.clone(),
+        name,
+        hostname,
+        names: names.unique().collect(),
+        link_aliases: Vec::new(),
+        addresses,
+    }
 }

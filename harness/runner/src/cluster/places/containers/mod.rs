@@ -45,7 +45,7 @@ use super::private::Private;
 use super::{NodeProcess, Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::cluster::interface::protocol::Probe;
-use crate::containers::Deployment;
+use crate::containers::{Condition, Deployment};
 use crate::error::Error;
 
 pub(super) const ENTRY: PlaceEntry = PlaceEntry {
@@ -53,9 +53,6 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
     description: "the nodes are the services of a Compose file",
     open: |run, map| Box::pin(async move { block_in_place(|| ComposePlace::open(run, map)) }),
 };
-
-/// A health check starts a process in the container, which is expensive.
-const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 struct ComposePlace {
     deployment: Arc<Deployment>,
@@ -102,8 +99,9 @@ impl ComposePlace {
         let dns = Arc::new(Dns::new(containers.values().map(|container| container.dns_entry()).collect()));
         let mut servers = JoinSet::new();
         let failed = |source| Error::Machine { what: "the network of the containers", source };
-        for socket in sockets {
-            servers.spawn(Arc::clone(&dns).serve(socket).map_err(failed)?);
+        for (socket, host) in sockets.into_iter().zip(&hosts.all) {
+            let links = deployment.project.services[&host.service].links.clone();
+            servers.spawn(Arc::clone(&dns).serve(socket, links).map_err(failed)?);
         }
         for (port, target) in published::ports(&hosts.all, &deployment.project) {
             servers.spawn(published::forward(port, target).map_err(failed)?);
@@ -125,6 +123,18 @@ impl ComposePlace {
         let one_shots = place.containers.keys().filter(|id| !place.deployment.nodes.contains_key(id));
         place.one_shots = one_shots.map(|id| place.start(*id)).try_collect()?;
         Ok(Box::new(place))
+    }
+
+    /// True if a probe or a service that has yet to start needs this container's health check to pass.
+    fn needs_health_check(&self, host: &Host) -> bool {
+        let is_node = self.deployment.nodes.contains_key(&host.id);
+        if is_node && !self.deployment.with_ready_check.contains(&host.service) {
+            return true;
+        }
+        self.containers.values().any(|other| {
+            other.service().depends_on.get(&host.service) == Some(&Condition::Healthy)
+                && other.state().starts == 0
+        })
     }
 
     fn start(&self, id: NodeId) -> Result<ContainerProcess, LaunchError> {
@@ -195,8 +205,21 @@ impl Place for ComposePlace {
         Arc::new(health::ContainerProbe { container, inner: probe, checks_health })
     }
 
-    fn min_poll_interval(&self, node: NodeId) -> Duration {
-        if self.containers[&node].has_health_check() { HEALTH_CHECK_INTERVAL } else { Duration::ZERO }
+    fn health_waits(&self) -> Vec<(NodeId, Duration)> {
+        let needed = self.containers.values().filter(|container| self.needs_health_check(&container.host));
+        needed.filter_map(|container| Some((container.host.id, container.health_wait()?))).collect()
+    }
+
+    fn refresh_health(&self) {
+        if self.has_had_fault.load(Ordering::Relaxed) {
+            for container in self.containers.values() {
+                container.refresh_health();
+            }
+        }
+    }
+
+    fn health_error(&self, node: NodeId) -> Option<String> {
+        self.containers[&node].health_error()
     }
 
     fn addresses_outlive_run(&self) -> bool {

@@ -79,6 +79,10 @@ impl ContainerProcess {
         self.container.has_had_fault.store(true, Ordering::Relaxed);
         let mut state = self.container.state();
         let was_paused = std::mem::replace(&mut state.is_paused, is_paused);
+        // The pause freezes a running health check too, which may then time out.
+        if is_paused && let Some(health) = &mut state.health {
+            health.cancel_check();
+        }
         self.container.changed.notify_all();
         if state.phase != Phase::Running || was_paused == is_paused {
             return Ok(());

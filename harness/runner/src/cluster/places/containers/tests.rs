@@ -98,7 +98,7 @@ fn only_running_containers_resolve() {
     let ask = |name: &str, kind: TYPE| {
         let mut query = Packet::new_query(7);
         query.questions.push(Question::new(Name::new_unchecked(name), kind.into(), CLASS::IN.into(), false));
-        let response = dns.respond(&query.build_bytes_vec().unwrap()).unwrap();
+        let response = dns.respond(&query.build_bytes_vec().unwrap(), &[]).unwrap();
         let response = Packet::parse(&response).unwrap();
         let answers = response.answers.iter().map(|answer| match &answer.rdata {
             RData::A(record) => Ipv4Addr::from(record.address).to_string(),
@@ -116,6 +116,25 @@ fn only_running_containers_resolve() {
     assert_eq!(ask("shop-app-1", TYPE::A), None);
     assert_eq!(ask("example.org", TYPE::A), None);
     assert!(dns.hint().ends_with("did not resolve: example.org"), "{}", dns.hint());
+}
+
+#[test]
+fn alias_of_a_link_is_private_to_its_service() {
+    let config =
+        "services: { app: { image: app, links: ['store:DB'] }, db: { image: db }, store: { image: db } }";
+    let project = project(config);
+    let links = project.services["app"].links.clone();
+    let entry = |host| DnsEntry { host, resolves: Arc::new(AtomicBool::new(true)) };
+    let dns = Dns::new(hosts(project).all.into_iter().map(entry).collect());
+    let mut query = Packet::new_query(7);
+    query.questions.push(Question::new(Name::new_unchecked("db"), TYPE::A.into(), CLASS::IN.into(), false));
+
+    for (links, host) in [(links, 3), (Vec::new(), 2)] {
+        let response = dns.respond(&query.build_bytes_vec().unwrap(), &links).unwrap();
+        let answers = Packet::parse(&response).unwrap().answers;
+        assert_eq!(answers.len(), 1);
+        assert_eq!(answers[0].rdata, RData::A(Ipv4Addr::new(10, 77, 0, host).into()));
+    }
 }
 
 #[test]
