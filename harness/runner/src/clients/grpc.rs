@@ -1,6 +1,8 @@
 //! The methods of gRPC that clients call with one request and one response.
 
-use connection::Method;
+use connection::{Method, PROBE_TIMEOUT};
+use tokio::time::timeout;
+use tonic::Status;
 use wire::{etcdserverpb as etcd, read_models};
 
 macro_rules! methods {
@@ -28,4 +30,14 @@ methods! {
     CREATE: read_models::CreateRequest => read_models::CreateResponse, "/events.v1.Projections/Create";
     REPLACE: read_models::ReplaceRequest => read_models::ReplaceResponse, "/events.v1.Projections/Replace";
     LIST: read_models::ListRequest => read_models::ListResponse, "/events.v1.Projections/List";
+}
+
+/// Limits a call to the timeout of a probe.
+pub(super) async fn probe_call<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let response = timeout(PROBE_TIMEOUT, call).await;
+    response.map_err(|_| Status::deadline_exceeded(format!("no response within {PROBE_TIMEOUT:?}")))?
+}
+
+pub(super) fn describe(status: &Status) -> String {
+    format!("{:?}: {}", status.code(), status.message())
 }

@@ -6,10 +6,12 @@ use connection::PROBE_TIMEOUT;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
+use tonic::Code;
 use tonic::transport::Channel;
-use wire::etcdserverpb::{RangeRequest, StatusRequest, StatusResponse};
+use wire::etcdserverpb::{MemberListRequest, RangeRequest, StatusRequest, StatusResponse};
 
-use crate::clients::grpc::{RANGE, STATUS};
+use crate::clients::grpc::{MEMBER_LIST, RANGE, STATUS, describe, probe_call};
+use crate::cluster::interface::client_entry::Identity;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
 /// A probe of one node.
@@ -37,7 +39,27 @@ impl protocol::Probe for Probe {
 
     /// Whether it answers a linearizable read. For that it needs a leader, and the leader a quorum.
     fn serves(&self) -> BoxFuture<'_, bool> {
-        let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-        async move { matches!(timeout(PROBE_TIMEOUT, RANGE.call(&self.0, request)).await, Ok(Ok(_))) }.boxed()
+        self.refusal().map(|refusal| refusal.is_none()).boxed()
     }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
+        let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
+        async move { probe_call(RANGE.call(&self.0, request)).await.err().as_ref().map(describe) }.boxed()
+    }
+}
+
+/// Asks a node which cluster it belongs to.
+pub(super) async fn identify(address: SocketAddr) -> Result<Identity, String> {
+    let channel = super::channel(address);
+    let list = match probe_call(MEMBER_LIST.call(&channel, MemberListRequest::default())).await {
+        Ok(list) => list,
+        Err(status) if status.code() == Code::Unimplemented => return Ok(Identity::Unknown),
+        Err(status) => return Err(describe(&status)),
+    };
+    Ok(match list.header.map_or(0, |header| header.cluster_id) {
+        0 => Identity::Unknown,
+        // The ID is a hash of the configuration, so unrelated servers with the default settings share it.
+        _ if list.members.len() == 1 => Identity::Independent,
+        id => Identity::Cluster(format!("the cluster ID {id:x}")),
+    })
 }

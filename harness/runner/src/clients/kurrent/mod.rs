@@ -85,6 +85,8 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     create: |login| {
         if login.password.is_empty() { Box::new(Kurrent::KURRENT) } else { Box::new(LoggedIn::new(&login)) }
     },
+    identify: |_, address| probe::identify(address).boxed(),
+    compose_probe: None,
     for_running: None,
     for_sql: None,
 };

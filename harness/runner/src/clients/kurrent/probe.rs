@@ -19,7 +19,8 @@ use wire::event_store::client::{Empty, uuid};
 
 use super::login::Credentials;
 use crate::clients::etcd::channel;
-use crate::clients::grpc::STATUS;
+use crate::clients::grpc::{STATUS, describe, probe_call};
+use crate::cluster::interface::client_entry::Identity;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
 /// A probe of one node.
@@ -80,12 +81,35 @@ impl protocol::Probe for Probe {
 
     /// Whether it answers a linearizable read.
     fn serves(&self) -> BoxFuture<'_, bool> {
+        self.refusal().map(|refusal| refusal.is_none()).boxed()
+    }
+
+    fn refusal(&self) -> BoxFuture<'_, Option<String>> {
         let mut streams = StreamsClient::new(self.credentials.authorize(self.channel.clone()));
         let request = super::read(&Key::new("health"), Some(1));
         async move {
             let read = async { streams.read(request).await?.into_inner().message().await };
-            matches!(timeout(PROBE_TIMEOUT, read).await, Ok(Ok(_)))
+            probe_call(read).await.err().as_ref().map(describe)
         }
         .boxed()
     }
+}
+
+/// Asks a node which cluster it belongs to. The API has no cluster ID, so the members identify the cluster.
+pub(super) async fn identify(address: SocketAddr) -> Result<Identity, String> {
+    let mut gossip = GossipClient::new(channel(address));
+    let members = match probe_call(gossip.read(Empty {})).await {
+        Ok(response) => response.into_inner().members,
+        Err(status)
+            if matches!(
+                status.code(),
+                Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated
+            ) =>
+        {
+            Vec::new()
+        }
+        Err(status) => return Err(describe(&status)),
+    };
+    let lowest = members.iter().filter(|member| member.is_alive).map(number).min();
+    Ok(lowest.map_or(Identity::Unknown, |id| Identity::Cluster(format!("a cluster with the member {id:x}"))))
 }

@@ -4,6 +4,7 @@
 //! before it executes anything. After any other error, a command that could change something is `info`.
 
 pub mod cache;
+mod identity;
 mod kept;
 mod logged_in;
 mod probe;
@@ -46,6 +47,10 @@ pub(crate) const CLIENT: ClientEntry = ClientEntry {
     description: "Redis, with Sentinel or as Redis Cluster",
     login: None,
     create: |login| Box::new(logged_in::LoggedIn(login)),
+    identify: |login, address| identity::identify(login, address).boxed(),
+    compose_probe: Some(|login, node, endpoints| {
+        Arc::new(probe::Probe::new(node, endpoints.client, endpoints.metrics, login).for_compose())
+    }),
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(running::RunningRedis::new(login, prefix)),
         survey: |login, node| running::survey(login, node).boxed(),

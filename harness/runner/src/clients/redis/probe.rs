@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
@@ -27,6 +28,8 @@ pub(super) struct Probe {
     redis: Server,
     /// Its Sentinel, if it has one.
     sentinel: Server,
+    /// True for a Compose service. Its stack may have no Sentinels, or too few nodes for a failover.
+    in_compose: bool,
 }
 
 /// A server that is asked many times a second, where a new connection would cost more than the question.
@@ -39,6 +42,10 @@ struct Server {
 impl Server {
     /// Its reply, if that comes in time.
     async fn call(&self, words: &[&'static str]) -> Option<Reply> {
+        if let Ok(Answer::Reply(reply)) = self.send(words).await { Some(reply) } else { None }
+    }
+
+    async fn send(&self, words: &[&'static str]) -> io::Result<Answer> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
         let login = &self.login;
         let idle = self.idle.lock().expect("it is only swapped").take();
@@ -47,15 +54,15 @@ impl Server {
             if let Some(mut connection) = idle
                 && let Ok(answer) = connection.call(&words).await
             {
-                return Some((connection, answer));
+                return Ok((connection, answer));
             }
-            let mut connection = Connection::open_as(self.address, login).await.ok()?;
-            let answer = connection.call(&words).await.ok()?;
-            Some((connection, answer))
+            let mut connection = Connection::open_as(self.address, login).await?;
+            let answer = connection.call(&words).await?;
+            io::Result::Ok((connection, answer))
         };
-        let (connection, answer) = timeout(login.transport.probe_timeout(), call).await.ok()??;
+        let (connection, answer) = timeout(login.transport.probe_timeout(), call).await??;
         *self.idle.lock().expect("it is only swapped") = Some(connection);
-        if let Answer::Reply(reply) = answer { Some(reply) } else { None }
+        Ok(answer)
     }
 
     async fn info(&self) -> Option<Fields> {
@@ -69,11 +76,11 @@ impl protocol::Probe for Probe {
     }
 
     fn serves(&self) -> BoxFuture<'_, bool> {
-        self.is_in_order().map(|found| found.unwrap_or(false)).boxed()
+        self.check().map(|result| result.is_ok()).boxed()
     }
 
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        async { ask_as(self.redis.address, &self.redis.login, ["GET", "health"]).await?.err() }.boxed()
+        self.check().map(Result::err).boxed()
     }
 }
 
@@ -81,7 +88,16 @@ impl Probe {
     /// The `login` is not for the Sentinel, which rarely has a password.
     pub(super) fn new(node: NodeId, redis: SocketAddr, sentinel: SocketAddr, login: Login) -> Probe {
         let server = |address, login| Server { address, login, idle: Mutex::default() };
-        Probe { node, redis: server(redis, login), sentinel: server(sentinel, Login::default()) }
+        Probe {
+            node,
+            redis: server(redis, login),
+            sentinel: server(sentinel, Login::default()),
+            in_compose: false,
+        }
+    }
+
+    pub(super) fn for_compose(self) -> Probe {
+        Probe { in_compose: true, ..self }
     }
 
     async fn read_status(&self) -> Option<NodeStatus> {
@@ -94,11 +110,16 @@ impl Probe {
             let (term, leader) = latest.map_or((0, 0), |primary| (primary.epoch, member_id(primary.id)));
             return Some(NodeStatus { member, term, leader, version });
         }
-        let announced = self.announced().await?;
+        let announced = self.announced().await.ok()?;
         let Some(watched) = self.watched().await else {
             let member = self.node.0.into();
             let leader = if info.get("role") == Some("master") { member } else { 0 };
-            return (announced == 0).then_some(NodeStatus { member, term: 0, leader, version });
+            return (announced == 0 || self.in_compose).then_some(NodeStatus {
+                member,
+                term: 0,
+                leader,
+                version,
+            });
         };
         // Sentinels know nodes by their addresses.
         let own = SocketAddr::new(
@@ -126,9 +147,13 @@ impl Probe {
     }
 
     /// The port that the node announces to Sentinels, or 0.
-    async fn announced(&self) -> Option<u16> {
-        let settings = Fields::of_list(&self.redis.call(&["CONFIG", "GET", "replica-announce-port"]).await?)?;
-        settings.get("replica-announce-port").map_or(Some(0), |port| port.parse().ok())
+    async fn announced(&self) -> io::Result<u16> {
+        let answer = self.redis.send(&["CONFIG", "GET", "replica-announce-port"]).await?;
+        // A hardened server has no `CONFIG` command.
+        let Answer::Reply(reply) = answer else { return Ok(0) };
+        let port =
+            Fields::of_list(&reply).and_then(|fields| fields.get("replica-announce-port")?.parse().ok());
+        Ok(port.unwrap_or(0))
     }
 
     /// What the Sentinel beside the node knows of the primary.
@@ -137,20 +162,65 @@ impl Probe {
         Fields::of_list(all.first()?)
     }
 
-    /// Whether a primary serves clients, a replica is connected to its primary, and the Sentinels know enough
-    /// nodes for a failover.
-    async fn is_in_order(&self) -> Option<bool> {
-        let is_refused = ask_as(self.redis.address, &self.redis.login, ["GET", "health"])
-            .await?
-            .is_err_and(|error| moved(&error).is_none());
-        if is_refused
-            || self.redis.info().await.is_some_and(|info| info.get("master_link_status") == Some("down"))
+    /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is ready. The
+    /// server may reject any command except `GET`.
+    async fn check(&self) -> Result<(), String> {
+        // Clients need new connections, so an idle one would prove too little.
+        let fresh =
+            Server { address: self.redis.address, login: self.redis.login.clone(), idle: Mutex::default() };
+        let answer = fresh.send(&["GET", "health"]).await.map_err(|error| error.to_string())?;
+        drop(fresh);
+        if let Answer::Error(error) = answer
+            && moved(&error).is_none()
         {
-            return Some(false);
+            return Err(error);
         }
-        let Some(watched) = self.watched().await else { return Some(self.announced().await? == 0) };
-        let known = 1 + watched.number("num-slaves")?.min(watched.number("num-other-sentinels")?);
-        Some(watched.get("flags") == Some("master") && known >= watched.number("quorum")?)
+        let info = self.redis.info().await.unwrap_or_default();
+        if info.get("master_link_status") == Some("down") {
+            return Err("it is a replica without a connection to its primary".to_owned());
+        }
+        if let Some(watched) = self.watched().await {
+            return self.check_sentinel(&watched, &info).await;
+        }
+        if self.in_compose {
+            return Ok(());
+        }
+        match self.announced().await.map_err(|error| error.to_string())? {
+            0 => Ok(()),
+            port => Err(format!("it announces port {port}, but no Sentinel responds for it")),
+        }
+    }
+
+    /// Checks that the Sentinel sees a healthy primary, and has discovered enough nodes for a failover.
+    async fn check_sentinel(&self, watched: &Fields, info: &Fields) -> Result<(), String> {
+        let flags = watched.get("flags").unwrap_or_default();
+        if flags != "master" {
+            return Err(format!("its Sentinel flags the primary as {flags}"));
+        }
+        let mut replicas = watched.number("quorum").unwrap_or(0).saturating_sub(1);
+        let mut sentinels = replicas;
+        if self.in_compose {
+            // Wait only for the nodes that exist.
+            let is_replica = info.get("role") == Some("slave");
+            let existing = if is_replica { 1 } else { info.number("connected_slaves").unwrap_or(0) };
+            replicas = replicas.min(existing);
+            sentinels = sentinels.min(self.connected_sentinels().await.unwrap_or(0).saturating_sub(1));
+        }
+        for (field, expected) in [("num-slaves", replicas), ("num-other-sentinels", sentinels)] {
+            let known = watched.number(field).unwrap_or(0);
+            if known < expected {
+                return Err(format!("its Sentinel has {field} {known}, but needs {expected}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the subscribers of the channel on which Sentinels discover each other.
+    async fn connected_sentinels(&self) -> Option<u64> {
+        let reply = self.redis.call(&["PUBSUB", "NUMSUB", "__sentinel__:hello"]).await?;
+        let Reply::List(pair) = reply else { return None };
+        let Reply::Integer(count) = pair.last()? else { return None };
+        u64::try_from(*count).ok()
     }
 }
 
@@ -211,6 +281,7 @@ pub(super) fn text(reply: &Reply) -> Option<String> {
 }
 
 /// Values by name.
+#[derive(Default)]
 pub(super) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
@@ -239,5 +310,59 @@ impl Fields {
 
     pub(super) fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::clients::redis::resp;
+    use crate::testing::stop_clock;
+
+    /// Starts a server that rejects every command except `GET`.
+    async fn hardened_server() -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                tokio::spawn(async move {
+                    let mut read = BytesMut::new();
+                    while let Ok(Answer::Reply(Reply::List(words))) =
+                        resp::receive(&mut stream, &mut read).await
+                    {
+                        let is_get = words[0] == Reply::Text("GET".into());
+                        let response = if is_get { "$-1\r\n" } else { "-ERR unknown command\r\n" };
+                        stream.write_all(response.as_bytes()).await.unwrap();
+                    }
+                });
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn readiness_needs_only_get() {
+        let _clock = stop_clock();
+        let address = hardened_server().await;
+        assert_eq!(Probe::new(NodeId(1), address, address, Login::default()).check().await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn compose_sentinel_waits_only_for_existing_replicas() {
+        let _clock = stop_clock();
+        let address = hardened_server().await;
+        let watched = Fields::of_lines("flags:master\nquorum:2\nnum-slaves:0\nnum-other-sentinels:0");
+        let alone = Fields::of_lines("connected_slaves:0");
+        let replicated = Fields::of_lines("connected_slaves:1");
+
+        let compose = Probe::new(NodeId(1), address, address, Login::default()).for_compose();
+        assert_eq!(compose.check_sentinel(&watched, &alone).await, Ok(()));
+        assert!(compose.check_sentinel(&watched, &replicated).await.is_err());
+        let native = Probe::new(NodeId(1), address, address, Login::default());
+        assert!(native.check_sentinel(&watched, &alone).await.is_err());
     }
 }

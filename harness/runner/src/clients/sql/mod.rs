@@ -11,6 +11,7 @@ mod application;
 mod channel_binding;
 mod copies;
 mod dialect;
+mod identity;
 mod lists;
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -102,7 +103,7 @@ impl Sql {
     }
 
     fn probe_of(&self, node: NodeId, address: SocketAddr) -> Probe {
-        Probe { node, dialect: self.dialect, address, login: self.login.clone() }
+        Probe { node, dialect: self.dialect, address, login: self.login.clone(), needs_login: true }
     }
 }
 
@@ -121,6 +122,8 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     description: "PostgreSQL and compatible databases",
     login: Some(("postgres", "postgres")),
     create: |login| Box::new(Sql::new(Dialect::Postgres, login)),
+    identify: |login, address| identity::identify(Dialect::Postgres, login, address).boxed(),
+    compose_probe: None,
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(Sql::for_running(Dialect::Postgres, login, prefix)),
         survey: |login, node| survey::survey(Dialect::Postgres, login, node).boxed(),
@@ -128,6 +131,9 @@ pub(crate) const POSTGRES: ClientEntry = ClientEntry {
     for_sql: Some(ForSql {
         create: |login, statements| application::protocol(Dialect::Postgres, login, statements),
         query: |login, sql, max_rows| application::query(Dialect::Postgres, login, sql, max_rows),
+        probe_unused: |login, node, address| {
+            Arc::new(Probe { node, dialect: Dialect::Postgres, address, login, needs_login: false })
+        },
     }),
 };
 
@@ -136,6 +142,8 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     description: "MySQL, MariaDB and compatible databases",
     login: Some(("root", "test")),
     create: |login| Box::new(Sql::new(Dialect::MySql, login)),
+    identify: |login, address| identity::identify(Dialect::MySql, login, address).boxed(),
+    compose_probe: None,
     for_running: Some(ForRunning {
         create: |login, prefix| Box::new(Sql::for_running(Dialect::MySql, login, prefix)),
         survey: |login, node| survey::survey(Dialect::MySql, login, node).boxed(),
@@ -143,6 +151,9 @@ pub(crate) const MYSQL: ClientEntry = ClientEntry {
     for_sql: Some(ForSql {
         create: |login, statements| application::protocol(Dialect::MySql, login, statements),
         query: |login, sql, max_rows| application::query(Dialect::MySql, login, sql, max_rows),
+        probe_unused: |login, node, address| {
+            Arc::new(Probe { node, dialect: Dialect::MySql, address, login, needs_login: false })
+        },
     }),
 };
 

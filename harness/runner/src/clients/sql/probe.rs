@@ -17,18 +17,31 @@ use crate::cluster::interface::protocol::{self, NodeStatus};
 /// The timeline of a primary, in hexadecimal. A replica that is promoted begins the next one.
 const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END";
 
+/// The error codes of a server that is starting, stopping or outside its cluster.
+const UNAVAILABLE: [&str; 4] = ["57P01", "57P03", "1047", "1053"];
+
 /// A probe of one node.
 pub(super) struct Probe {
     pub(super) node: NodeId,
     pub(super) dialect: Dialect,
     pub(super) address: SocketAddr,
     pub(super) login: Login,
+    /// If false, a server that rejects the login counts as serving, but never as the leader.
+    pub(super) needs_login: bool,
 }
 
 impl Probe {
     /// The status, if a client can log in and work.
     async fn ask(&self) -> Result<NodeStatus, Failure> {
-        let (version, term) = within(self.login.transport.probe_timeout(), self.version_and_term()).await?;
+        let (version, term) =
+            match within(self.login.transport.probe_timeout(), self.version_and_term()).await {
+                Err(Failure::Refused { code, .. })
+                    if !self.needs_login && !UNAVAILABLE.contains(&code.as_str()) =>
+                {
+                    (String::new(), None)
+                }
+                response => response?,
+            };
         let member = self.node.0.into();
         Ok(NodeStatus { member, term: term.unwrap_or(0), leader: term.map_or(0, |_| member), version })
     }

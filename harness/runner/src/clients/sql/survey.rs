@@ -119,7 +119,7 @@ async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Fa
     Ok(survey)
 }
 
-async fn is_replica(session: &mut dyn Session) -> Result<bool, Failure> {
+pub(super) async fn is_replica(session: &mut dyn Session) -> Result<bool, Failure> {
     let status = ["SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS"];
     match first_allowed(session, &status).await? {
         Some(sources) => Ok(!sources.rows.is_empty()),
@@ -128,7 +128,7 @@ async fn is_replica(session: &mut dyn Session) -> Result<bool, Failure> {
     }
 }
 
-async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool, Failure> {
+pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool, Failure> {
     Ok(matches!(super::probe::value(session, query).await?.as_deref(), Some("1" | "ON")))
 }
 

@@ -103,6 +103,9 @@ const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin p
     redis_exporter redisinsight tidb-vision tikv tispark";
 /// These programs only start the next word of a command.
 const WRAPPERS: &str = "cockroach cockroach.sh docker-entrypoint.sh dumb-init env exec tini --";
+/// With any of these variables, the Compose file doesn't reveal the root password.
+const HIDDEN_ROOT_PASSWORD: &str =
+    "MARIADB_RANDOM_ROOT_PASSWORD MYSQL_RANDOM_ROOT_PASSWORD MARIADB_ROOT_PASSWORD_HASH";
 const SENTINEL_PORT: u16 = 26379;
 
 /// The kind of program that a service runs.
@@ -204,7 +207,7 @@ impl<'a> Inspected<'a> {
         }
     }
 
-    /// The account of the database's administrator.
+    /// The account of the database's administrator, or of the application if the root password is unknown.
     pub(super) fn login(&self) -> Option<Account> {
         let or = |names, default: &str| self.setting(names).unwrap_or(default.to_owned());
         let (mut account, passwords) = match self.database()?.name {
@@ -212,6 +215,11 @@ impl<'a> Inspected<'a> {
                 let user = or("POSTGRES_USER POSTGRESQL_USERNAME", "postgres");
                 let account = Account::new(&user, &or("POSTGRES_DB POSTGRESQL_DATABASE", &user));
                 (account, "POSTGRES_PASSWORD POSTGRESQL_PASSWORD")
+            }
+            "mysql" if self.setting(HIDDEN_ROOT_PASSWORD).is_some() => {
+                let user = or("MARIADB_USER MYSQL_USER", "root");
+                let account = Account::new(&user, &or("MARIADB_DATABASE MYSQL_DATABASE", ""));
+                (account, "MARIADB_PASSWORD MYSQL_PASSWORD")
             }
             "mysql" => {
                 let account = Account::new("root", &or("MARIADB_DATABASE MYSQL_DATABASE", "mysql"));
@@ -250,12 +258,13 @@ impl<'a> Inspected<'a> {
     }
 
     /// Returns the value of the first of these settings that the service has: as a flag, as a variable, or as a line in
-    /// a file that its command names.
-    fn setting(&self, names: &str) -> Option<String> {
+    /// a file that its command names. PostgreSQL's `-c name=value` counts as a flag.
+    pub(super) fn setting(&self, names: &str) -> Option<String> {
         let words = self.statements.last().map_or(&[][..], Vec::as_slice);
         let environment = &self.service.environment;
+        let flags = with_long_flags(words);
         let of_flag = |name: &str| {
-            let parts = words.iter().flat_map(|word| word.splitn(2, '='));
+            let parts = flags.iter().flat_map(|word| word.splitn(2, '='));
             let is_flag = |word: &str| word.starts_with('-') && word.trim_start_matches('-') == name;
             let (_, value) = parts.tuple_windows().filter(|(flag, _)| is_flag(flag)).last()?;
             // A shell in the container may fill in a variable.
@@ -287,6 +296,20 @@ impl<'a> Inspected<'a> {
             .find_map(of_flag)
             .or_else(|| names.find_map(|name| of_variable(name).or_else(|| of_line(name))))
     }
+}
+
+/// Rewrites each `-c name=value` as `--name=value`.
+fn with_long_flags(words: &[String]) -> Vec<String> {
+    let mut flags: Vec<String> = Vec::new();
+    for word in words {
+        if word.contains('=') && flags.last().is_some_and(|flag| flag == "-c") {
+            flags.pop();
+            flags.push(format!("--{word}"));
+        } else {
+            flags.push(word.clone());
+        }
+    }
+    flags
 }
 
 /// Splits a command into its statements, each of which begins with its program.

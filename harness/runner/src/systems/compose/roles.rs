@@ -120,7 +120,7 @@ impl Services {
 
 /// Decides how to tell that the nodes of a role without clients are ready.
 fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
-    // Invariants can query an SQL database. Its login is reliable, because the images only take it from variables.
+    // Invariants can query an SQL database. If none does, its probe tolerates a rejected login.
     let protocols = members.iter().map(|member| member.database().map(|database| database.protocol));
     if let Ok(Some(protocol @ ("postgres" | "mysql"))) = protocols.unique().exactly_one() {
         role.protocol.get_or_insert(protocol);

@@ -96,3 +96,24 @@ fn draft_for_an_application_works_once_it_has_an_operation() {
     let login = role("db").login.clone().unwrap();
     assert_eq!((&*login.user, login.password.expose(), &*login.database), ("ann", "hush", "ann"));
 }
+
+#[test]
+fn postgres_port_can_be_a_setting() {
+    for command in ["postgres -c port=5433 -c fsync=on", "-c port=1 -c port=5433", "postgres -p 5433"] {
+        let project = project(&format!("services: {{ db: {{ image: postgres, command: '{command}' }} }}"));
+        assert_eq!(roles::inspect(&project)[0].port(), Some(5433), "{command}");
+    }
+}
+
+#[test]
+fn random_root_password_selects_the_application_user() {
+    let project = project(
+        r"
+        services:
+          db:
+            image: mariadb
+            environment: { MYSQL_RANDOM_ROOT_PASSWORD: '1', MYSQL_USER: ann, MYSQL_PASSWORD: hush, MYSQL_DATABASE: shop }",
+    );
+    let login = roles::inspect(&project)[0].login().unwrap();
+    assert_eq!((&*login.user, login.password.expose(), &*login.database), ("ann", "hush", "shop"));
+}

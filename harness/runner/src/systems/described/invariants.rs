@@ -106,6 +106,16 @@ pub(super) fn can_check_durability(file: &Description) -> bool {
     application.ops.values().all(|op| op.only_reads) || application.invariants.iter().any(sees_history)
 }
 
+/// True if an invariant has a query that names this role, or that names no role.
+pub(super) fn may_query(file: &Description, role: &str) -> bool {
+    file.application.invariants.iter().any(|invariant| match &invariant.rule {
+        Rule::Query { on, .. } | Rule::Durability(Durability { listing: Listing::Query { on, .. }, .. }) => {
+            on.as_deref().is_none_or(|on| on == role)
+        }
+        _ => false,
+    })
+}
+
 /// The role that a query runs on, with its client and login. `on` is its name, if the file gives one.
 pub(super) fn database<'a>(
     system: &Described,

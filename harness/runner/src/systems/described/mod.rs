@@ -14,6 +14,7 @@ mod error;
 mod installed;
 mod invariants;
 mod launcher;
+mod one_cluster;
 mod probe;
 mod question;
 mod roster;
@@ -24,10 +25,12 @@ mod services;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use itertools::Itertools as _;
 use nemesis::{Capability, Kind, NodeId, Roles};
 use nemesis_net::Launch;
@@ -234,6 +237,9 @@ impl Described {
                 Listening::new(node, assumed_leader, endpoints.client).by(login.transport.clone()),
             );
         }
+        if let Some(probe) = services::probe(self, role, is_client_role, node, endpoints) {
+            return probe;
+        }
         match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
             // The protocol of the file has its login.
@@ -295,6 +301,13 @@ impl System for Described {
                 .as_ref()
                 .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
         })
+    }
+
+    fn confirm_cluster<'a>(
+        &'a self,
+        nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(one_cluster::confirm(self, nodes))
     }
 
     fn is_secret_setting(&self, name: &str) -> bool {

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use nemesis::{Capability, Kind};
+use nemesis::{Capability, Kind, NodeId};
 
-use super::roster::Roster;
+use super::roster::{Role, Roster};
+use super::{Described, client, invariants};
+use crate::cluster::addresses::Endpoints;
+use crate::cluster::interface::protocol::Probe;
 use crate::error::Error;
 use crate::settings::layout::Layout;
 use crate::settings::overrides::Overrides;
@@ -29,6 +32,30 @@ pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &
         }
     }
     layout.containers = Some(Arc::new(deployment));
+}
+
+/// Returns the probe of a Compose service, if the protocol's usual probe would demand more than the run needs.
+pub(super) fn probe(
+    system: &Described,
+    role: &Role,
+    is_client_role: bool,
+    node: NodeId,
+    endpoints: &Endpoints,
+) -> Option<Arc<dyn Probe>> {
+    if role.spec.services().is_empty() {
+        return None;
+    }
+    let file = &system.file;
+    let (client, account) = match file.protocol.built_in() {
+        Some(name) if is_client_role => (client(name), &file.login),
+        _ => (client(role.spec.protocol?), &role.spec.login),
+    };
+    let account = account.clone().or(client.default_account()).unwrap_or_default();
+    let is_used = is_client_role || invariants::may_query(file, &role.spec.name);
+    match client.for_sql {
+        Some(sql) if !is_used => Some((sql.probe_unused)(account.into(), node, endpoints.client)),
+        _ => client.compose_probe.map(|create| create(account.into(), node, endpoints)),
+    }
 }
 
 /// Explains why containers can't have this fault.

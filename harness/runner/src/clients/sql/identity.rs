@@ -1,0 +1,71 @@
+//! Asks a SQL server which cluster it belongs to.
+
+use std::net::SocketAddr;
+
+use connection::Login;
+
+use super::dialect::Dialect;
+use super::open;
+use super::probe::value;
+use super::session::{Failure, Session};
+use super::setup::{QUERY_TIMEOUT, within};
+use super::survey::{is_on, is_replica};
+use crate::cluster::interface::client_entry::Identity;
+
+/// The name of an ID, and the query that returns it. A server rejects the queries for other databases.
+type IdQuery = (&'static str, &'static str);
+
+const POSTGRES_CLUSTER: [IdQuery; 2] = [
+    // The nodes of one YugabyteDB cluster don't share a control file.
+    (
+        "system identifier",
+        "SELECT system_identifier FROM pg_control_system() WHERE version() NOT LIKE '%-YB-%'",
+    ),
+    ("cluster ID", "SELECT crdb_internal.cluster_id()"),
+];
+const MYSQL_CLUSTER: [IdQuery; 3] = [
+    ("Galera cluster", "SHOW STATUS LIKE 'wsrep_cluster_state_uuid'"),
+    ("replication group", "SELECT @@group_replication_group_name"),
+    ("lowest TiDB server ID", "SELECT MIN(ddl_id) FROM information_schema.tidb_servers_info"),
+];
+/// Several proxies may lead to the same server.
+const MYSQL_SERVER: [IdQuery; 2] =
+    [("server UUID", "SELECT @@server_uuid"), ("host name", "SELECT @@hostname")];
+
+pub(super) async fn identify(
+    dialect: Dialect,
+    login: &Login,
+    address: SocketAddr,
+) -> Result<Identity, String> {
+    let work = async {
+        let session = &mut *open(dialect, address, login).await?;
+        match dialect {
+            Dialect::Postgres => first_id(session, &POSTGRES_CLUSTER).await,
+            Dialect::MySql => identify_mysql(session).await,
+        }
+    };
+    within(QUERY_TIMEOUT, work).await.map_err(Failure::why)
+}
+
+async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> {
+    let identity = first_id(session, &MYSQL_CLUSTER).await?;
+    if identity != Identity::Unknown {
+        return Ok(identity);
+    }
+    // An application's user may not be allowed to see the replication status.
+    if is_replica(session).await? || is_on(session, "SELECT @@read_only").await? {
+        return Ok(Identity::Replica);
+    }
+    first_id(session, &MYSQL_SERVER).await
+}
+
+async fn first_id(session: &mut dyn Session, queries: &[IdQuery]) -> Result<Identity, Failure> {
+    for (name, query) in queries {
+        let id = value(session, query).await?.unwrap_or_default();
+        // A feature that is turned off has an empty ID or the nil UUID.
+        if !id.trim_matches(['0', '-']).is_empty() {
+            return Ok(Identity::Cluster(format!("the {name} {id}")));
+        }
+    }
+    Ok(Identity::Unknown)
+}
