@@ -9,9 +9,10 @@ use std::{fmt, fs, io};
 
 use itertools::Itertools as _;
 
+use super::contents::{Contents, Usage};
 use super::error::ContainerError;
 use super::images::Image;
-use super::mounts::{Mount, Source};
+use super::mounts::{Access, Mount, Source};
 use super::service::Service;
 
 /// The directory in the archive that has one subdirectory for each volume.
@@ -35,7 +36,13 @@ pub(crate) struct Copies {
     pub(crate) archive: Vec<u8>,
     /// One line for each replaced path.
     pub(crate) notes: Vec<String>,
-    replacements: Vec<(Source, Copied)>,
+    /// The notes about the unclassified mounts, which start empty and so may explain a failure.
+    pub(super) guesses: Vec<String>,
+    /// The user's directories that may hold data.
+    pub(super) private: Vec<PathBuf>,
+    /// The user's files that the services need in order to start.
+    needed: Vec<PathBuf>,
+    replacements: Vec<(Mount, Copied)>,
 }
 
 impl fmt::Debug for Copies {
@@ -50,6 +57,46 @@ struct Archive {
     skipped: Vec<PathBuf>,
 }
 
+/// A mount of a service, with everything that decides how it is replaced.
+struct Classified<'a> {
+    service: &'a str,
+    mount: &'a Mount,
+    contents: Contents,
+    is_volume: bool,
+    /// The user's data directories in its source.
+    data: Vec<PathBuf>,
+    /// The user's files in its source that are copied in any case.
+    needed: Vec<PathBuf>,
+}
+
+impl<'a> Classified<'a> {
+    fn new(service: &'a str, mount: &'a Mount, usage: &Usage) -> Classified<'a> {
+        let target = Path::new(&mount.target);
+        let mut contents = Contents::Configuration;
+        let mut data = Vec::new();
+        let mut needed = Vec::new();
+        if let Source::Path(source) = &mount.source
+            && !source.is_file()
+        {
+            let on_machine = |path: &PathBuf| Some(source.join(path.strip_prefix(target).ok()?));
+            needed.extend(usage.needed.iter().filter_map(on_machine).filter(|file| file.is_file()));
+            if !mount.is_read_only {
+                contents = usage.classify(target);
+                data.extend(usage.data.iter().filter_map(on_machine).filter(|path| path != source));
+            }
+            if contents == Contents::Data {
+                data.push(source.clone());
+            }
+        }
+        Classified { service, mount, contents, is_volume: usage.is_volume(target), data, needed }
+    }
+
+    /// Tells the user how to override the choice for this mount.
+    fn advice(&self, choice: &str) -> String {
+        format!("set `mounts.\"{}\" = \"{choice}\"` in the system file", self.mount.key(self.service))
+    }
+}
+
 impl Copies {
     pub(super) fn collect(
         services: &BTreeMap<String, Service>,
@@ -60,50 +107,116 @@ impl Copies {
         let mut archive = Archive { builder: tar::Builder::new(Vec::new()), skipped };
         archive.builder.follow_symlinks(false);
         archive.builder.sparse(false);
-        let mounts: Vec<(&String, &Mount)> = services
-            .iter()
-            .flat_map(|(name, service)| service.mounts.iter().map(move |mount| (name, mount)))
-            .collect();
+        let mut mounts: Vec<Classified<'_>> = Vec::new();
+        for (name, service) in services {
+            let usage = Usage::new(service, &images[name]);
+            mounts.extend(service.mounts.iter().map(|mount| Classified::new(name, mount, &usage)));
+        }
 
-        let mut copies = Copies::default();
-        for (number, (service, mount)) in mounts.iter().enumerate() {
-            if copies.replacement(&mount.source).is_some() {
+        // One service's data can be inside another service's mount, such as `.:/app`.
+        let data = mounts.iter().flat_map(|one| one.data.clone()).unique().collect_vec();
+        let needed = mounts.iter().flat_map(|one| one.needed.clone()).unique().collect_vec();
+        let mut copies = Copies { private: data.clone(), needed, ..Copies::default() };
+        for (number, Classified { service, mount, .. }) in mounts.iter().enumerate() {
+            if copies.replacement(mount).is_some() {
                 continue;
             }
             // If one service writes to a source, its readers must see the same copy.
-            let users = mounts.iter().filter(|(_, other)| other.source == mount.source).collect_vec();
-            let is_written = users.iter().any(|(_, mount)| !mount.is_read_only);
-            let is_data =
-                users.iter().any(|(service, mount)| images[*service].volumes.contains(&mount.target));
-            let failed = |why: &dyn fmt::Display| {
-                ContainerError::key(service, "volumes", format!("can't provide {}: {why}", mount.target))
-            };
-            // A data directory often holds the configuration file too.
-            let words = users.iter().flat_map(|(service, mount)| {
-                services[*service]
-                    .words
-                    .iter()
-                    .filter_map(|word| Path::new(word).strip_prefix(&mount.target).ok())
-            });
-            let named = is_data.then(|| words.collect_vec());
+            let users = mounts.iter().filter(|other| other.mount.source == mount.source).collect_vec();
+            let is_replaced =
+                users.iter().any(|user| !user.mount.is_read_only || user.mount.is_copied.is_some());
+            let decisive =
+                users.into_iter().max_by_key(|user| user.contents).expect("the mount uses its source");
             let copied = match &mount.source {
-                Source::Content(content) => archive.add_content(number, content),
-                Source::Path(path) if is_written => archive.add_path(number, path, named, &mut copies.notes),
+                Source::Content(content) => archive.add_content(number, content, mount.access),
+                Source::Path(path) if is_replaced => {
+                    copies.replace(&mut archive, number, path, decisive, &data)
+                }
                 // The engine would create a missing source in the user's directory.
                 Source::Path(path) if !path.exists() => {
-                    return Err(failed(&format!("{} does not exist", path.display())));
+                    Err(io::Error::other(format!("{} does not exist", path.display())))
                 }
                 _ => continue,
             };
-            copies.replacements.push((mount.source.clone(), copied.map_err(|error| failed(&error))?));
+            let copied = copied.map_err(|source| ContainerError::Mount {
+                service: (*service).to_owned(),
+                target: mount.target.clone(),
+                source,
+                advice: decisive.advice("empty"),
+            })?;
+            copies.replacements.push(((*mount).clone(), copied));
         }
         copies.archive = archive.builder.into_inner().expect("writing to memory doesn't fail");
         Ok(copies)
     }
 
-    /// Returns the replacement for a source, or `None` if the source is used as it is.
-    pub(crate) fn replacement(&self, source: &Source) -> Option<&Copied> {
-        self.replacements.iter().find(|(known, _)| known == source).map(|(_, copied)| copied)
+    /// Adds the replacement for one of the user's paths to the archive. `data` has all data directories of the project.
+    fn replace(
+        &mut self,
+        archive: &mut Archive,
+        number: usize,
+        path: &Path,
+        user: &Classified<'_>,
+        data: &[PathBuf],
+    ) -> io::Result<Copied> {
+        let choice = user.mount.is_copied;
+        let is_copied = choice.unwrap_or(user.contents == Contents::Configuration);
+        if !is_copied || user.contents != Contents::Configuration {
+            self.private.push(path.to_owned());
+        }
+        if path.is_file() {
+            if !is_copied {
+                self.notes.push(format!("{} is replaced by an empty file", shown(path)));
+                return archive.add_content(number, "", Access { mode: 0o666, ..Access::DEFAULT });
+            }
+            let name = format!("{COPIES_DIRECTORY}/{FILES_VOLUME}/{number}");
+            archive.add(&path.canonicalize()?, name.as_ref(), &[])?;
+            self.notes.push(format!("{} is replaced by a copy", shown(path)));
+            return Ok(Copied::File(number.to_string()));
+        }
+
+        let volume = format!("copy{number}");
+        let root = Path::new(COPIES_DIRECTORY).join(&volume);
+        let exists = path.try_exists()?;
+        let mut emptied: Vec<PathBuf> = Vec::new();
+        let mut parts = Vec::new();
+        if is_copied && exists {
+            if choice.is_none() {
+                emptied.extend(data.iter().filter(|data| data.starts_with(path) && data.is_dir()).cloned());
+            }
+            let real = emptied.iter().filter_map(|data| data.canonicalize().ok()).collect_vec();
+            archive.add(&path.canonicalize()?, &root, &real)?;
+            parts.push("a copy".to_owned());
+            parts.extend(emptied.iter().map(|data| format!("without the data in {}", shown(data))));
+        } else {
+            emptied.push(path.to_owned());
+            parts.push("an empty volume".to_owned());
+        }
+        // A data directory often holds the configuration file too.
+        for file in &self.needed {
+            let Ok(name) = file.strip_prefix(path) else { continue };
+            if choice.is_none() && emptied.iter().any(|data| file.starts_with(data)) {
+                archive.add(&file.canonicalize()?, &root.join(name), &[])?;
+                parts.push(format!("plus {}", name.display()));
+            }
+        }
+
+        let mut note = format!("{} is replaced by {}", shown(path), parts.join(", "));
+        if exists && choice.is_none() && user.contents == Contents::Unclassified {
+            note = format!(
+                "{note}, because it may hold data; if the service needs its files, {}",
+                user.advice("copy")
+            );
+            self.guesses.push(note.clone());
+        }
+        self.notes.push(note);
+        Ok(Copied::Directory { volume, is_data: !is_copied || (user.is_volume && !exists) })
+    }
+
+    /// Returns the replacement for a mount's source, or `None` if the source is used as it is.
+    pub(crate) fn replacement(&self, mount: &Mount) -> Option<&Copied> {
+        let is_same = |known: &Mount| known.source == mount.source && known.access == mount.access;
+        self.replacements.iter().find(|(known, _)| is_same(known)).map(|(_, copied)| copied)
     }
 
     /// The names of the volumes that hold the copies.
@@ -116,53 +229,27 @@ impl Copies {
     }
 }
 
+fn shown(path: &Path) -> std::path::Display<'_> {
+    let relative = path.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(path);
+    let visible = if relative == Path::new("") { Path::new(".") } else { relative };
+    visible.display()
+}
+
 impl Archive {
-    fn add_content(&mut self, number: usize, content: &str) -> io::Result<Copied> {
+    fn add_content(&mut self, number: usize, content: &str, access: Access) -> io::Result<Copied> {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
-        header.set_mode(0o444);
-        header.set_uid(0);
-        header.set_gid(0);
+        header.set_mode(access.mode);
+        header.set_uid(access.uid.into());
+        header.set_gid(access.gid.into());
         let name = format!("{COPIES_DIRECTORY}/{FILES_VOLUME}/{number}");
         self.builder.append_data(&mut header, name, content.as_bytes())?;
         Ok(Copied::File(number.to_string()))
     }
 
-    /// If the path is a data directory, `named` has the only files in it that are copied.
-    fn add_path(
-        &mut self,
-        number: usize,
-        path: &Path,
-        named: Option<Vec<&Path>>,
-        notes: &mut Vec<String>,
-    ) -> io::Result<Copied> {
-        let volume = format!("copy{number}");
-        let shown = path.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(path);
-        let shown = if shown == Path::new("") { Path::new(".") } else { shown }.display();
-        if path.is_file() {
-            self.add(&path.canonicalize()?, format!("{COPIES_DIRECTORY}/{FILES_VOLUME}/{number}").as_ref())?;
-            notes.push(format!("{shown} is replaced by a copy"));
-            return Ok(Copied::File(number.to_string()));
-        }
-        let is_data = named.is_some();
-        let root = Path::new(COPIES_DIRECTORY).join(&volume);
-        if is_data || !path.try_exists()? {
-            let files =
-                named.into_iter().flatten().unique().filter(|file| path.join(file).is_file()).collect_vec();
-            for file in &files {
-                self.add(&path.join(file).canonicalize()?, &root.join(file))?;
-            }
-            let except = files.iter().map(|file| format!(", plus {}", file.display())).join("");
-            notes.push(format!("{shown} is replaced by an empty volume{except}"));
-        } else {
-            self.add(&path.canonicalize()?, &root)?;
-            notes.push(format!("{shown} is replaced by a copy"));
-        }
-        Ok(Copied::Directory { volume, is_data })
-    }
-
-    /// Adds a file or a directory with its owners and permissions. Sockets, pipes and devices are left out.
-    fn add(&mut self, path: &Path, name: &Path) -> io::Result<()> {
+    /// Adds a file or a directory with its owners and permissions. Sockets, pipes and devices are left out, and so
+    /// are the contents of the `emptied` directories.
+    fn add(&mut self, path: &Path, name: &Path, emptied: &[PathBuf]) -> io::Result<()> {
         let at_path = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot copy {}: {error}", path.display()))
         };
@@ -174,15 +261,15 @@ impl Archive {
         }
         if self.builder.get_ref().len() as u64 + metadata.len() > MAX_MIB << 20 {
             return Err(io::Error::other(format!(
-                "writable bind mounts are copied, and they have more than {MAX_MIB} MiB; mount it read-only with `:ro`, \
-                 or use a volume"
+                "writable bind mounts are copied, and they have more than {MAX_MIB} MiB; if the service only \
+                 reads this one, add `:ro`"
             )));
         }
         self.builder.append_path_with_name(path, name).map_err(at_path)?;
-        if metadata.is_dir() {
+        if metadata.is_dir() && !emptied.iter().any(|data| data == path) {
             for entry in fs::read_dir(path).map_err(at_path)? {
                 let entry = entry.map_err(at_path)?;
-                self.add(&entry.path(), &name.join(entry.file_name()))?;
+                self.add(&entry.path(), &name.join(entry.file_name()), emptied)?;
             }
         }
         Ok(())

@@ -3,6 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 
+/// Unlike a profile, this also works for a service that others depend on.
+const LEAVE_OUT: &str = "to leave a service out, give it `deploy: { replicas: 0 }`, even if others depend on it\n  hint: to \
+    change only the test, put the change in a second file, and set `compose = [\"compose.yaml\", \"test.yaml\"]` in the \
+    system file";
+
 /// A problem with a Compose project, or with this machine's container engine.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContainerError {
@@ -33,6 +38,8 @@ pub(crate) enum ContainerError {
          Engine on the Linux machine that runs the harness"
     )]
     OtherKernel(String),
+    #[error("Podman is not supported\n  hint: use Docker Engine, and set DOCKER_HOST to its socket")]
+    Podman,
     #[error("cannot {action}: {source}")]
     Engine { action: String, source: io::Error },
 
@@ -43,23 +50,39 @@ pub(crate) enum ContainerError {
     Compose { command: String, output: String },
     #[error("cannot read the output of Compose: {0}")]
     Output(String),
-    #[error("service `{service}`: `{key}` {why}")]
+    #[error("service `{service}`: `{key}` {why}\n  hint: {}", LEAVE_OUT)]
     Key { service: String, key: String, why: String },
-    #[error("the top-level key `{0}` is not supported")]
+    #[error(
+        "service `{service}`: can't provide {target}: {source}\n  hint: to start this mount empty, {advice}"
+    )]
+    Mount { service: String, target: String, source: io::Error, advice: String },
+    #[error(
+        "`mounts` names `{key}`, which is not a bind mount\n  hint: the enabled services have the bind mounts {known:?}"
+    )]
+    UnknownMount { key: String, known: Vec<String> },
+    #[error(
+        "`mounts` has different values for `{0}` and another mount of the same source\n  hint: remove one of them"
+    )]
+    ConflictingMount(String),
+    #[error(
+        "the top-level key `{0}` is not supported\n  hint: test a copy of the Compose file without this key"
+    )]
     TopLevelKey(String),
     #[error(
         "it has no long-running service\n  hint: if the services have profiles, enable one with COMPOSE_PROFILES"
     )]
     NoServices,
     #[error(
-        "`services` has {count} long-running containers, but a run can have at most {}\n  hint: put the services that \
-         the test doesn't need into a profile",
-        system_file::MAX_NODES
+        "`services` has {count} long-running containers, but a run can have at most {}\n  hint: {}",
+        system_file::MAX_NODES,
+        LEAVE_OUT
     )]
     TooManyContainers { count: usize },
-    #[error("`services` has more than {0} one-shot containers")]
-    TooManyOneShots(usize),
-    #[error("`one-shot` names `{0}`, which is not an enabled service")]
+    #[error("`services` has more than {max} one-shot containers\n  hint: {}", LEAVE_OUT)]
+    TooManyOneShots { max: usize },
+    #[error(
+        "`one-shot` names `{0}`, which is not an enabled service\n  hint: remove the name, or enable its profile"
+    )]
     UnknownOneShot(String),
     #[error(
         "service `{service}`: the image {image} is not on this machine, and {why}\n  hint: build or load it first"

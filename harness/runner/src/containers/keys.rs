@@ -33,7 +33,7 @@ const KNOWN_IN_DEPLOY: &str =
 const SAFE_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID IPC_LOCK KILL MKNOD NET_ADMIN \
     NET_BIND_SERVICE NET_BROADCAST NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT SYS_NICE SYS_PTRACE SYS_RESOURCE";
 
-fn lists(list: &str, key: &str) -> bool {
+pub(super) fn lists(list: &str, key: &str) -> bool {
     list.split(' ').any(|listed| listed == key)
 }
 
@@ -88,7 +88,11 @@ fn reason_against(key: &str) -> &'static str {
         "device_cgroup_rules" | "devices" | "gpus" => {
             "is not supported, because it gives access to this machine's devices"
         }
-        "external_links" | "use_api_socket" | "volumes_from" => {
+        "volumes_from" => {
+            "is not supported, because the harness only replaces the mounts that a service lists itself; list them in \
+             `volumes`"
+        }
+        "external_links" | "use_api_socket" => {
             "is not supported, because it can reach containers outside the test"
         }
         _ => "is not supported",

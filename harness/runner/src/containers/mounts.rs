@@ -1,5 +1,6 @@
 //! Reads the volumes, bind mounts, secrets and configs of a service.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -23,6 +24,47 @@ pub(crate) struct Mount {
     pub(crate) target: String,
     pub(crate) is_read_only: bool,
     pub(super) is_secret: bool,
+    pub(super) access: Access,
+    /// The system file's choice between a copy of the source and an empty replacement.
+    pub(super) is_copied: Option<bool>,
+}
+
+impl Mount {
+    fn new(source: Source, target: String, is_read_only: bool) -> Mount {
+        Mount { source, target, is_read_only, is_secret: false, access: Access::DEFAULT, is_copied: None }
+    }
+
+    /// Returns its key in the system file's `mounts` table.
+    pub(super) fn key(&self, service: &str) -> String {
+        format!("{service}:{}", self.target)
+    }
+}
+
+/// The permissions and the owner of a secret or config that has no file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Access {
+    pub(super) mode: u32,
+    pub(super) uid: u32,
+    pub(super) gid: u32,
+}
+
+impl Access {
+    pub(super) const DEFAULT: Access = Access { mode: 0o444, uid: 0, gid: 0 };
+
+    fn from_entry(entry: &Value) -> Result<Access, String> {
+        let number = |key: &str, radix: u32, default: u32| {
+            let Some(written) = text(&entry[key]) else { return Ok(default) };
+            u32::from_str_radix(written.trim_start_matches("0o"), radix)
+                .map_err(|_| format!("has the {key} `{written}`, which must be a number"))
+        };
+        // Depending on its version, Compose prints a mode as an octal string or as a decimal number.
+        let radix = if entry["mode"].is_string() { 8 } else { 10 };
+        Ok(Access {
+            mode: number("mode", radix, Access::DEFAULT.mode)?,
+            uid: number("uid", 10, 0)?,
+            gid: number("gid", 10, 0)?,
+        })
+    }
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -68,6 +110,29 @@ pub(super) fn of_service(
     Ok(mounts)
 }
 
+/// Applies the system file's `mounts` table to the mounts of a project, each of which comes with its key.
+pub(super) fn apply_choices(
+    mut mounts: Vec<(String, &mut Mount)>,
+    choices: &BTreeMap<String, bool>,
+) -> Result<(), ContainerError> {
+    mounts.retain(|(_, mount)| matches!(mount.source, Source::Path(_)));
+    for (key, is_copied) in choices {
+        let Some((_, chosen)) = mounts.iter().find(|(known, _)| known == key.trim_end_matches('/')) else {
+            let known = mounts.iter().map(|(known, _)| known.clone()).collect();
+            return Err(ContainerError::UnknownMount { key: key.clone(), known });
+        };
+        if chosen.is_copied.is_some_and(|earlier| earlier != *is_copied) {
+            return Err(ContainerError::ConflictingMount(key.clone()));
+        }
+        // Mounts with the same source share one replacement.
+        let source = chosen.source.clone();
+        for (_, mount) in mounts.iter_mut().filter(|(_, mount)| mount.source == source) {
+            mount.is_copied = Some(*is_copied);
+        }
+    }
+    Ok(())
+}
+
 /// Parses `[SOURCE:]TARGET[:OPTIONS]`. The options `z` and `Z` are dropped, because they relabel the user's files.
 fn from_short_syntax(text: &str) -> Mount {
     let parts: Vec<&str> = text.splitn(3, ':').collect();
@@ -78,7 +143,7 @@ fn from_short_syntax(text: &str) -> Mount {
         [source, target, ..] => (Source::Volume { key: Some(source.to_owned()), options }, target),
         _ => (Source::Volume { key: None, options }, text),
     };
-    Mount { source, target: target.to_owned(), is_read_only: has("ro"), is_secret: false }
+    Mount::new(source, target.to_owned(), has("ro"))
 }
 
 fn from_long_syntax(entry: &Value) -> Result<Mount, String> {
@@ -89,12 +154,7 @@ fn from_long_syntax(entry: &Value) -> Result<Mount, String> {
         "tmpfs" => Source::Tmpfs(entry["tmpfs"].clone()),
         other => return Err(format!("has a mount of type `{other}`, which is not supported")),
     };
-    Ok(Mount {
-        source,
-        target: text(&entry["target"]).unwrap_or_default(),
-        is_read_only: entry["read_only"] == true,
-        is_secret: false,
-    })
+    Ok(Mount::new(source, text(&entry["target"]).unwrap_or_default(), entry["read_only"] == true))
 }
 
 /// Looks up a secret or a config. A relative target is in `default_directory`.
@@ -111,10 +171,13 @@ fn from_definition(entry: &Value, definitions: &Value, default_directory: &str) 
             value.map_err(|_| format!("needs the variable {variable} for `{name}`; export it first"))?,
         )
     } else {
-        return Err(format!("has the external entry `{name}`, which is not supported"));
+        return Err(format!("has the external entry `{name}`, which is not supported; give it a `file`"));
     };
     let target = Path::new(default_directory).join(text(&entry["target"]).unwrap_or(name));
-    Ok(Mount { source, target: target.to_string_lossy().into_owned(), is_read_only: true, is_secret: false })
+    // Compose mounts a file as it is, and ignores `mode`, `uid` and `gid`.
+    let access =
+        if matches!(source, Source::Content(_)) { Access::from_entry(entry)? } else { Access::DEFAULT };
+    Ok(Mount { access, ..Mount::new(source, target.to_string_lossy().into_owned(), true) })
 }
 
 /// Rejects a source through which a container could reach outside the test. A socket works even if it is read-only.

@@ -10,11 +10,11 @@ use serde_json::Value;
 use system_file::{ComposeSource, MAX_NODES};
 
 use super::compose::Compose;
-use super::copies::{Copied, Copies};
+use super::copies::Copies;
 use super::engine::Engine;
 use super::error::ContainerError;
 use super::images::{self, Image};
-use super::mounts::Source;
+use super::mounts::{self, Source};
 use super::secrets;
 use super::service::{Condition, Service};
 use super::yaml::{self, entries, text, texts};
@@ -107,12 +107,17 @@ impl Project {
         let directory = source.files[0].parent().unwrap_or(Path::new("/"));
         let profiles = active_profiles(source, directory);
         let mut services = BTreeMap::new();
-        for (name, _) in
-            entries(&config["services"]).filter(|(_, service)| is_enabled(service, config, &profiles))
-        {
-            services.insert(name.clone(), Service::read(name, config, directory)?);
+        for (name, service) in entries(&config["services"]) {
+            // A service that is left out isn't read, so it may have keys that we reject.
+            let replicas = service["deploy"]["replicas"].as_u64().or(service["scale"].as_u64());
+            if replicas != Some(0) && is_enabled(service, config, &profiles) {
+                services.insert(name.clone(), Service::read(name, config, directory)?);
+            }
         }
-        services.retain(|_, service| service.replicas > 0);
+        let keyed = services
+            .iter_mut()
+            .flat_map(|(name, service)| service.mounts.iter_mut().map(move |mount| (mount.key(name), mount)));
+        mounts::apply_choices(keyed.collect(), &source.mounts)?;
         connect(&mut services, &source.one_shot)?;
         check_size(&services)?;
 
@@ -176,14 +181,16 @@ impl Project {
         let names = documents.flat_map(|document| env_files(&document, false)).chain([".env".to_owned()]);
         paths.extend(names.map(|name| (self.files[0].with_file_name(name), true)));
 
+        let unprepared = Copies::default();
+        let copies = self.prepared.get().map_or(&unprepared, |prepared| &prepared.copies);
+        paths.extend(copies.private.iter().map(|path| (path.clone(), true)));
         for service in self.services.values() {
             paths.extend(images::dockerfile(service).map(|file| (file, false)));
             for mount in &service.mounts {
                 let Source::Path(path) = &mount.source else { continue };
-                let copy =
-                    self.prepared.get().and_then(|prepared| prepared.copies.replacement(&mount.source));
-                let is_data = matches!(copy, Some(Copied::Directory { is_data: true, .. }));
-                paths.push((path.clone(), mount.is_secret || is_data));
+                if !copies.private.contains(path) {
+                    paths.push((path.clone(), mount.is_secret));
+                }
                 // A data directory often holds the configuration file too.
                 let named =
                     service.words.iter().filter_map(|word| Path::new(word).strip_prefix(&mount.target).ok());
@@ -193,6 +200,11 @@ impl Project {
             }
         }
         paths
+    }
+
+    /// Returns a note for each mount that starts empty although it may hold configuration.
+    pub(crate) fn unclassified_mounts(&self) -> Vec<String> {
+        self.prepared.get().map(|prepared| prepared.copies.guesses.clone()).unwrap_or_default()
     }
 
     pub(crate) fn long_running(&self) -> impl Iterator<Item = &Service> {
@@ -257,21 +269,15 @@ fn active_profiles(source: &ComposeSource, directory: &Path) -> Vec<String> {
 fn connect(services: &mut BTreeMap<String, Service>, one_shots: &[String]) -> Result<(), ContainerError> {
     let names: Vec<String> = services.keys().cloned().collect();
     let mut one_shots = one_shots.to_vec();
-    let mut links = Vec::new();
     for service in services.values_mut() {
         // Compose has already rejected a missing dependency, unless it is optional or has no replicas.
         service.depends_on.retain(|name, _| names.contains(name));
         let awaited = service.depends_on.iter().filter(|(_, condition)| **condition == Condition::Completed);
         one_shots.extend(awaited.map(|(name, _)| name.clone()));
-        links.append(&mut service.links);
+        service.links.retain(|(name, _)| names.contains(name));
     }
     for name in one_shots {
         services.get_mut(&name).ok_or(ContainerError::UnknownOneShot(name))?.is_one_shot = true;
-    }
-    for (name, alias) in links {
-        if let Some(service) = services.get_mut(&name) {
-            service.aliases.push(alias);
-        }
     }
     Ok(())
 }
@@ -284,7 +290,7 @@ fn check_size(services: &BTreeMap<String, Service>) -> Result<(), ContainerError
     match containers(false) {
         0 => Err(ContainerError::NoServices),
         count if count > MAX_NODES.into() => Err(ContainerError::TooManyContainers { count }),
-        _ if containers(true) > MAX_ONE_SHOTS => Err(ContainerError::TooManyOneShots(MAX_ONE_SHOTS)),
+        _ if containers(true) > MAX_ONE_SHOTS => Err(ContainerError::TooManyOneShots { max: MAX_ONE_SHOTS }),
         _ => Ok(()),
     }
 }

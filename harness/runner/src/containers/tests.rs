@@ -31,6 +31,8 @@ pub(crate) fn prepared(project: &Project) -> Result<Prepared, String> {
         entrypoint: Vec::new(),
         command: Vec::new(),
         health_check: HealthCheck::Inherited,
+        environment: Vec::new(),
+        working_directory: String::new(),
         volumes: vec!["/data".to_owned()],
     };
     let images: BTreeMap<_, _> = project.services.keys().map(|name| (name.clone(), image(name))).collect();
@@ -91,7 +93,8 @@ fn both_syntaxes_mean_the_same() {
             [(false, 1), (false, 2), (true, 0)].map(|(ok, count)| app.restarts_after(ok, count)),
             [true, false, false]
         );
-        assert_eq!((db.replicas, db.aliases.as_slice()), (2, &["store".to_owned()][..]));
+        assert_eq!((db.replicas, db.aliases.len()), (2, 0));
+        assert_eq!(app.links, [("db".to_owned(), "store".to_owned())]);
     }
     assert_eq!(yaml::write(&json!({ "price": ["$5"] })), r#"{"price":["$$5"]}"#);
 }
@@ -174,7 +177,63 @@ fn environment_files_and_data_directories_are_private() {
 fn missing_read_only_source_is_not_created() {
     let error =
         prepared(&project("services: { app: { image: app, volumes: ['./conf:/conf:ro'] } }")).unwrap_err();
-    assert_eq!(error, "service `app`: `volumes` can't provide /conf: /nonexistent/shop/conf does not exist");
+    assert!(error.contains("/nonexistent/shop/conf does not exist"), "{error}");
+    assert!(error.contains(r#"`mounts."app:/conf" = "empty"`"#), "{error}");
+}
+
+fn archived(project: &Project) -> Vec<tar::Header> {
+    let bytes = prepared(project).unwrap().copies.archive;
+    let mut archive = tar::Archive::new(bytes.as_slice());
+    archive.entries().unwrap().map(|entry| entry.unwrap().header().clone()).collect()
+}
+
+#[test]
+fn data_is_left_out_unless_the_system_file_asks_for_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    fs::create_dir_all(root.join("db/state")).unwrap();
+    fs::write(root.join("db/state/dump.rdb"), "").unwrap();
+    fs::write(root.join("db/redis.conf"), "dir /data/state").unwrap();
+    let load = |program: &str, choice: Option<(&str, bool)>| {
+        let config = json!({ "services": { "db": { "command": [program, "/data/redis.conf"], "volumes": ["./db:/data"] } } });
+        let mut source = ComposeSource::from_file(root.join("compose.yaml"));
+        source.mounts.extend(choice.map(|(key, is_copied)| (key.to_owned(), is_copied)));
+        Project::from_config(&config, &source, Compose::default())
+    };
+    for (program, choice, expected, guesses) in [
+        ("redis-server", None, [true, true, false], 0),
+        ("redis-server", Some(("db:/data", true)), [true, true, true], 0),
+        ("app", None, [true, false, false], 1),
+        ("app", Some(("db:/data", false)), [false, false, false], 0),
+    ] {
+        let project = load(program, choice).unwrap();
+        let headers = archived(&project);
+        let has = |name: &str| headers.iter().any(|header| header.path().unwrap().ends_with(name));
+        assert_eq!(["redis.conf", "state", "dump.rdb"].map(has), expected, "{program} {choice:?}");
+        assert_eq!(prepared(&project).unwrap().copies.guesses.len(), guesses);
+    }
+    assert!(matches!(load("app", Some(("db:/typo", true))), Err(ContainerError::UnknownMount { .. })));
+}
+
+#[test]
+fn each_use_of_a_config_has_its_own_mode_and_owner() {
+    let headers = archived(&project(
+        "
+        services:
+          app: { configs: [a, { source: a, target: /b, mode: '0755', uid: '7' }, { source: a, target: /c, mode: 288, gid: '8' }] }
+        configs: { a: { content: text } }",
+    ));
+    let access =
+        |header: &tar::Header| (header.mode().unwrap(), header.uid().unwrap(), header.gid().unwrap());
+    assert_eq!(headers.iter().map(access).collect::<Vec<_>>(), [(0o444, 0, 0), (0o755, 7, 0), (0o440, 0, 8)]);
+}
+
+#[test]
+fn rejected_dependency_can_be_left_out() {
+    let project =
+        project("services: { app: { links: [agent] }, agent: { pid: host, deploy: { replicas: 0 } } }");
+    assert_eq!(project.services.keys().collect::<Vec<_>>(), ["app"]);
+    assert!(project.services["app"].depends_on.is_empty());
 }
 
 #[test]

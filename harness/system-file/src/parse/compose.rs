@@ -41,6 +41,15 @@ struct ComposeEntry {
     compose: Option<Spanned<Names>>,
     profiles: Option<Spanned<Names>>,
     one_shot: Option<Spanned<Names>>,
+    #[serde(default)]
+    mounts: BTreeMap<Spanned<String>, MountChoice>,
+}
+
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "kebab-case")]
+enum MountChoice {
+    Copy,
+    Empty,
 }
 
 /// Returns the Compose project that a system file names, if any.
@@ -61,8 +70,11 @@ pub fn role_name_for(service: &str) -> String {
 
 impl Reader<'_> {
     pub(super) fn compose(&self) -> Result<Option<Spanned<ComposeSource>>, ParseError> {
-        let ComposeEntry { compose, profiles, one_shot } = self.toml()?;
+        let ComposeEntry { compose, profiles, one_shot, mounts } = self.toml()?;
         let Some(compose) = compose else {
+            if let Some(key) = mounts.keys().next() {
+                return Err(self.error(key.span(), "`mounts` needs the key `compose`"));
+            }
             return match profiles.or(one_shot) {
                 Some(key) => Err(self.error(key.span(), "`profiles` and `one-shot` need the key `compose`")),
                 None => Ok(None),
@@ -81,6 +93,10 @@ impl Reader<'_> {
             includes_override: matches!(compose.get_ref(), Names::One(_)),
             profiles: list(profiles),
             one_shot: list(one_shot),
+            mounts: mounts
+                .into_iter()
+                .map(|(key, choice)| (key.into_inner(), choice == MountChoice::Copy))
+                .collect(),
         };
         Ok(Some(Spanned::new(compose.span(), source)))
     }

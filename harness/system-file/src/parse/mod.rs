@@ -38,7 +38,7 @@ use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
 /// The keys that describe the whole system.
-const FILE_KEYS: [&str; 31] = [
+const FILE_KEYS: [&str; 32] = [
     "about",
     "agree",
     "client",
@@ -52,6 +52,7 @@ const FILE_KEYS: [&str; 31] = [
     "headers",
     "invariant",
     "login",
+    "mounts",
     "name",
     "needs",
     "network",

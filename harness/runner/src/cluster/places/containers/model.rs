@@ -73,7 +73,7 @@ impl Model<'_> {
     }
 
     fn mount(&self, mount: &Mount) -> Value {
-        let mut entry = match (self.prepared.copies.replacement(&mount.source), &mount.source) {
+        let mut entry = match (self.prepared.copies.replacement(mount), &mount.source) {
             // A bind mount hides what the image has at its target, but a new volume would be filled with it.
             (Some(Copied::Directory { volume, is_data }), _) => {
                 json!({ "type": "volume", "source": volume, "volume": { "nocopy": !is_data } })

@@ -1,0 +1,310 @@
+//! Decides whether a writable bind mount holds data or configuration.
+//!
+//! A test must start without the user's data, but with the user's settings. `VOLUME` doesn't tell them apart: etcd's image
+//! has none, and Bitnami's PostgreSQL declares one for its setup scripts. So [`Usage`] collects the paths that a
+//! service's command, environment and configuration files name, and [`Usage::classify`] decides from those paths alone.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use itertools::Itertools as _;
+
+use super::images::Image;
+use super::keys::lists;
+use super::mounts::Source;
+use super::service::Service;
+
+/// The places where a well-known database keeps its data. The lists are separated by spaces.
+struct Storage {
+    /// The first words of the names of its images, such as `redis` for `bitnami/redis-cluster`.
+    images: &'static str,
+    servers: &'static str,
+    /// The flags, variables and configuration lines that move the data directory.
+    settings: &'static str,
+    /// The settings that give the write-ahead log a directory of its own.
+    log_settings: &'static str,
+    defaults: &'static str,
+    /// True if even a configuration file keeps it from initializing its data directory.
+    needs_empty_directory: bool,
+}
+
+static STORAGES: [Storage; 7] = [
+    Storage {
+        images: "etcd",
+        servers: "etcd",
+        settings: "--data-dir -data-dir data-dir ETCD_DATA_DIR",
+        log_settings: "--wal-dir -wal-dir wal-dir ETCD_WAL_DIR",
+        defaults: "*.etcd /bitnami/etcd/data",
+        needs_empty_directory: false,
+    },
+    Storage {
+        images: "redis valkey",
+        servers: "redis-server valkey-server",
+        settings: "--dir dir REDIS_DATA_DIR VALKEY_DATA_DIR",
+        log_settings: "",
+        defaults: ". /data /bitnami/redis/data /bitnami/valkey/data",
+        needs_empty_directory: false,
+    },
+    Storage {
+        images: "postgres postgresql pgvector postgis timescaledb",
+        servers: "postgres",
+        settings: "-D --data-directory data_directory PGDATA POSTGRESQL_DATA_DIR",
+        log_settings: "POSTGRES_INITDB_WALDIR POSTGRESQL_INITDB_WAL_DIR",
+        defaults: "/var/lib/postgresql/data /bitnami/postgresql/data",
+        needs_empty_directory: true,
+    },
+    Storage {
+        images: "mariadb mysql percona",
+        servers: "mariadbd mysqld mysqld_safe",
+        settings: "--datadir datadir MARIADB_DATA_DIR MYSQL_DATA_DIR",
+        log_settings: "--innodb-log-group-home-dir innodb_log_group_home_dir",
+        defaults: "/var/lib/mysql /bitnami/mariadb/data /bitnami/mysql/data",
+        needs_empty_directory: true,
+    },
+    Storage {
+        images: "cockroach",
+        servers: "cockroach cockroach.sh",
+        settings: "--store -s path",
+        log_settings: "",
+        defaults: "cockroach-data /cockroach/cockroach-data",
+        needs_empty_directory: false,
+    },
+    Storage {
+        images: "pd tidb tikv",
+        servers: "pd-server tidb-server tikv-server",
+        settings: "--data-dir data-dir --path",
+        log_settings: "wal-dir",
+        defaults: "/tmp/tidb",
+        needs_empty_directory: false,
+    },
+    Storage {
+        images: "eventstore kurrentdb",
+        servers: "eventstored kurrentd",
+        settings: "--db Db EVENTSTORE_DB KURRENTDB_DB",
+        log_settings: "--index Index EVENTSTORE_INDEX KURRENTDB_INDEX",
+        defaults: "/var/lib/eventstore /var/lib/kurrentdb",
+        needs_empty_directory: false,
+    },
+];
+
+/// A service that runs only these programs from a database's image has no data.
+const CLIENTS: &str = "etcdctl mariadb mysql psql redis-cli valkey-cli";
+/// These programs only start the next word of a command.
+const WRAPPERS: &str = "ash bash dash docker-entrypoint.sh dumb-init env exec sh tini";
+const CONFIG_EXTENSIONS: &str = "acl cfg cnf conf crt ini key lua pem properties sh so sql toml xml yaml yml";
+const CONFIG_DIRECTORIES: &str = "certs conf config configs etc scripts secrets ssl tls";
+
+/// The contents of a mounted directory. If services disagree about a directory, the later variant wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Contents {
+    Configuration,
+    /// The directory is on a `VOLUME`, and nothing else is known about it.
+    Unclassified,
+    Data,
+}
+
+/// The paths that a service uses, as its containers see them.
+pub(super) struct Usage {
+    /// The data directories, if the service is a well-known database.
+    pub(super) data: Vec<PathBuf>,
+    /// The files that it needs in order to start, even if they are in a data directory.
+    pub(super) needed: Vec<PathBuf>,
+    volumes: Vec<String>,
+}
+
+impl Usage {
+    pub(super) fn new(service: &Service, image: &Image) -> Usage {
+        let mut environment: BTreeMap<&str, &str> =
+            image.environment.iter().filter_map(|entry| entry.split_once('=')).collect();
+        environment.extend(service.environment.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let own_directory = service.kept.get("working_dir").and_then(serde_json::Value::as_str);
+        let directory = Path::new("/").join(own_directory.unwrap_or(&image.working_directory));
+        let resolve = |word: &str| expand(service, &directory.join(substitute(word, &environment)));
+
+        let command = command_line(service, image);
+        let variables = environment.iter().map(|(name, value)| format!("{name} {value}")).join("\n");
+        let mut needed: Vec<PathBuf> =
+            config_files(&command).chain(config_files(&variables)).flat_map(resolve).collect();
+        // MySQL reads these files without being told to.
+        needed.extend(
+            ["/etc/my.cnf", "/etc/mysql/*.cnf", "/etc/mysql/conf.d/*.cnf"].into_iter().flat_map(resolve),
+        );
+        needed.extend(service.words.iter().map(PathBuf::from).filter(|path| path.is_absolute()));
+
+        // A configuration file or script can name further files.
+        let mut lines = Vec::new();
+        let mut next = 0;
+        while let Some(file) = needed.get(next) {
+            let text = service.mounted_file(&file.to_string_lossy()).unwrap_or_default();
+            let text = text.lines().filter(|line| !line.trim_start().starts_with('#')).join("\n");
+            for named in config_files(&text).flat_map(resolve) {
+                if !needed.contains(&named) {
+                    needed.push(named);
+                }
+            }
+            lines.push(text);
+            next += 1;
+        }
+        let files = lines.join("\n");
+
+        // A flag overrides a file, and a file overrides a variable.
+        let setting = |names: &str| {
+            let sources = [&command, &files, &variables];
+            sources.into_iter().map(|text| values(text, names)).find(|found| !found.is_empty())
+        };
+        let name = environment.get("BITNAMI_APP_NAME").copied().unwrap_or(&image.name);
+        let family = base_name(name).split([':', '@', '-']).next().unwrap_or_default();
+        let mut data: Vec<PathBuf> = Vec::new();
+        for storage in &STORAGES {
+            let runs_server = runs(&command, storage.servers);
+            let has_image = lists(storage.images, family) || runs(&image.command.join(" "), storage.servers);
+            if runs_server || (has_image && !runs(&command, CLIENTS)) {
+                // The working directory of a script may not be the server's.
+                let defaults = storage.defaults.split(' ').filter(|path| runs_server || *path != ".");
+                let mut paths = setting(storage.settings).unwrap_or_else(|| defaults.collect());
+                paths.extend(setting(storage.log_settings).unwrap_or_default());
+                data.extend(paths.into_iter().flat_map(resolve));
+                if storage.needs_empty_directory {
+                    needed.retain(|file| !data.iter().any(|path| file.starts_with(path)));
+                }
+            }
+        }
+        Usage { data, needed, volumes: image.volumes.clone() }
+    }
+
+    /// Classifies the directory that is mounted at `target`.
+    pub(super) fn classify(&self, target: &Path) -> Contents {
+        let has_config_name = target.iter().any(|name| lists(CONFIG_DIRECTORIES, &name.to_string_lossy()))
+            || target.extension().is_some_and(|extension| extension == "d");
+        // An unknown program may keep its data next to its configuration file.
+        let has_config_file = !self.data.is_empty()
+            && self.needed.iter().any(|file| file.starts_with(target) && file != target);
+        let contains_data = self.data.iter().any(|data| data.starts_with(target));
+        let is_inside_data = self.data.iter().any(|data| data.parent().is_some() && target.starts_with(data));
+
+        if self.data.iter().any(|data| data == target) {
+            Contents::Data
+        } else if has_config_name || has_config_file || contains_data {
+            Contents::Configuration
+        } else if is_inside_data {
+            Contents::Data
+        } else if self.is_volume(target) {
+            Contents::Unclassified
+        } else {
+            Contents::Configuration
+        }
+    }
+
+    pub(super) fn is_volume(&self, target: &Path) -> bool {
+        self.volumes.iter().any(|volume| Path::new(volume) == target)
+    }
+}
+
+/// Returns the entrypoint and the command, each on a line of its own unless the service sets both.
+fn command_line(service: &Service, image: &Image) -> String {
+    if service.kept.contains_key("entrypoint") {
+        return service.words.join(" ");
+    }
+    let arguments = if service.words.is_empty() { &image.command } else { &service.words };
+    format!("{}\n{}", image.entrypoint.join(" "), arguments.join(" "))
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+/// True if a statement of the script starts one of these programs. An argument, such as a host name, doesn't count.
+fn runs(script: &str, programs: &str) -> bool {
+    script.split(['\n', ';', '&', '|']).any(|statement| {
+        let words = statement.split_whitespace().filter(|word| !word.starts_with('-') && !word.contains('='));
+        words.map(base_name).find(|word| !lists(WRAPPERS, word)).is_some_and(|word| lists(programs, word))
+    })
+}
+
+/// Splits a script or a configuration file, so that `--dir=/a`, `dir "/a"` and `dir: /a` all have two tokens.
+fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| letter.is_whitespace() || "=:,;&|<\"'\\".contains(letter))
+        .filter(|token| !token.is_empty())
+}
+
+/// Returns the values of the settings with these names.
+fn values<'a>(text: &'a str, names: &str) -> Vec<&'a str> {
+    let pairs = text.lines().flat_map(|line| tokens(line).zip(tokens(line).skip(1)));
+    pairs.filter(|(name, _)| lists(names, name)).map(|(_, value)| value).collect()
+}
+
+fn config_files(text: &str) -> impl Iterator<Item = &str> {
+    // Despite its name, this file holds the state of a Redis cluster.
+    let state = values(text, "--cluster-config-file cluster-config-file");
+    tokens(text).filter(move |token| {
+        !state.contains(token)
+            && base_name(token) != "nodes.conf"
+            && token.rsplit_once('.').is_some_and(|(_, extension)| lists(CONFIG_EXTENSIONS, extension))
+    })
+}
+
+/// Fills in the variables of a path such as `$ROOT/data`, as a shell in the container would.
+fn substitute(path: &str, environment: &BTreeMap<&str, &str>) -> String {
+    let value = |part: &str| environment.get(part.strip_prefix('$')?.trim_matches(['{', '}'])).copied();
+    path.split('/').map(|part| value(part).unwrap_or(part)).join("/")
+}
+
+/// Resolves each `..` in a path, and matches a `*` in its last part against the service's mounted files.
+fn expand(service: &Service, written: &Path) -> Vec<PathBuf> {
+    let mut path = PathBuf::new();
+    for component in written.components() {
+        if component == Component::ParentDir {
+            path.pop();
+        } else {
+            path.push(component);
+        }
+    }
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let Some((prefix, suffix)) = name.split_once('*') else { return vec![path] };
+    path.pop();
+
+    let mut found = Vec::new();
+    for mount in &service.mounts {
+        found.push(PathBuf::from(&mount.target));
+        if let (Source::Path(source), Ok(relative)) = (&mount.source, path.strip_prefix(&mount.target)) {
+            let entries = fs::read_dir(source.join(relative)).into_iter().flatten().flatten();
+            found.extend(entries.map(|entry| path.join(entry.file_name())));
+        }
+    }
+    found.retain(|file| {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        file.parent() == Some(path.as_path()) && name.starts_with(prefix) && name.ends_with(suffix)
+    });
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{prepared, project};
+    use super::Contents::{Configuration, Data, Unclassified};
+    use super::*;
+
+    #[test]
+    fn data_directory_follows_flags_variables_and_defaults() {
+        for (keys, target, expected) in [
+            ("command: etcd --data-dir=/state", "/state", Data),
+            ("command: etcd, environment: { ETCD_WAL_DIR: /wal }", "/wal", Data),
+            ("command: sh -c 'exec postgres -D $$ROOT/a', environment: { ROOT: /pg }", "/pg/a", Data),
+            ("command: postgres", "/var/lib/postgresql/data/pg_wal", Data),
+            ("environment: { BITNAMI_APP_NAME: mariadb }", "/bitnami/mariadb/data", Data),
+            ("command: valkey-server, working_dir: /srv", "/srv", Data),
+            ("command: app --host redis-server, working_dir: /srv", "/srv", Configuration),
+            ("command: redis-server /data/redis.conf --dir /state", "/data", Configuration),
+            ("command: etcd --data-dir /data/etcd", "/data", Configuration),
+            ("command: app", "/docker-entrypoint-initdb.d", Configuration),
+            ("command: app /data/app.conf", "/data", Unclassified),
+        ] {
+            let project = project(&format!("services: {{ one: {{ image: one, {keys} }} }}"));
+            let mut image = prepared(&project).unwrap().images["one"].clone();
+            image.volumes.push("/docker-entrypoint-initdb.d".to_owned());
+            let usage = Usage::new(&project.services["one"], &image);
+            assert_eq!(usage.classify(Path::new(target)), expected, "{keys}");
+        }
+    }
+}
