@@ -235,7 +235,9 @@ impl Cluster {
         let first = *stage.nodes.first().expect("a stage has a node");
         let output = folder.file("setup");
         match self.run_on(first, setup, &output).await? {
-            Some(how) => Err(Error::Setup { how, output: self.excerpt(&output) }),
+            Some(how) => {
+                Err(Error::Setup { how, output: self.excerpt(&output) + &self.place.startup_hint(first) })
+            }
             None => Ok(()),
         }
     }
@@ -269,6 +271,9 @@ impl Cluster {
         while let Err(missing) = self.settled().await {
             self.check_running()?;
             if deadline.has_expired(&self.place.health_waits(), Instant::now()) {
+                let stacks = self.layout.containers.iter();
+                let notes = stacks.flat_map(|stack| stack.project.unclassified_mounts());
+                let missing = std::iter::once(missing).chain(notes).join("\n  note: ");
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             tokio::time::sleep(SETTLE_POLL).await;
@@ -281,6 +286,7 @@ impl Cluster {
         if !pending.is_empty() {
             return Err(pending.join("; "));
         }
+        self.system.confirm_cluster(&self.addresses()).await?;
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
             let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
@@ -324,7 +330,7 @@ impl Cluster {
         let listening = self.place.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
             let refusal = self.probes.of(node).refusal().await;
-            let refusal = refusal.map_or_else(String::new, |said| format!(" and responds with `{said}`"));
+            let refusal = refusal.map_or_else(String::new, |said| format!(" (last probe: {said})"));
             let local = listening.iter().filter(|address| address.ip().is_loopback()).join(" ");
             let local = if local.is_empty() {
                 local

@@ -29,6 +29,9 @@ pub(crate) struct Image {
     pub(crate) command: Vec<String>,
     pub(crate) health_check: HealthCheck,
     pub(crate) health_timing: HealthTiming,
+    /// Entries such as `PGDATA=/data`.
+    pub(super) environment: Vec<String>,
+    pub(super) working_directory: String,
     /// The directories that it declares with `VOLUME`.
     pub(super) volumes: Vec<String>,
 }
@@ -53,6 +56,8 @@ impl Image {
             command: texts(&config["Cmd"]),
             health_check: HealthCheck::from_test(&texts(&config["Healthcheck"]["Test"])),
             health_timing: HealthTiming::from_image(&config["Healthcheck"]),
+            environment: texts(&config["Env"]),
+            working_directory: config["WorkingDir"].as_str().unwrap_or_default().to_owned(),
             volumes: entries(&config["Volumes"])
                 .map(|(path, _)| path.trim_end_matches('/').to_owned())
                 .collect(),

@@ -10,6 +10,7 @@
 //! that label. `compose down` is never called, because it deletes volumes by name, whichever project owns them.
 
 mod compose;
+mod contents;
 mod copies;
 mod engine;
 mod error;

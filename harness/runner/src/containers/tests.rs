@@ -31,6 +31,7 @@ pub(crate) fn prepared(project: &Project) -> Result<Prepared, String> {
         entrypoint: Vec::new(),
         command: Vec::new(),
         health_check: HealthCheck::Inherited,
+        health_timing: crate::containers::health::HealthTiming::default(),
         environment: Vec::new(),
         working_directory: String::new(),
         volumes: vec!["/data".to_owned()],

@@ -84,6 +84,7 @@ pub(crate) fn conclude(
     let mut notes = ending.notes;
     if verdict != Valid {
         notes.extend(ending.explanations);
+        notes.extend(layout.containers.iter().flat_map(|stack| stack.project.unclassified_mounts()));
     }
     notes.extend([ending.upgrades, unused_doubts, coverage_notes.clone()].concat());
 

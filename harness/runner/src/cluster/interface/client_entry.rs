@@ -6,10 +6,14 @@ use std::sync::Arc;
 
 use connection::Login;
 use futures_util::future::BoxFuture;
+use nemesis::NodeId;
 use system_url::Account;
 
 use super::invariant::Query;
-use super::protocol::Protocol;
+use super::protocol::{Probe, Protocol};
+use crate::cluster::addresses::Endpoints;
+
+type CreateProbe = fn(Login, NodeId, &Endpoints) -> Arc<dyn Probe>;
 
 /// Finds a built-in client by its name.
 pub(crate) type FindClient = fn(&str) -> Option<&'static ClientEntry>;
@@ -25,6 +29,10 @@ pub struct ClientEntry {
     /// The user and the database that a new installation has, if the client logs in.
     pub(crate) login: Option<(&'static str, &'static str)>,
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
+    /// Asks a server which cluster it belongs to.
+    pub(crate) identify: for<'a> fn(&'a Login, SocketAddr) -> BoxFuture<'a, Result<Identity, String>>,
+    /// Creates the probe for a Compose service, if it differs from the protocol's usual probe.
+    pub(crate) compose_probe: Option<CreateProbe>,
     /// The client for a system that already runs, if there is one.
     pub(crate) for_running: Option<ForRunning>,
     /// The client for the statements and queries of a system file, if it speaks SQL.
@@ -38,6 +46,21 @@ pub(crate) struct ForSql {
     pub(crate) create: fn(Login, Statements) -> Box<dyn Protocol>,
     /// Creates the query of an invariant, with a limit for its rows.
     pub(crate) query: fn(Login, &str, usize) -> Box<dyn Query>,
+    /// Creates a probe for a database that no client or invariant uses, which may therefore reject the login.
+    pub(crate) probe_unused: fn(Login, NodeId, SocketAddr) -> Arc<dyn Probe>,
+}
+
+/// A server's report about the cluster that it belongs to.
+#[derive(PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Identity {
+    /// A description that all servers of one cluster share, such as "the cluster ID 5f0c".
+    Cluster(String),
+    /// The server replicates no other server, and has no ID that tells it apart.
+    Independent,
+    /// The server is a replica, but shares no ID with its primary.
+    Replica,
+    /// The server supports none of the queries.
+    Unknown,
 }
 
 /// What a client needs to work beside the data of others.

@@ -9,10 +9,12 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::{BoxFuture, ready};
 use itertools::Itertools as _;
 use nemesis::{Capability, Kind, NodeId, Nodes};
 use nemesis_net::Launch;
@@ -91,6 +93,15 @@ pub trait System: Send + Sync {
     /// Creates a [`Probe`], which queries the state of this node.
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
         self.protocol().probe(node, endpoints)
+    }
+
+    /// Checks that the nodes that clients use form one cluster. The runner repeats the check until it passes or the
+    /// start timeout expires, and then reports the last error.
+    fn confirm_cluster<'a>(
+        &'a self,
+        _nodes: &'a BTreeMap<NodeId, SocketAddr>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(ready(Ok(())))
     }
 
     /// True if the system comes from a user's system file. A failure to start is then reported as a usage error.

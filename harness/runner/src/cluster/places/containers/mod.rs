@@ -187,7 +187,10 @@ impl Place for ComposePlace {
 
     fn pending_startup(&self) -> Result<Vec<String>, Error> {
         match self.containers.values().find_map(|container| container.failure()) {
-            Some(failure) => Err(Error::Plan(failure + &self.dns.hint())),
+            Some(failure) => {
+                let lines = [vec![failure], self.deployment.project.unclassified_mounts()].concat();
+                Err(Error::Plan(lines.join("\n  note: ") + &self.dns.hint()))
+            }
             None => Ok(self.containers.values().filter_map(|container| container.pending()).collect()),
         }
     }
