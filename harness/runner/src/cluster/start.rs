@@ -276,9 +276,21 @@ impl Cluster {
                 let missing = std::iter::once(missing).chain(notes).join("\n  note: ");
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
+            self.check_ready_dependencies().await;
             tokio::time::sleep(SETTLE_POLL).await;
         }
         Ok(())
+    }
+
+    /// Skips the health check interval of each awaited dependency that already passes its `ready` check.
+    async fn check_ready_dependencies(&self) {
+        let Some(stack) = &self.layout.containers else { return };
+        for (node, _) in self.place.health_waits() {
+            let Some((service, _)) = stack.nodes.get(&node) else { continue };
+            if stack.with_ready_check.contains(service) && self.probes.of(node).serves().await {
+                self.place.check_health_early(node);
+            }
+        }
     }
 
     async fn settled(&self) -> Result<(), String> {
@@ -286,7 +298,8 @@ impl Cluster {
         if !pending.is_empty() {
             return Err(pending.join("; "));
         }
-        self.system.confirm_cluster(&self.addresses()).await?;
+        let confirmed = self.system.confirm_cluster(&self.addresses()).await;
+        confirmed.map_err(|why| self.layout.secrets.concealed(&why))?;
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
             let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");
@@ -330,6 +343,7 @@ impl Cluster {
         let listening = self.place.listening(node);
         let state = if TcpStream::connect(*client).await.is_ok() {
             let refusal = self.probes.of(node).refusal().await;
+            let refusal = refusal.map(|said| self.layout.secrets.concealed(&said));
             let refusal = refusal.map_or_else(String::new, |said| format!(" (last probe: {said})"));
             let local = listening.iter().filter(|address| address.ip().is_loopback()).join(" ");
             let local = if local.is_empty() {
@@ -388,6 +402,7 @@ impl Cluster {
                 );
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
+            self.check_ready_dependencies().await;
             // A check that starts a program must leave processor time for the nodes. A slow start needs few checks.
             let pause = asked.elapsed().max(began.elapsed() / 25);
             tokio::time::sleep(pause.clamp(POLL, SETTLE_POLL)).await;

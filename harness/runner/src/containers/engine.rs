@@ -121,7 +121,7 @@ impl Engine {
         let mut stream = ExecStream { stream, began: Instant::now(), timeout };
         let mut output = Vec::new();
         copy_output(&mut stream, |_, bytes| {
-            output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len()))
+            output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len()));
         })?;
 
         // The engine closes the stream shortly before it records the exit code.

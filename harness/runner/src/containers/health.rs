@@ -21,6 +21,9 @@ const DEFAULTS: HealthTiming = HealthTiming {
     start_interval: Duration::from_secs(5),
 };
 
+/// The interval of the checks that run ahead of the schedule.
+const EARLY_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The timing of a health check. As in Docker, zero means that a field is not set.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct HealthTiming {
@@ -100,6 +103,7 @@ pub(crate) struct Health {
     check_began: Option<Instant>,
     last_result: Option<Result<(), String>>,
     has_ever_passed: bool,
+    checks_early: bool,
     consecutive_failures: u32,
 }
 
@@ -112,6 +116,7 @@ impl Health {
             check_began: None,
             last_result: None,
             has_ever_passed: false,
+            checks_early: false,
             consecutive_failures: 0,
         };
         health.next_check = started + health.interval(started);
@@ -154,6 +159,18 @@ impl Health {
             self.last_result = None;
             self.next_check = now;
         }
+    }
+
+    /// Fills the wait for the next check with frequent checks, whose failures don't count. Only the first call has an
+    /// effect, so the container can still become unhealthy.
+    pub(crate) fn check_early(&mut self, now: Instant) {
+        if self.checks_early {
+            return;
+        }
+        self.checks_early = true;
+        self.timing.start_period = self.timing.start_period.max(self.next_check.duration_since(self.started));
+        self.timing.start_interval = EARLY_INTERVAL;
+        self.next_check = now;
     }
 
     pub(crate) fn is_passing(&self) -> bool {
@@ -244,6 +261,17 @@ mod tests {
         let mut health = start(&json!({ "retries": 1, "start_period": "1h" }));
         let checks = [true, false].map(|passes| check(&mut health, passes));
         assert_eq!(checks, [(5, false), (36, true)]);
+    }
+
+    #[test]
+    fn early_failures_count_only_once_the_scheduled_check_is_due() {
+        let mut health = start(&json!({ "retries": 1, "interval": "2s" }));
+        let started = health.started;
+        let checks = [false; 3].map(|passes| {
+            health.check_early(started);
+            check(&mut health, passes)
+        });
+        assert_eq!(checks, [(0, false), (1, false), (4, true)]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use system_file::ComposeSource;
 
 use super::compose::Compose;
 use super::copies::Copies;
+use super::health::HealthTiming;
 use super::*;
 
 /// Reads the output of `compose config` for a project in this directory.
@@ -31,7 +32,7 @@ pub(crate) fn prepared(project: &Project) -> Result<Prepared, String> {
         entrypoint: Vec::new(),
         command: Vec::new(),
         health_check: HealthCheck::Inherited,
-        health_timing: crate::containers::health::HealthTiming::default(),
+        health_timing: HealthTiming::default(),
         environment: Vec::new(),
         working_directory: String::new(),
         volumes: vec!["/data".to_owned()],

@@ -104,6 +104,9 @@ pub(crate) trait Place: Send + Sync {
         Vec::new()
     }
 
+    /// Runs the health check of a node ahead of its schedule.
+    fn check_health_early(&self, _node: NodeId) {}
+
     /// Discards the results of health checks that faults may have outdated.
     fn refresh_health(&self) {}
 

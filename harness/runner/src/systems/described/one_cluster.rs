@@ -60,7 +60,7 @@ fn describe(name: &str, response: &Result<Identity, String>) -> String {
         Ok(Identity::Independent) => format!("{name} replicates no other server"),
         Ok(Identity::Replica) => format!("{name} is a replica"),
         Ok(Identity::Unknown) => format!("{name} reports no cluster ID"),
-        Err(why) => format!("{name} could not be queried ({why})"),
+        Err(why) => format!("{name} could not be queried ({})", history::printable(why)),
     }
 }
 

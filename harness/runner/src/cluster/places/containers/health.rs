@@ -80,6 +80,13 @@ impl Container {
         (state.phase == Phase::Running && !health.is_passing()).then(|| health.max_wait())
     }
 
+    pub(super) fn check_health_early(&self) {
+        if let Some(health) = &mut self.state().health {
+            health.check_early(Instant::now());
+        }
+        self.changed.notify_all();
+    }
+
     pub(super) fn refresh_health(&self) {
         if let Some(health) = &mut self.state().health {
             health.refresh(Instant::now());

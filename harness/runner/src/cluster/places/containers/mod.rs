@@ -213,6 +213,10 @@ impl Place for ComposePlace {
         needed.filter_map(|container| Some((container.host.id, container.health_wait()?))).collect()
     }
 
+    fn check_health_early(&self, node: NodeId) {
+        self.containers[&node].check_health_early();
+    }
+
     fn refresh_health(&self) {
         if self.has_had_fault.load(Ordering::Relaxed) {
             for container in self.containers.values() {

@@ -60,7 +60,7 @@ impl Model<'_> {
         entry["network_mode"] = format!("container:{holder}").into();
         entry["labels"] = json!({ LABEL: self.label });
         entry["volumes"] = service.mounts.iter().map(|mount| self.mount(mount)).collect();
-        // The harness attaches to the output, and runs the health check when it needs the result.
+        // The harness attaches to the output, and runs the health check itself.
         entry["logging"] = json!({ "driver": "none" });
         entry["healthcheck"] = json!({ "disable": true });
         if self.clears_proxies {

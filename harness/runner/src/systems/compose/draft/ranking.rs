@@ -40,7 +40,7 @@ pub(super) fn rank(roles: &[(String, Vec<&Inspected<'_>>)]) -> Vec<Candidate> {
         match evidence.purpose() {
             Purpose::Application => candidates.push(application(role, &all)),
             Purpose::Store(protocol, port) => {
-                candidates.push(store(role, &all, &roles[role].1, protocol, port))
+                candidates.push(store(role, &all, &roles[role].1, protocol, port));
             }
             Purpose::Tool => candidates.push(last_resort(role, evidence)),
             Purpose::Proxy => proxies.push(role),
