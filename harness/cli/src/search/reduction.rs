@@ -171,7 +171,7 @@ impl Reduction {
         let mut summary = TerminalSummary::new(Verdict::Invalid);
         summary.finding(Verdict::Invalid, &finding.synopsis());
         if !after.steps.is_empty() {
-            summary.steps(&after.steps);
+            summary.field("steps", after.steps.join(" "));
         }
         summary.sentence(self.sentence());
         // The path that the user gave may go through `latest`, which makes it much shorter.

@@ -100,7 +100,7 @@ impl Summary {
         let is_search = self.subcommand() == "search";
         // The other engines reduce to a list of operations, which the synopsis already shows.
         if is_search && !finding.example().steps.is_empty() {
-            out.steps(&finding.example().steps);
+            out.field("steps", finding.example().steps.join(" "));
         }
         if let Some(reduction) = finding.reduction() {
             out.sentence(reduction);

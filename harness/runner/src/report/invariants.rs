@@ -110,10 +110,15 @@ impl Timeline<'_> {
         }
         let mut involved = finding.ops.clone();
         if let Some(Explanation { story, sentences, names_request, ops }) = explanation {
-            // A summary shortens later sentences first, so the request comes right after the violation.
-            let end = synopsis.sentences.len();
-            let position = if names_request { end.min(1) } else { end };
-            synopsis.sentences.splice(position..position, sentences);
+            if names_request {
+                // A crowded summary gives each entry one row, and its spare rows to the first entries. Joining the
+                // details leaves room for the whole sentence about the request.
+                let details = synopsis.sentences.join(" ");
+                synopsis.sentences = sentences;
+                synopsis.sentences.push(details);
+            } else {
+                synopsis.sentences.extend(sentences);
+            }
             // The log lines of a story already say when things went wrong.
             if story.events.iter().any(|event| event.op.is_none() && event.fault_id.is_none()) {
                 synopsis.hint = None;

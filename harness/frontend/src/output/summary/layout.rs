@@ -21,10 +21,6 @@ const MAX_ROWS: usize = 15;
 const MIN_FIGURE_ROWS: usize = 4;
 /// Long paths and commands may exceed the limit, but they never displace the whole explanation.
 const MIN_EXPLANATION_ROWS: usize = 5;
-/// The label of the steps that reproduce a finding.
-pub(super) const STEPS: &str = "steps";
-/// Two steps need up to this many rows to name their requests.
-const MIN_STEPS_ROWS: usize = 5;
 const INDENT: &str = "  ";
 const HANGING_INDENT: &str = "    ";
 
@@ -103,26 +99,13 @@ impl Section {
         if wanted.iter().filter(|rows| **rows > 0).count() > free {
             free -= 1;
         }
-        // Raise the limits of steps, sentences and figures gradually, so that one long block can't displace the others.
+        // Raise the limits of texts and figures step by step, so that one long block can't displace the others.
         let mut rows = vec![0; wanted.len()];
-        let limits = [
-            (1, 1, 1),
-            // A step is useless without its request's name, which can reach into the second row.
-            (2, 1, 1),
-            (2, 2, 2),
-            (MIN_STEPS_ROWS, 2, 2),
-            (MIN_STEPS_ROWS, 2, MIN_FIGURE_ROWS),
-            (MIN_STEPS_ROWS, 3, MIN_FIGURE_ROWS),
-            (MIN_STEPS_ROWS, 3, MAX_ROWS),
-            (MAX_ROWS, MAX_ROWS, MAX_ROWS),
-        ];
-        for (steps_limit, text_limit, figure_limit) in limits {
+        let steps =
+            [(1, 1), (2, 2), (2, MIN_FIGURE_ROWS), (3, MIN_FIGURE_ROWS), (3, MAX_ROWS), (MAX_ROWS, MAX_ROWS)];
+        for (text_limit, figure_limit) in steps {
             for (index, block) in self.blocks.iter().enumerate() {
-                let limit = match block {
-                    Block::Text { label: Some(label), .. } if label == STEPS => steps_limit,
-                    Block::Figure(_) => figure_limit,
-                    _ => text_limit,
-                };
+                let limit = if matches!(block, Block::Figure(_)) { figure_limit } else { text_limit };
                 let more = (wanted[index].min(limit) - rows[index]).min(free);
                 rows[index] += more;
                 free -= more;

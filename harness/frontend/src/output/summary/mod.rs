@@ -87,11 +87,6 @@ impl TerminalSummary {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }
 
-    /// Adds the steps that reproduce a finding. Other text is shortened first.
-    pub fn steps(&mut self, steps: &[String]) {
-        self.field(layout::STEPS, steps.join(" "));
-    }
-
     /// Adds preformatted lines. If the section runs out of rows, these lines are truncated to leave room for its prose.
     pub fn figure(&mut self, lines: &str) {
         let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();

@@ -59,15 +59,6 @@ fn section_keeps_to_its_rows_whatever_it_contains() {
 }
 
 #[test]
-fn crowded_summary_keeps_the_request_of_a_step() {
-    let request = format!("`SELECT {}id FROM orders`", "column, ".repeat(12));
-    let mut summary = crowded(Verdict::Invalid, 7, "word ");
-    summary.steps(&[format!("At 1 s, wait until api sends {request} to db.")]);
-    let text = plain(&summary, PIPE);
-    assert!(text.contains(&request), "{text}");
-}
-
-#[test]
 fn complete_summary_leaves_nothing_out() {
     let text = plain(&crowded(Verdict::Invalid, 30, "word "), Screen { is_complete: true, ..PIPE });
     assert_eq!(text.matches("word").count(), 80 + 30 * 200 + 40 * 60);

@@ -71,11 +71,8 @@ impl Narrator<'_> {
 
     fn fault_sentences(&self) -> Vec<String> {
         if let Some(first) = self.repeated_request_fault() {
-            return vec![format!(
-                "All {} faults so far were like this one: {}.",
-                self.faults.len(),
-                first.label
-            )];
+            let sentence = format!("One fault was injected {} times: {}.", self.faults.len(), first.label);
+            return vec![shorten_request(&sentence, request_name(first))];
         }
         if let Some(best) = self.suspects.first()
             && best.relation == Relation::Contained
@@ -176,6 +173,10 @@ impl Narrator<'_> {
         story.events.extend(responses);
         story.events.sort_by_key(|event| event.at_ms);
         story.notes = self.notes(other_faults.len());
+        let mut shown_faults = story.events.iter().filter_map(|event| event.fault_id);
+        if shown_faults.any(|id| self.faults[id].request.is_some()) {
+            story.notes.push("The faults in this timeline may have hit requests for other IDs.".to_owned());
+        }
         story
     }
 
@@ -266,13 +267,22 @@ impl Narrator<'_> {
     }
 }
 
-/// Describes a fault whose exchange contained an offending ID. Shortens the request's name to fit the summary.
-fn content_sentence(fault: &FaultSpan) -> String {
+fn request_name(fault: &FaultSpan) -> &str {
     let quoted = fault.label.split_once('`').and_then(|(_, rest)| rest.rsplit_once('`'));
-    let name = quoted.map_or("", |(name, _)| name);
+    quoted.map_or("", |(name, _)| name)
+}
+
+/// Describes a fault whose exchange contained an offending ID.
+fn content_sentence(fault: &FaultSpan) -> String {
+    let name = request_name(fault);
     let place = if name.starts_with("COMMIT after ") { "transaction" } else { "exchange" };
     let at = fault.began.as_secs_f64();
     let sentence = format!("At {at:.2} s, {}. That {place} contained an offending ID.", fault.label);
+    shorten_request(&sentence, name)
+}
+
+/// Shortens the request's name in a sentence, so that a summary doesn't cut off the outcome.
+fn shorten_request(sentence: &str, name: &str) -> String {
     let room = MAX_SENTENCE.saturating_sub(sentence.chars().count() - name.chars().count());
     sentence.replacen(name, &truncate(name, room.max(MIN_REQUEST_NAME)), 1)
 }
