@@ -60,13 +60,8 @@ pub(crate) fn conclude(
         checker_gave_up,
         diagnosis,
     } = facts.judge(&history);
-    suspects::count_as_tried(
-        &findings,
-        &settings.layout.roles,
-        &mut ending.played,
-        &mut ending.coverage,
-        &mut untested,
-    );
+    let roles = &layout.roles;
+    suspects::count_as_tried(&findings, roles, &mut ending.played, &mut ending.coverage, &mut untested);
     let mut shown = shown_assessment(&checked);
     shown.names = settings.names();
 
