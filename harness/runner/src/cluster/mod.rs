@@ -16,6 +16,7 @@ pub(crate) mod leaders;
 pub(crate) mod membership;
 mod mending;
 pub(crate) mod node_slots;
+mod one_cluster;
 pub(crate) mod outside;
 pub(crate) mod own_faults;
 pub(crate) mod places;
@@ -52,6 +53,7 @@ use crate::cluster::disks::cooperative::Disks;
 use crate::cluster::disks::mounted::{MountedDisks, NodeDisk};
 use crate::cluster::failures::{Incarnation, NodeFailure};
 use crate::cluster::foreign_data::ForeignData;
+use crate::cluster::interface::client_entry::IdentityCheck;
 use crate::cluster::interface::invariant::Invariant;
 use crate::cluster::interface::system::System;
 use crate::cluster::node_slots::NodeSlots;
@@ -88,6 +90,7 @@ pub struct Cluster {
     cleanup: Option<Cleanup>,
     /// What the clients create in a system that belongs to others.
     foreign_data: Option<ForeignData>,
+    identity_check: Option<IdentityCheck>,
     pub(crate) runtime: Handle,
     /// Dropped before the members: a process that waits for its disk cannot end.
     pub(crate) mounted: MountedDisks,
@@ -95,7 +98,7 @@ pub struct Cluster {
     place: Box<dyn Place>,
     /// The links of clients that are cut. Probes use them, too.
     cut_from_clients: BTreeSet<Link>,
-    /// Notes from the network and the disks, collected when the cluster stops.
+    /// Notes from the startup, the network and the disks. They are complete once the cluster has stopped.
     pub(crate) closing_notes: Vec<String>,
     probes: Probes,
     /// The nodes that had exited unexpectedly before a fault killed, stopped or restarted them.
@@ -318,7 +321,7 @@ impl Cluster {
                 });
             }
         });
-        self.closing_notes = self.place.close();
+        self.closing_notes.extend(self.place.close());
         if let Err(error) = self.mounted.write_back() {
             self.closing_notes
                 .push(format!("the data of the nodes could not be written to the run directory: {error}"));

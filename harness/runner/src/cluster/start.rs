@@ -118,8 +118,16 @@ impl Cluster {
         // The place gives each node its addresses, which all commands depend on.
         let (place, map) =
             places::open(places::Opening { system: &*system, settings, folder, cleanup }).await?;
-        let Commands { stages, agree, version, invariants, own_faults, maintenance, foreign_data } =
-            system.commands(&map, plan)?;
+        let Commands {
+            stages,
+            agree,
+            version,
+            invariants,
+            own_faults,
+            maintenance,
+            foreign_data,
+            identity_check,
+        } = system.commands(&map, plan)?;
         let mut members = BTreeMap::new();
         for &node in map.nodes.keys() {
             let member = Member::new(node, &*system, settings, &map);
@@ -146,6 +154,7 @@ impl Cluster {
             maintenance,
             cleanup: None,
             foreign_data,
+            identity_check,
             runtime: Handle::current(),
             place,
             cut_from_clients: [].into(),
@@ -192,7 +201,8 @@ impl Cluster {
                 self.set_up(&stage, folder).await?;
             }
         }
-        self.await_settled().await
+        self.await_settled().await?;
+        self.confirm_one_cluster().await
     }
 
     /// Starts the nodes of one role, and waits until they serve.
@@ -298,8 +308,6 @@ impl Cluster {
         if !pending.is_empty() {
             return Err(pending.join("; "));
         }
-        let confirmed = self.system.confirm_cluster(&self.addresses()).await;
-        confirmed.map_err(|why| self.layout.secrets.concealed(&why))?;
         let nodes = self.layout.roles.default_role().nodes();
         if self.layout.needs_leader && self.probes.only(nodes).current_leader().await.is_none() {
             let answer = self.last_answer(*nodes.first().expect("a role has a node"), "leader");

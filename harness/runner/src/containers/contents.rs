@@ -10,86 +10,11 @@ use std::path::{Component, Path, PathBuf};
 
 use itertools::Itertools as _;
 
+use super::databases::{DATABASES, base_name, lists};
 use super::images::Image;
-use super::keys::lists;
 use super::mounts::Source;
 use super::service::Service;
 
-/// The places where a well-known database keeps its data. The lists are separated by spaces.
-struct Storage {
-    /// The first words of the names of its images, such as `redis` for `bitnami/redis-cluster`.
-    images: &'static str,
-    servers: &'static str,
-    /// The flags, variables and configuration lines that move the data directory.
-    settings: &'static str,
-    /// The settings that give the write-ahead log a directory of its own.
-    log_settings: &'static str,
-    defaults: &'static str,
-    /// True if even a configuration file keeps it from initializing its data directory.
-    needs_empty_directory: bool,
-}
-
-static STORAGES: [Storage; 7] = [
-    Storage {
-        images: "etcd",
-        servers: "etcd",
-        settings: "--data-dir -data-dir data-dir ETCD_DATA_DIR",
-        log_settings: "--wal-dir -wal-dir wal-dir ETCD_WAL_DIR",
-        defaults: "*.etcd /bitnami/etcd/data",
-        needs_empty_directory: false,
-    },
-    Storage {
-        images: "redis valkey",
-        servers: "redis-server valkey-server",
-        settings: "--dir dir REDIS_DATA_DIR VALKEY_DATA_DIR",
-        log_settings: "",
-        defaults: ". /data /bitnami/redis/data /bitnami/valkey/data",
-        needs_empty_directory: false,
-    },
-    Storage {
-        images: "postgres postgresql pgvector postgis timescaledb",
-        servers: "postgres",
-        settings: "-D --data-directory data_directory PGDATA POSTGRESQL_DATA_DIR",
-        log_settings: "POSTGRES_INITDB_WALDIR POSTGRESQL_INITDB_WAL_DIR",
-        defaults: "/var/lib/postgresql/data /bitnami/postgresql/data",
-        needs_empty_directory: true,
-    },
-    Storage {
-        images: "mariadb mysql percona",
-        servers: "mariadbd mysqld mysqld_safe",
-        settings: "--datadir datadir MARIADB_DATA_DIR MYSQL_DATA_DIR",
-        log_settings: "--innodb-log-group-home-dir innodb_log_group_home_dir",
-        defaults: "/var/lib/mysql /bitnami/mariadb/data /bitnami/mysql/data",
-        needs_empty_directory: true,
-    },
-    Storage {
-        images: "cockroach",
-        servers: "cockroach cockroach.sh",
-        settings: "--store -s path",
-        log_settings: "",
-        defaults: "cockroach-data /cockroach/cockroach-data",
-        needs_empty_directory: false,
-    },
-    Storage {
-        images: "pd tidb tikv",
-        servers: "pd-server tidb-server tikv-server",
-        settings: "--data-dir data-dir --path",
-        log_settings: "wal-dir",
-        defaults: "/tmp/tidb",
-        needs_empty_directory: false,
-    },
-    Storage {
-        images: "eventstore kurrentdb",
-        servers: "eventstored kurrentd",
-        settings: "--db Db EVENTSTORE_DB KURRENTDB_DB",
-        log_settings: "--index Index EVENTSTORE_INDEX KURRENTDB_INDEX",
-        defaults: "/var/lib/eventstore /var/lib/kurrentdb",
-        needs_empty_directory: false,
-    },
-];
-
-/// A service that runs only these programs from a database's image has no data.
-const CLIENTS: &str = "etcdctl mariadb mysql psql redis-cli valkey-cli";
 /// These programs only start the next word of a command.
 const WRAPPERS: &str = "ash bash dash docker-entrypoint.sh dumb-init env exec sh tini";
 const CONFIG_EXTENSIONS: &str = "acl cfg cnf conf crt ini key lua pem properties sh so sql toml xml yaml yml";
@@ -154,18 +79,22 @@ impl Usage {
             sources.into_iter().map(|text| values(text, names)).find(|found| !found.is_empty())
         };
         let name = environment.get("BITNAMI_APP_NAME").copied().unwrap_or(&image.name);
-        let family = base_name(name).split([':', '@', '-']).next().unwrap_or_default();
         let mut data: Vec<PathBuf> = Vec::new();
-        for storage in &STORAGES {
-            let runs_server = runs(&command, storage.servers);
-            let has_image = lists(storage.images, family) || runs(&image.command.join(" "), storage.servers);
-            if runs_server || (has_image && !runs(&command, CLIENTS)) {
-                // The working directory of a script may not be the server's.
-                let defaults = storage.defaults.split(' ').filter(|path| runs_server || *path != ".");
-                let mut paths = setting(storage.settings).unwrap_or_else(|| defaults.collect());
-                paths.extend(setting(storage.log_settings).unwrap_or_default());
+        for database in &DATABASES {
+            let runs_server = runs(&command, database.data_programs);
+            let mut known_names = database.images.split(' ').chain(database.data_programs.split(' '));
+            let has_image = known_names.any(|known| family(known) == family(name))
+                || runs(&image.command.join(" "), database.data_programs);
+            if runs_server || (has_image && !runs(&command, database.tools)) {
+                // The working directory of a script or of the user's own image may hold an application.
+                let owns_directory = runs_server && service.build.is_none();
+                let defaults =
+                    database.data_defaults.split(' ').filter(|path| owns_directory || *path != ".");
+                let mut paths = setting(database.data_settings).unwrap_or_else(|| defaults.collect());
+                paths.extend(setting(database.log_settings).unwrap_or_default());
                 data.extend(paths.into_iter().flat_map(resolve));
-                if storage.needs_empty_directory {
+                // Even a configuration file keeps these databases from initializing their data directory.
+                if matches!(database.name, "postgres" | "mysql") {
                     needed.retain(|file| !data.iter().any(|path| file.starts_with(path)));
                 }
             }
@@ -210,8 +139,9 @@ fn command_line(service: &Service, image: &Image) -> String {
     format!("{}\n{}", image.entrypoint.join(" "), arguments.join(" "))
 }
 
-fn base_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
+/// Returns the first word of an image's or program's name, such as `redis` for `bitnami/redis-cluster:7`.
+fn family(name: &str) -> &str {
+    base_name(name).split([':', '@', '-']).next().unwrap_or_default()
 }
 
 /// True if a statement of the script starts one of these programs. An argument, such as a host name, doesn't count.
@@ -294,6 +224,7 @@ mod tests {
             ("command: postgres", "/var/lib/postgresql/data/pg_wal", Data),
             ("environment: { BITNAMI_APP_NAME: mariadb }", "/bitnami/mariadb/data", Data),
             ("command: valkey-server, working_dir: /srv", "/srv", Data),
+            ("build: /app, command: sh -c 'redis-server & app', working_dir: /srv", "/srv", Configuration),
             ("command: app --host redis-server, working_dir: /srv", "/srv", Configuration),
             ("command: redis-server /data/redis.conf --dir /state", "/data", Configuration),
             ("command: etcd --data-dir /data/etcd", "/data", Configuration),

@@ -33,7 +33,7 @@ const KNOWN_IN_DEPLOY: &str =
 const SAFE_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID IPC_LOCK KILL MKNOD NET_ADMIN \
     NET_BIND_SERVICE NET_BROADCAST NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT SYS_NICE SYS_PTRACE SYS_RESOURCE";
 
-pub(super) fn lists(list: &str, key: &str) -> bool {
+fn lists(list: &str, key: &str) -> bool {
     list.split(' ').any(|listed| listed == key)
 }
 
@@ -83,7 +83,7 @@ pub(super) fn kept(
 fn reason_against(key: &str) -> &'static str {
     match key {
         "cgroup" | "ipc" | "pid" | "userns_mode" | "uts" => {
-            "is not supported, because it can share a namespace"
+            "is not supported, because it can share a namespace; remove it if the service runs without it"
         }
         "device_cgroup_rules" | "devices" | "gpus" => {
             "is not supported, because it gives access to this machine's devices"

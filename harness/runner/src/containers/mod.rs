@@ -12,6 +12,7 @@
 mod compose;
 mod contents;
 mod copies;
+pub(crate) mod databases;
 mod engine;
 mod error;
 mod health;

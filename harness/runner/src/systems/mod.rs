@@ -19,7 +19,7 @@ use self::described::Described;
 pub use self::described::secrets::FROM_ENVIRONMENT;
 use crate::cluster::interface::system::System;
 use crate::error::Error;
-use crate::paths::is_file;
+use crate::paths::{is_compose_file, is_file};
 use crate::registry::bundled;
 use crate::settings::overrides::Overrides;
 
@@ -50,5 +50,5 @@ pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, E
             return Err(Error::Plan(why));
         }
     };
-    Ok(Arc::new(Described::new(file, overrides)?))
+    Ok(Arc::new(Described::new(file, is_compose_file(name), overrides)?))
 }

@@ -1,5 +1,6 @@
 //! Probes nodes of etcd.
 
+use std::io;
 use std::net::SocketAddr;
 
 use connection::PROBE_TIMEOUT;
@@ -49,12 +50,12 @@ impl protocol::Probe for Probe {
 }
 
 /// Asks a node which cluster it belongs to.
-pub(super) async fn identify(address: SocketAddr) -> Result<Identity, String> {
+pub(super) async fn identify(address: SocketAddr) -> io::Result<Identity> {
     let channel = super::channel(address);
     let list = match probe_call(MEMBER_LIST.call(&channel, MemberListRequest::default())).await {
         Ok(list) => list,
         Err(status) if status.code() == Code::Unimplemented => return Ok(Identity::Unknown),
-        Err(status) => return Err(describe(&status)),
+        Err(status) => return Err(io::Error::other(describe(&status))),
     };
     Ok(match list.header.map_or(0, |header| header.cluster_id) {
         0 => Identity::Unknown,

@@ -1,5 +1,6 @@
 //! Probes nodes of an event store.
 
+use std::io;
 use std::net::SocketAddr;
 
 use connection::PROBE_TIMEOUT;
@@ -96,7 +97,7 @@ impl protocol::Probe for Probe {
 }
 
 /// Asks a node which cluster it belongs to. The API has no cluster ID, so the members identify the cluster.
-pub(super) async fn identify(address: SocketAddr) -> Result<Identity, String> {
+pub(super) async fn identify(address: SocketAddr) -> io::Result<Identity> {
     let mut gossip = GossipClient::new(channel(address));
     let members = match probe_call(gossip.read(Empty {})).await {
         Ok(response) => response.into_inner().members,
@@ -108,7 +109,7 @@ pub(super) async fn identify(address: SocketAddr) -> Result<Identity, String> {
         {
             Vec::new()
         }
-        Err(status) => return Err(describe(&status)),
+        Err(status) => return Err(io::Error::other(describe(&status))),
     };
     let lowest = members.iter().filter(|member| member.is_alive).map(number).min();
     Ok(lowest.map_or(Identity::Unknown, |id| Identity::Cluster(format!("a cluster with the member {id:x}"))))

@@ -1,5 +1,6 @@
 //! Asks a Redis server which cluster it belongs to.
 
+use std::io;
 use std::net::SocketAddr;
 
 use connection::Login;
@@ -9,7 +10,7 @@ use super::probe::{Fields, ask_as, text};
 use crate::cluster::interface::client_entry::Identity;
 
 /// Tries several commands, because a hardened server or a proxy may lack any of them.
-pub(super) async fn identify(login: &Login, address: SocketAddr) -> Result<Identity, String> {
+pub(super) async fn identify(login: &Login, address: SocketAddr) -> io::Result<Identity> {
     if let Some(Ok(reply)) = ask_as(address, login, ["CLUSTER", "NODES"]).await {
         let nodes = text(&reply).unwrap_or_default();
         if let Some(id) = nodes.lines().filter_map(|line| line.split_whitespace().next()).min() {
@@ -30,6 +31,6 @@ pub(super) async fn identify(login: &Login, address: SocketAddr) -> Result<Ident
     }
     match ask_as(address, login, ["GET", "health"]).await {
         Some(_) => Ok(Identity::Unknown),
-        None => Err("no response".to_owned()),
+        None => Err(io::Error::other("no response")),
     }
 }

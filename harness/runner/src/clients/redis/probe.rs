@@ -32,6 +32,22 @@ pub(super) struct Probe {
     in_compose: bool,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum NotReadyError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Rejected(String),
+    #[error("it is a replica without a connection to its primary")]
+    Disconnected,
+    #[error("it announces port {0}, but no Sentinel responds for it")]
+    NoSentinel(u16),
+    #[error("its Sentinel flags the primary as {0}")]
+    Flagged(String),
+    #[error("its Sentinel has {field} {known}, but needs {expected}")]
+    TooFewNodes { field: &'static str, known: u64, expected: u64 },
+}
+
 /// A server that is asked many times a second, where a new connection would cost more than the question.
 struct Server {
     address: SocketAddr,
@@ -80,7 +96,7 @@ impl protocol::Probe for Probe {
     }
 
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
-        self.check().map(Result::err).boxed()
+        self.check().map(|result| result.err().map(|error| error.to_string())).boxed()
     }
 }
 
@@ -164,20 +180,20 @@ impl Probe {
 
     /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is ready. The
     /// server may reject any command except `GET`.
-    async fn check(&self) -> Result<(), String> {
+    async fn check(&self) -> Result<(), NotReadyError> {
         // Clients need new connections, so an idle one would prove too little.
         let fresh =
             Server { address: self.redis.address, login: self.redis.login.clone(), idle: Mutex::default() };
-        let answer = fresh.send(&["GET", "health"]).await.map_err(|error| error.to_string())?;
+        let answer = fresh.send(&["GET", "health"]).await?;
         drop(fresh);
         if let Answer::Error(error) = answer
             && moved(&error).is_none()
         {
-            return Err(error);
+            return Err(NotReadyError::Rejected(error));
         }
         let info = self.redis.info().await.unwrap_or_default();
         if info.get("master_link_status") == Some("down") {
-            return Err("it is a replica without a connection to its primary".to_owned());
+            return Err(NotReadyError::Disconnected);
         }
         if let Some(watched) = self.watched().await {
             return self.check_sentinel(&watched, &info).await;
@@ -185,17 +201,17 @@ impl Probe {
         if self.in_compose {
             return Ok(());
         }
-        match self.announced().await.map_err(|error| error.to_string())? {
+        match self.announced().await? {
             0 => Ok(()),
-            port => Err(format!("it announces port {port}, but no Sentinel responds for it")),
+            port => Err(NotReadyError::NoSentinel(port)),
         }
     }
 
     /// Checks that the Sentinel sees a healthy primary, and has discovered enough nodes for a failover.
-    async fn check_sentinel(&self, watched: &Fields, info: &Fields) -> Result<(), String> {
+    async fn check_sentinel(&self, watched: &Fields, info: &Fields) -> Result<(), NotReadyError> {
         let flags = watched.get("flags").unwrap_or_default();
         if flags != "master" {
-            return Err(format!("its Sentinel flags the primary as {flags}"));
+            return Err(NotReadyError::Flagged(flags.to_owned()));
         }
         let mut replicas = watched.number("quorum").unwrap_or(0).saturating_sub(1);
         let mut sentinels = replicas;
@@ -209,7 +225,7 @@ impl Probe {
         for (field, expected) in [("num-slaves", replicas), ("num-other-sentinels", sentinels)] {
             let known = watched.number(field).unwrap_or(0);
             if known < expected {
-                return Err(format!("its Sentinel has {field} {known}, but needs {expected}"));
+                return Err(NotReadyError::TooFewNodes { field, known, expected });
             }
         }
         Ok(())
@@ -348,7 +364,7 @@ mod tests {
     async fn readiness_needs_only_get() {
         let _clock = stop_clock();
         let address = hardened_server().await;
-        assert_eq!(Probe::new(NodeId(1), address, address, Login::default()).check().await, Ok(()));
+        Probe::new(NodeId(1), address, address, Login::default()).check().await.unwrap();
     }
 
     #[tokio::test]
@@ -360,7 +376,7 @@ mod tests {
         let replicated = Fields::of_lines("connected_slaves:1");
 
         let compose = Probe::new(NodeId(1), address, address, Login::default()).for_compose();
-        assert_eq!(compose.check_sentinel(&watched, &alone).await, Ok(()));
+        compose.check_sentinel(&watched, &alone).await.unwrap();
         assert!(compose.check_sentinel(&watched, &replicated).await.is_err());
         let native = Probe::new(NodeId(1), address, address, Login::default());
         assert!(native.check_sentinel(&watched, &alone).await.is_err());

@@ -1,5 +1,6 @@
 //! Asks a SQL server which cluster it belongs to.
 
+use std::io;
 use std::net::SocketAddr;
 
 use connection::Login;
@@ -32,11 +33,7 @@ const MYSQL_CLUSTER: [IdQuery; 3] = [
 const MYSQL_SERVER: [IdQuery; 2] =
     [("server UUID", "SELECT @@server_uuid"), ("host name", "SELECT @@hostname")];
 
-pub(super) async fn identify(
-    dialect: Dialect,
-    login: &Login,
-    address: SocketAddr,
-) -> Result<Identity, String> {
+pub(super) async fn identify(dialect: Dialect, login: &Login, address: SocketAddr) -> io::Result<Identity> {
     let work = async {
         let session = &mut *open(dialect, address, login).await?;
         match dialect {
@@ -44,7 +41,7 @@ pub(super) async fn identify(
             Dialect::MySql => identify_mysql(session).await,
         }
     };
-    within(QUERY_TIMEOUT, work).await.map_err(Failure::why)
+    within(QUERY_TIMEOUT, work).await.map_err(|failure| io::Error::other(failure.why()))
 }
 
 async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> {

@@ -1,6 +1,7 @@
 //! What a built-in client offers. The [registry](crate::registry) lists these entries.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ pub struct ClientEntry {
     pub(crate) login: Option<(&'static str, &'static str)>,
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
     /// Asks a server which cluster it belongs to.
-    pub(crate) identify: for<'a> fn(&'a Login, SocketAddr) -> BoxFuture<'a, Result<Identity, String>>,
+    pub(crate) identify: for<'a> fn(&'a Login, SocketAddr) -> BoxFuture<'a, io::Result<Identity>>,
     /// Creates the probe for a Compose service, if it differs from the protocol's usual probe.
     pub(crate) compose_probe: Option<CreateProbe>,
     /// The client for a system that already runs, if there is one.
@@ -48,6 +49,15 @@ pub(crate) struct ForSql {
     pub(crate) query: fn(Login, &str, usize) -> Box<dyn Query>,
     /// Creates a probe for a database that no client or invariant uses, which may therefore reject the login.
     pub(crate) probe_unused: fn(Login, NodeId, SocketAddr) -> Arc<dyn Probe>,
+}
+
+/// The check that the Compose services that clients use form one cluster.
+#[derive(Debug)]
+pub(crate) struct IdentityCheck {
+    pub(crate) client: &'static ClientEntry,
+    pub(crate) login: Login,
+    /// True if the harness grouped the services itself, because there is no system file.
+    pub(crate) is_guessed: bool,
 }
 
 /// A server's report about the cluster that it belongs to.

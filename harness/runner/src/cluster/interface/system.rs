@@ -9,12 +9,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use futures_util::future::{BoxFuture, ready};
 use itertools::Itertools as _;
 use nemesis::{Capability, Kind, NodeId, Nodes};
 use nemesis_net::Launch;
@@ -22,6 +20,7 @@ use system_file::{Timeouts, Variation};
 use workload::Isolation;
 use workload::registry::Entry;
 
+use super::client_entry::IdentityCheck;
 use super::invariant::Invariant;
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
 use crate::cluster::foreign_data::ForeignData;
@@ -93,15 +92,6 @@ pub trait System: Send + Sync {
     /// Creates a [`Probe`], which queries the state of this node.
     fn probe(&self, node: NodeId, endpoints: &Endpoints) -> Arc<dyn Probe> {
         self.protocol().probe(node, endpoints)
-    }
-
-    /// Checks that the nodes that clients use form one cluster. The runner repeats the check until it passes or the
-    /// start timeout expires, and then reports the last error.
-    fn confirm_cluster<'a>(
-        &'a self,
-        _nodes: &'a BTreeMap<NodeId, SocketAddr>,
-    ) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(ready(Ok(())))
     }
 
     /// True if the system comes from a user's system file. A failure to start is then reported as a usage error.
@@ -272,6 +262,7 @@ pub struct Commands {
     pub(crate) maintenance: BTreeMap<(NodeId, String), Launch>,
     /// The tables or keys that clients will create in an external cluster.
     pub(crate) foreign_data: Option<ForeignData>,
+    pub(crate) identity_check: Option<IdentityCheck>,
 }
 
 /// A group of nodes that start together.

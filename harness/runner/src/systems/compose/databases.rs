@@ -5,98 +5,8 @@ use std::fs;
 use itertools::Itertools as _;
 use system_url::Account;
 
+use crate::containers::databases::{DATABASES, Database, base_name, lists};
 use crate::containers::{Engine, Image, Service, Source};
-
-/// A database for which the harness has a built-in client. The lists are separated by spaces.
-#[derive(Debug)]
-pub(super) struct Database {
-    pub(super) name: &'static str,
-    pub(super) protocol: &'static str,
-    default_port: u16,
-    /// The last parts of the names of its images.
-    images: &'static str,
-    /// The programs or subcommands that run the server.
-    servers: &'static str,
-    /// The programs or subcommands that set a cluster up.
-    tools: &'static str,
-    /// One of these words is in the configuration of any cluster. Without it, several servers may be unrelated.
-    cluster_words: &'static str,
-    /// The flags, variables and configuration lines that set the client port.
-    port_settings: &'static str,
-}
-
-static DATABASES: [Database; 7] = [
-    Database {
-        name: "etcd",
-        protocol: "etcd",
-        default_port: 2379,
-        images: "etcd",
-        servers: "etcd",
-        tools: "etcdctl",
-        cluster_words: "initial-cluster initial_cluster discovery",
-        port_settings: "listen-client-urls ETCD_LISTEN_CLIENT_URLS",
-    },
-    Database {
-        name: "redis",
-        protocol: "redis",
-        default_port: 6379,
-        images: "redis redis-cluster redis-sentinel redis-stack-server valkey valkey-cluster valkey-sentinel",
-        servers: "redis-server redis-sentinel valkey-server valkey-sentinel",
-        tools: "redis-cli valkey-cli",
-        cluster_words: "replicaof slaveof cluster-enabled redis_nodes valkey_nodes replication_mode",
-        port_settings: "port REDIS_PORT_NUMBER VALKEY_PORT_NUMBER",
-    },
-    Database {
-        name: "postgres",
-        protocol: "postgres",
-        default_port: 5432,
-        images: "postgres postgresql postgresql-repmgr pgvector postgis timescaledb",
-        servers: "postgres",
-        tools: "psql",
-        cluster_words: "pg_basebackup primary_conninfo replication_mode repmgr_partner_nodes",
-        port_settings: "port p PGPORT POSTGRESQL_PORT_NUMBER",
-    },
-    Database {
-        name: "mysql",
-        protocol: "mysql",
-        default_port: 3306,
-        images: "mariadb mariadb-galera mysql mysql-server percona-server percona-xtradb-cluster",
-        servers: "mariadbd mysqld",
-        tools: "mariadb mysql",
-        cluster_words: "gcomm:// cluster_join group-replication group_replication replication_mode master_host",
-        port_settings: "port MYSQL_TCP_PORT MARIADB_PORT_NUMBER MYSQL_PORT_NUMBER",
-    },
-    Database {
-        name: "cockroach",
-        protocol: "postgres",
-        default_port: 26257,
-        images: "cockroach",
-        servers: "start start-single-node",
-        tools: "init sql",
-        cluster_words: "--join",
-        port_settings: "sql-addr listen-addr port",
-    },
-    Database {
-        name: "tidb",
-        protocol: "mysql",
-        default_port: 4000,
-        images: "tidb",
-        servers: "tidb-server",
-        tools: "",
-        cluster_words: "tikv",
-        port_settings: "P",
-    },
-    Database {
-        name: "kurrentdb",
-        protocol: "kurrent",
-        default_port: 2113,
-        images: "eventstore kurrentdb",
-        servers: "kurrentd eventstored",
-        tools: "",
-        cluster_words: "cluster_size cluster-size",
-        port_settings: "node-port KURRENTDB_NODE_PORT EVENTSTORE_NODE_PORT EVENTSTORE_HTTP_PORT",
-    },
-];
 
 /// These images support a database, and are never an application.
 const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin prometheus pushgateway redis-commander \
@@ -119,14 +29,6 @@ pub(super) enum Kind {
     Companion,
     /// Anything else, which may be the user's application.
     Unknown,
-}
-
-fn lists(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|listed| listed == word)
-}
-
-fn base_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
 }
 
 /// A service with the command that its containers run.

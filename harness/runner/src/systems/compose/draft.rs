@@ -11,7 +11,7 @@ use itertools::Itertools as _;
 use system_file::role_name_for;
 use toml::Value;
 
-use self::evidence::{COMMAND, HTTP, has_word};
+use self::evidence::{COMMAND, Evidence, HTTP, has_word, is_replica};
 use self::ranking::Candidate;
 use super::databases::{Inspected, Kind};
 use super::roles::inspect;
@@ -72,10 +72,11 @@ pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String,
 
     let sentinels = services.iter().filter(|service| matches!(service.kind, Kind::Sentinel)).collect_vec();
     let role = unused_name(database.name, &servers, &services);
+    let target = destination(&role, database.protocol, &servers);
     let mut text = header(file_name, &services, |service| matches!(service.kind, Kind::Setup));
     let _ = writeln!(
         text,
-        "name = \"{}\"\nprotocol = \"{}\"\nconnect-to = \"{role}\"",
+        "name = \"{}\"\nprotocol = \"{}\"\nconnect-to = \"{target}\"",
         database.name, database.protocol
     );
     text += &role_table(&role, &servers);
@@ -120,6 +121,7 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
     let candidates = ranking::rank(&roles);
     let best = candidates.first().expect("a project has a long-running service");
     let (client_role, members) = &roles[best.role];
+    let target = destination(client_role, best.protocol, members);
     let is_well_known = members[0].database().is_some();
 
     let mut text =
@@ -133,7 +135,7 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
             let _ = writeln!(text, "#   {}: {protocol} on port {port}", roles[*role].0);
         }
     }
-    let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{client_role}\"", best.protocol);
+    let _ = writeln!(text, "protocol = \"{}\"\nconnect-to = \"{target}\"", best.protocol);
     if best.protocol == COMMAND {
         text += "client = [\"./client\"]    # write this program, which executes the operations\n";
     } else if !is_well_known && ["postgres", "mysql"].contains(&best.protocol) {
@@ -179,6 +181,18 @@ fn header(
         );
     }
     text
+}
+
+/// Returns the value of `connect-to`. SQL clients must follow the primary, because a replica's reads are stale by design.
+fn destination(role: &str, protocol: &str, members: &[&Inspected<'_>]) -> String {
+    let count: u16 = members.iter().map(|member| member.service.replicas).sum();
+    let has_one_primary = members.iter().any(|member| {
+        member.database().is_some_and(|database| database.name == "postgres")
+            || Evidence::new(member).is_named("patroni spilo")
+            || is_replica(member.service)
+    });
+    let is_sql = matches!(protocol, "postgres" | "mysql");
+    if is_sql && count > 1 && has_one_primary { format!("{role}.leader") } else { role.to_owned() }
 }
 
 fn role_table(name: &str, members: &[&Inspected<'_>]) -> String {

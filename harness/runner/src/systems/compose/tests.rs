@@ -45,6 +45,15 @@ fn sentinel_cluster_needs_no_hints() {
 }
 
 #[test]
+fn clients_follow_a_postgres_primary() {
+    let project = project(
+        "services: { a: { image: postgres }, b: { image: postgres, command: -c primary_conninfo=host=a } }",
+    );
+    let text = draft::for_database(&project, "compose.yaml").unwrap();
+    assert!(described(project, &text).0.connect_to[0].follows_leader, "{text}");
+}
+
+#[test]
 fn uncertain_projects_are_not_inferred() {
     for (services, expected) in [
         ("app: { build: /app }, db: { image: postgres }", "the service `app` is not a well-known database"),

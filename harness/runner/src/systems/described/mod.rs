@@ -14,7 +14,6 @@ mod error;
 mod installed;
 mod invariants;
 mod launcher;
-mod one_cluster;
 mod probe;
 mod question;
 mod roster;
@@ -25,12 +24,10 @@ mod services;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use itertools::Itertools as _;
 use nemesis::{Capability, Kind, NodeId, Roles};
 use nemesis_net::Launch;
@@ -44,7 +41,7 @@ use self::roster::{Role, Roster, Settings};
 use self::running::RunningRoles;
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links, url};
 use crate::cluster::claims::Claims;
-use crate::cluster::interface::client_entry::ClientEntry;
+use crate::cluster::interface::client_entry::{ClientEntry, IdentityCheck};
 use crate::cluster::interface::pagination::LatestPages;
 use crate::cluster::interface::protocol::{Probe, Protocol};
 use crate::cluster::interface::system::{Commands, System, ports_of};
@@ -63,6 +60,8 @@ use crate::systems::compose::roles::Services;
 /// A system that a file describes.
 pub(super) struct Described {
     file: Description,
+    /// True if the harness generated the file from a Compose file.
+    is_inferred: bool,
     overrides: Overrides,
     protocol: Box<dyn Protocol>,
     /// The faults of all roles.
@@ -102,7 +101,11 @@ impl Current {
 }
 
 impl Described {
-    pub(super) fn new(mut file: Description, overrides: &Overrides) -> Result<Described, Error> {
+    pub(super) fn new(
+        mut file: Description,
+        is_inferred: bool,
+        overrides: &Overrides,
+    ) -> Result<Described, Error> {
         let project = file.compose.as_ref().map(Project::load).transpose()?;
         let services = project.map(|project| Services::complete(&mut file, project)).transpose()?;
         let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
@@ -147,6 +150,7 @@ impl Described {
         let current = Mutex::new(Current::of(roster, &running, None));
         Ok(Described {
             file,
+            is_inferred,
             overrides: overrides.clone(),
             protocol,
             faults,
@@ -301,13 +305,6 @@ impl System for Described {
                 .as_ref()
                 .map(|check| LeaderQuestion::new(node, question(check, "leader"), claims)),
         })
-    }
-
-    fn confirm_cluster<'a>(
-        &'a self,
-        nodes: &'a BTreeMap<NodeId, SocketAddr>,
-    ) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(one_cluster::confirm(self, nodes))
     }
 
     fn is_secret_setting(&self, name: &str) -> bool {
@@ -519,6 +516,14 @@ impl System for Described {
         let own_faults =
             self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
         let maintenance = commands::maintenance(&roster, map, &launchers);
+        let identity_check = match self.file.protocol.built_in() {
+            // An `agree` command already shows that the servers share their data.
+            Some(name) if agree.is_none() && !roster.roles[roster.client_role].spec.services().is_empty() => {
+                let login = self.file.login.clone().unwrap_or_default().into();
+                Some(IdentityCheck { client: client(name), login, is_guessed: self.is_inferred })
+            }
+            _ => None,
+        };
 
         self.launchers.replace(launchers);
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
@@ -531,6 +536,7 @@ impl System for Described {
             own_faults,
             maintenance,
             foreign_data: self.running.foreign_data(&self.file),
+            identity_check,
         })
     }
 

@@ -10,7 +10,8 @@ fn draft(services: &str) -> String {
 fn choice(draft: &str) -> String {
     let file: toml::Table = draft.parse().unwrap();
     let role = file["connect-to"].as_str().unwrap();
-    let port = file["role"][role].get("port").map(|port| format!(":{port}")).unwrap_or_default();
+    let table = &file["role"][role.trim_end_matches(".leader")];
+    let port = table.get("port").map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}://{role}{port}", file["protocol"].as_str().unwrap())
 }
 
@@ -26,7 +27,7 @@ fn clear_evidence_decides() {
         (
             "db1: { image: patroni }, db2: { image: patroni }, dcs: { image: patroni, command: etcd }, \
              haproxy: { image: patroni, ports: ['5000:5000'] }",
-            "postgres://db:5432",
+            "postgres://db.leader:5432",
         ),
         ("kv1: { build: /kv, ports: ['2379'] }, kv2: { build: /kv, ports: ['2379'] }", "etcd://kv:2379"),
         (
