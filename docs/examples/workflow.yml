@@ -26,6 +26,8 @@ jobs:
           first=$((40 * GITHUB_RUN_NUMBER))
           harness run --system test/system.toml --workload register --nemesis partition,kill --keep never \
             --seeds "$first..$((first + 40))" --part "$((INDEX + 1))/$TOTAL" --out results
+      - run: find results -type s,l -delete   # the upload rejects sockets, and follows links
+        if: always()
       - uses: actions/upload-artifact@v7
         if: always()
         with:
