@@ -64,7 +64,8 @@ pub(super) static EXAMPLES: &[Example] = &[
         files: files!("docs/examples/orders":
             "system.toml", "requirements.txt", "mistakes.py", "api.py", "outbox.py", "worker.py", "jobs.py",
             "database.py", "schema.sql", "provider.py", "schedules/no-idempotency-key.toml",
-            "schedules/no-outbox.toml", "schedules/done-before-work.toml"),
+            "schedules/no-outbox.toml", "schedules/done-before-work.toml", "compose.yaml", "Dockerfile",
+            ".dockerignore", "containers.toml"),
         commands: &[
             "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
             "{harness} search --system system.toml --fail-fast",

@@ -14,14 +14,14 @@ use super::Run;
 use super::machine::PYTHON_PATH;
 
 const CHARGED_TWICE: &str = "no order is charged twice";
-const UNPAID: &str = "each order is paid";
+pub(super) const UNPAID: &str = "each order is paid";
 
 /// Lasts long enough to partition and to kill each of the five roles.
 const RUN_WITH_ALL_FAULTS: &str =
     "run --system system.toml --nemesis partition:all-roles,kill:all-roles --interval 2,2 --time-limit 50";
 
 #[derive(Clone, Copy)]
-struct Mistake {
+pub(super) struct Mistake {
     /// The constant in `mistakes.py`.
     switch: &'static str,
     schedule: &'static str,
@@ -33,15 +33,15 @@ const NO_IDEMPOTENCY_KEY: Mistake = Mistake {
     schedule: "schedules/no-idempotency-key.toml",
     invariant: CHARGED_TWICE,
 };
-const NO_OUTBOX: Mistake =
+pub(super) const NO_OUTBOX: Mistake =
     Mistake { switch: "NO_OUTBOX", schedule: "schedules/no-outbox.toml", invariant: UNPAID };
 const DONE_BEFORE_WORK: Mistake =
     Mistake { switch: "DONE_BEFORE_WORK", schedule: "schedules/done-before-work.toml", invariant: UNPAID };
 
-struct Project(TempDir);
+pub(super) struct Project(TempDir);
 
 impl Project {
-    fn correct() -> Project {
+    pub(super) fn correct() -> Project {
         let project = Project(tempfile::tempdir().unwrap());
         let init = Run::of(&mut project.command("init orders ."));
         assert_eq!(init.code, Some(0), "{init}");
@@ -68,7 +68,7 @@ impl Project {
         project
     }
 
-    fn path(&self, file: &str) -> PathBuf {
+    pub(super) fn path(&self, file: &str) -> PathBuf {
         self.0.path().join(file)
     }
 
@@ -77,21 +77,21 @@ impl Project {
     }
 
     #[track_caller]
-    fn edit(&self, file: &str, old: &str, new: &str) {
+    pub(super) fn edit(&self, file: &str, old: &str, new: &str) {
         let text = self.read(file);
         assert_eq!(text.matches(old).count(), 1, "{file} must contain `{old}` exactly once");
         fs::write(self.path(file), text.replace(old, new)).unwrap();
     }
 
-    fn introduce(&self, Mistake { switch, .. }: Mistake) {
+    pub(super) fn introduce(&self, Mistake { switch, .. }: Mistake) {
         self.edit("mistakes.py", &format!("{switch} = False"), &format!("{switch} = True"));
     }
 
-    fn fix(&self, Mistake { switch, .. }: Mistake) {
+    pub(super) fn fix(&self, Mistake { switch, .. }: Mistake) {
         self.edit("mistakes.py", &format!("{switch} = True"), &format!("{switch} = False"));
     }
 
-    fn move_to_known(&self, directory: &str) {
+    pub(super) fn move_to_known(&self, directory: &str) {
         fs::create_dir(self.path("known")).unwrap();
         fs::rename(self.path(directory).canonicalize().unwrap(), self.path("known/bug")).unwrap();
     }
@@ -103,7 +103,7 @@ impl Project {
         harness
     }
 
-    fn harness(&self, words: &str) -> Run {
+    pub(super) fn harness(&self, words: &str) -> Run {
         Run::of(self.command(words).arg("--json"))
     }
 
@@ -116,7 +116,7 @@ impl Project {
     }
 
     #[track_caller]
-    fn assert_recheck(&self, code: i32, status: &str) {
+    pub(super) fn assert_recheck(&self, code: i32, status: &str) {
         let recheck = self.harness("recheck known");
         assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
         assert_eq!(recheck.code, Some(code), "{recheck}");
@@ -135,7 +135,7 @@ fn schedule_flags(schedule: &str) -> String {
 }
 
 #[track_caller]
-fn assert_only_violates(run: &Run, invariant: &str) {
+pub(super) fn assert_only_violates(run: &Run, invariant: &str) {
     run.assert_verdict("invalid");
     let findings = run.report["findings"].as_array().unwrap();
     let is_expected = |finding: &Value| finding["name"].as_str().unwrap().contains(invariant);
