@@ -154,6 +154,13 @@ def orders(context: Context) -> Iterator[Check]:
     yield from single_tests(context, Group.NEEDS_ORDERS_PACKAGES, DEFAULT_ATTEMPTS, PATH=path_with(python))
 
 
+def containers(context: Context) -> Iterator[Check]:
+    """stacks behave as they do under Compose; well-known databases and the `orders` example in containers"""
+    compose = installs.conda_forge(context, "docker-compose=5.5.1")
+    python = installs.pypi(context, orders_packages(context))
+    yield from single_tests(context, Group.NEEDS_RECENT_COMPOSE, DEFAULT_ATTEMPTS, PATH=path_with(python, compose))
+
+
 def suites(context: Context) -> Iterator[Check]:
     """the simulator searches for the known bugs without a stored seed, and sweeps the correct code"""
     harness = quote(optimized_harness(context))
@@ -330,6 +337,7 @@ PARTS = [
     Part(timing, threads=3),
     Part(searches),
     Part(orders, threads=2),
+    Part(containers),
     Part(features),
     Part(interop),
     Part(readme),

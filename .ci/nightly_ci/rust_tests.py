@@ -35,6 +35,7 @@ class Group(enum.Enum):
     NEEDS_IDLE_MACHINE = enum.auto()
     NEEDS_ORDERS_PACKAGES = enum.auto()
     NEEDS_ROOT = enum.auto()
+    NEEDS_RECENT_COMPOSE = enum.auto()
     NEEDS_RECENT_ETCD = enum.auto()
     NEEDS_SHARED_INPUTS = enum.auto()
 
@@ -55,6 +56,8 @@ def classify(test: str, is_ignored: bool) -> Group:
         return Group.NEEDS_ROOT
     if test.startswith("auth::differential::"):
         return Group.NEEDS_RECENT_ETCD
+    if is_ignored and test.startswith(("runs::containers::", "runs::orders_in_containers::")):
+        return Group.NEEDS_RECENT_COMPOSE
     if test.startswith(("runs::orders::", "runs::manual::guides::retries")):
         return Group.NEEDS_ORDERS_PACKAGES
     if test.startswith(("runs::searches::", *NEED_IDLE_MACHINE)):

@@ -15,6 +15,10 @@ use tempfile::TempDir;
 use super::machine::has_containers;
 use super::{command, folder, record, survives};
 
+mod comparison;
+mod databases;
+mod fixture;
+
 const SECRET: &str = "hush-9f31c2";
 
 /// Runs a shell script that must succeed, and returns its output.
@@ -24,10 +28,11 @@ fn shell(script: &str) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-/// An image with etcd and a shell. Dropping it removes the image, and the volume of the same name.
+/// An imported image. Dropping it removes the image, and the volume of the same name.
 pub(super) struct TestImage(pub(super) String);
 
 impl TestImage {
+    /// Imports an image with etcd and a shell.
     pub(super) fn import() -> Option<TestImage> {
         if !has_containers() {
             return None;

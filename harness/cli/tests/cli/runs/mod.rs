@@ -40,6 +40,7 @@ pub(crate) mod machine;
 mod maelstrom;
 mod manual;
 mod orders;
+mod orders_in_containers;
 mod other_systems;
 mod outcome;
 mod own_faults;
