@@ -258,9 +258,14 @@ pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
     let Some(clauses) = clauses else { return };
     let mut synopsis = finding.synopsis();
     let text = synopsis.sentences.concat().to_lowercase();
-    if clauses.len() <= MAX_REDUCED_STEPS
-        && clauses.iter().any(|clause| !text.contains(&clause.to_lowercase()))
+    let mut parts = clauses.clone();
+    // The finding may have shortened a long request name. With only one request, the words around it are enough.
+    if let [clause] = clauses[..]
+        && let Some(request) = request_of(&run.faults[0])
     {
+        parts = clause.split(&request.name).collect();
+    }
+    if clauses.len() <= MAX_REDUCED_STEPS && parts.iter().any(|part| !text.contains(&part.to_lowercase())) {
         synopsis.sentences.insert(0, format!("In this run, {}.", clauses.join("; and ")));
         finding.synopsis = Some(synopsis);
     }
