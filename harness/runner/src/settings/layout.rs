@@ -58,6 +58,7 @@ pub struct Layout {
     pub(crate) secrets: Arc<Secrets>,
     /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
     pub(crate) can_check_durability: bool,
+    pub(crate) has_deadlines: bool,
     /// The requirement of each invariant in the system file, by name.
     pub(crate) requirements: BTreeMap<String, String>,
     /// The files beside the start command of each node.
@@ -76,6 +77,11 @@ impl Layout {
     /// True if clients may retry the application's operation with this name.
     pub fn is_idempotent(&self, op: &str) -> bool {
         self.ops.get(op).is_some_and(|spec| spec.idempotency.is_some())
+    }
+
+    /// True if an invariant has `eventually`, and so limits the time that background work may take.
+    pub fn has_deadlines(&self) -> bool {
+        self.has_deadlines
     }
 
     /// A cluster whose nodes are all alike.
@@ -99,6 +105,7 @@ impl Layout {
             ops: Arc::default(),
             secrets: Arc::default(),
             can_check_durability: true,
+            has_deadlines: false,
             requirements: BTreeMap::new(),
             start_files: BTreeMap::new(),
             without_port: Nodes::new(),

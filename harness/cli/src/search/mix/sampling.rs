@@ -219,7 +219,12 @@ impl Mix {
         // Many clients and slow links keep more operations in flight at a fault. Without faults, they only lower the
         // number of operations that succeed.
         let with_faults = u32::from(pattern != Pattern::NoFaults);
-        let rates = if defaults.contains_key("rate") {
+        // A deadline for background work applies to the user's load. With more operations or slower links, a correct
+        // worker builds up a backlog and misses it.
+        let has_deadlines = self.settings.layout.has_deadlines();
+        let rates = if has_deadlines {
+            vec![(self.plan.rate, 1)]
+        } else if defaults.contains_key("rate") {
             // A system that names a rate may not take much more.
             vec![(self.plan.rate, 1), (3.0 * self.plan.rate, 1)]
         } else if let Some(slow) = self.settings.place.default_rate() {
@@ -251,7 +256,7 @@ impl Mix {
         }
         let roles = self.settings.layout.roles();
         let is_single = roles.as_slice().len() == 1 && flags.common.chosen_nodes() == Some(1);
-        if roles.nodes().len() > 1 && !is_single && !defaults.contains_key("link-delay") {
+        if roles.nodes().len() > 1 && !is_single && !has_deadlines && !defaults.contains_key("link-delay") {
             flags.link_delay = draft.choose("link delay", &[(0, 2), (5, 1), (15, with_faults)]);
         }
     }

@@ -90,6 +90,21 @@ fn opening_hits_every_role_and_cuts_every_link() {
 }
 
 #[test]
+fn background_work_with_a_deadline_gets_no_extra_load() {
+    let system =
+        "start = ['sh']\ndefaults.rate = 5\n[op.pay]\n[[invariant]]\nname = 'paid'\ncommand = ['true']\n";
+    let (mix, _file) = described(system);
+    let cases = first_cases(&mix, 20);
+    assert_eq!(values(&cases, "--rate"), ["15", "5"]);
+    assert!(values(&cases, "--link-delay").len() > 1);
+
+    let (mix, _file) = described(&format!("{system}eventually = '5s'"));
+    let cases = first_cases(&mix, 20);
+    assert_eq!(values(&cases, "--rate"), ["5"]);
+    assert!(values(&cases, "--link-delay").is_empty());
+}
+
+#[test]
 fn vary_decides_the_nodes_and_keeps_its_groups_together() {
     let vary = "vary = [{ nodes = [3, 4] }, { workload = 'set', mode = 'b' }]";
     let (mix, _file) =

@@ -479,6 +479,7 @@ impl System for Described {
             ops: secrets::with_stand_ins(self.running.ops(&self.file), &self.secrets),
             secrets: Arc::clone(&self.secrets),
             can_check_durability: invariants::can_check_durability(&self.file),
+            has_deadlines: self.file.application.invariants.iter().any(|spec| spec.eventually.is_some()),
             requirements: invariants::requirements(&self.file),
             start_files: roster.start_files(),
             without_port: nodes_where(|role| !role.spec.listens),
