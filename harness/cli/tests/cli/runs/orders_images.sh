@@ -46,7 +46,7 @@ fi
 exec postgres -c 'listen_addresses=*'
 END
 import_image postgres --change "ENV PATH=$bin:/bin PGDATA=/var/lib/postgresql/data" --change 'USER postgres' \
-    --change 'STOPSIGNAL SIGINT' --change 'ENTRYPOINT ["sh", "-e", "/entrypoint.sh"]'
+    --change 'ENTRYPOINT ["sh", "-e", "/entrypoint.sh"]'
 
 # The official image turns protected mode off too.
 copy /usr/bin/redis-server /usr/bin/redis-cli
