@@ -23,6 +23,8 @@ use crate::{acl, admin};
 
 /// The port of Redis.
 pub(crate) const DEFAULT_PORT: u16 = 6379;
+/// The name in Redis's example configuration, which many clients also use by default.
+pub(crate) const DEFAULT_SENTINEL_NAME: &str = "mymaster";
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
@@ -109,6 +111,19 @@ pub(crate) struct Flags {
     /// cluster]
     #[arg(long, value_name = "STRATEGY", value_parser = strategy(), requires = "initial_cluster")]
     placement: Option<Strategy>,
+
+    /// Create a cluster that keeps all keys in one shard, for clients that don't support Redis Cluster. It can't be
+    /// changed later [default: the cluster's mode; sharded for a new cluster]
+    #[arg(long, requires = "initial_cluster")]
+    unsharded: bool,
+
+    /// Address to listen on for Redis Sentinel clients, such as 127.0.0.1:26379; implies --unsharded
+    #[arg(long, value_name = "ADDR", requires = "initial_cluster")]
+    sentinel: Option<SocketAddr>,
+
+    /// Name under which Sentinel clients look up the primary. Must be the same on all nodes
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_SENTINEL_NAME, value_parser = sentinel_name, requires = "sentinel")]
+    sentinel_name: String,
 
     /// This node's share of the data, relative to the other nodes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000), requires = "initial_cluster")]
@@ -221,7 +236,10 @@ pub(crate) struct Plan {
     pub(crate) clients: SocketAddr,
     /// The listen address for clients without TLS.
     pub(crate) plain: Option<SocketAddr>,
-    /// The TLS at `clients`.
+    /// The listen address for Sentinel clients.
+    pub(crate) sentinel: Option<SocketAddr>,
+    pub(crate) sentinel_name: String,
+    /// The TLS at `clients` and at `sentinel`.
     pub(crate) tls: Option<Tls>,
     /// The memory limit.
     pub(crate) limit: Limit,
@@ -242,8 +260,11 @@ pub(crate) struct Plan {
 impl Plan {
     /// Whether clients on other hosts can connect without a certificate.
     pub(crate) fn is_exposed(&self) -> bool {
-        let admits_anonymous = self.plain.is_some() || self.tls.as_ref().is_none_or(Tls::admits_anonymous);
-        admits_anonymous && !self.clients.ip().is_loopback()
+        let mut open = vec![self.plain];
+        if self.tls.as_ref().is_none_or(Tls::admits_anonymous) {
+            open.extend([Some(self.clients), self.sentinel]);
+        }
+        open.iter().flatten().any(|address| !address.ip().is_loopback())
     }
 }
 
@@ -266,6 +287,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) traits: Traits,
     /// The placement that this node requires. Without one, it accepts the cluster's.
     pub(crate) strategy: Option<Strategy>,
+    /// True if this node requires an unsharded cluster. Otherwise it accepts the cluster's mode.
+    pub(crate) unsharded: bool,
     /// The window of async mode, if this node wants it.
     pub(crate) window: Option<Duration>,
     pub(crate) bugs: Bugs,
@@ -292,6 +315,11 @@ pub(crate) enum BadFlags {
     Tls(#[from] BadTls),
     #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOther,
+    #[error(
+        "--placement ring: an unsharded cluster has only one shard to place\n  hint: remove --placement, or \
+         remove --unsharded and --sentinel"
+    )]
+    UnshardedRing,
     #[error("--peer-password-file: {0}")]
     PeerPassword(#[from] PasswordFileError),
     #[error(
@@ -320,6 +348,8 @@ impl Flags {
         let plan = Plan {
             clients,
             plain,
+            sentinel: self.sentinel,
+            sentinel_name: self.sentinel_name.clone(),
             tls,
             limit,
             fault_dir: None,
@@ -341,6 +371,10 @@ impl Flags {
         if !place.is_new && place.members.iter().count() == 1 {
             return Err(BadFlags::NoOther);
         }
+        let unsharded = self.unsharded || self.sentinel.is_some();
+        if unsharded && self.placement == Some(Strategy::Ring) {
+            return Err(BadFlags::UnshardedRing);
+        }
         let traits = Traits { weight: self.weight, zone: self.zone.clone() };
         let window = Duration::from_millis(self.async_window);
         let window = (self.replication == Replication::Async).then_some(window);
@@ -358,6 +392,7 @@ impl Flags {
             announced,
             traits,
             strategy: self.placement,
+            unsharded,
             window,
             bugs,
             security,
@@ -370,14 +405,20 @@ impl Flags {
 /// Checks a host name or an IP address. Clients get it without the brackets of IPv6.
 fn host(text: &str) -> Result<String, &'static str> {
     let plain = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    let is_name = |name: &str| {
-        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
-    };
     if plain.parse::<IpAddr>().is_ok() || is_name(text) {
         Ok(plain.to_owned())
     } else {
         Err("expected a host name or an IP address, without a port")
     }
+}
+
+/// Checks `--sentinel-name`. Clients split Sentinel's events at spaces, and its `INFO` at commas.
+fn sentinel_name(text: &str) -> Result<String, &'static str> {
+    if is_name(text) { Ok(text.to_owned()) } else { Err("expected letters, digits, `.`, `-` and `_`") }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
 }
 
 /// Parses the name of a placement strategy.
@@ -503,6 +544,14 @@ mod tests {
     }
 
     #[test]
+    fn protected_mode_covers_the_sentinel_port() {
+        let plan =
+            |address| plan(&["--name", "n1", "--initial-cluster", THREE, "--sentinel", address]).unwrap();
+        assert!(plan("0.0.0.0:26379").is_exposed());
+        assert!(!plan("127.0.0.1:26379").is_exposed());
+    }
+
+    #[test]
     fn wrong_flag_is_named() {
         let said = |flags: &[&str]| {
             plan(&[&["--name", "n1", "--initial-cluster", THREE], flags].concat()).unwrap_err().to_string()
@@ -510,6 +559,7 @@ mod tests {
         assert!(said(&["--peer-dial", "n1=http://127.0.0.1:9"]).starts_with("--peer-dial n1="));
         assert!(said(&["--listen-peer-urls", "127.0.0.1:1"]).contains("http://host:port"));
         assert!(said(&["--bug", "off-by-one"]).contains("off-by-one"));
+        assert!(said(&["--unsharded", "--placement", "ring"]).starts_with("--placement ring: "));
         let other = plan(&["--initial-cluster", THREE]).unwrap_err().to_string();
         assert_eq!(other, "--name default: not in --initial-cluster, which lists n1, n2, n3");
         let alone = Flags::try_parse_from(["cache-server", "--bug", "keep-tail"]).unwrap_err().to_string();

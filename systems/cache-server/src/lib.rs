@@ -36,7 +36,9 @@ mod outgoing;
 mod preview;
 mod pubsub;
 mod readiness;
+mod relay;
 mod replicas;
+mod sentinel;
 pub mod server;
 mod shutdown;
 mod status;
@@ -200,6 +202,9 @@ fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
         }
         if acl.is_open() {
             node::warn_if_exposed(plan.clients);
+            if let Some(sentinel) = plan.sentinel {
+                node::warn_if_exposed(sentinel);
+            }
         }
         return;
     }

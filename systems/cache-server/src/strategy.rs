@@ -1,4 +1,4 @@
-//! Applies `--placement`: selects the ring for a new cluster, and detects a flag that contradicts an existing cluster.
+//! Applies `--placement` and `--unsharded` to a new cluster, and detects a flag that contradicts an existing cluster.
 
 use std::time::Duration;
 
@@ -8,39 +8,56 @@ use node::{About, Handle};
 use prost::Message as _;
 use replica::Outcome;
 
-/// The pause between two attempts to select the ring.
+/// The pause between two proposals.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// `--placement` names a different strategy from the one in the cluster's map.
+/// A flag contradicts the cluster's map.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "--placement {flag}: this cluster uses `{cluster}`, and a cluster's placement can't be changed\n  hint: start \
-     this node without --placement, or with --placement {cluster}",
-    flag = .flag.name(),
-    cluster = .cluster.name()
-)]
-pub(crate) struct PlacementError {
-    flag: Strategy,
-    cluster: Strategy,
+pub(crate) enum PlacementError {
+    #[error(
+        "--placement {flag}: this cluster uses `{cluster}`, and a cluster's placement can't be changed\n  hint: \
+         start this node without --placement, or with --placement {cluster}",
+        flag = .flag.name(),
+        cluster = .cluster.name()
+    )]
+    Strategy { flag: Strategy, cluster: Strategy },
+    #[error(
+        "this cluster is sharded, and only a new cluster can be unsharded\n  hint: start this node without \
+         --unsharded and --sentinel"
+    )]
+    Sharded,
 }
 
-/// Checks `--placement` against the map.
-pub(crate) fn check(flag: Option<Strategy>, map: &Map) -> Result<(), PlacementError> {
+/// Checks `--placement` and `--unsharded` against the map.
+pub(crate) fn check(flag: Option<Strategy>, unsharded: bool, map: &Map) -> Result<(), PlacementError> {
+    if !is_decided(map) {
+        return Ok(());
+    }
+    if unsharded && !map.is_unsharded() {
+        return Err(PlacementError::Sharded);
+    }
     match flag {
-        Some(flag) if is_decided(map) && flag != map.strategy() => {
-            Err(PlacementError { flag, cluster: map.strategy() })
+        Some(flag) if flag != map.strategy() => {
+            Err(PlacementError::Strategy { flag, cluster: map.strategy() })
         }
         _ => Ok(()),
     }
 }
 
-/// Returns true if the map's strategy is final.
+/// Returns true if the map's strategy and its number of shards are final.
 fn is_decided(map: &Map) -> bool {
-    map.is_founded() || map.strategy() == Strategy::Ring
+    map.is_founded() || map.strategy() == Strategy::Ring || map.is_unsharded()
 }
 
-/// Proposes the ring until the cluster has decided on a strategy.
-pub(crate) async fn select_ring(handle: Handle<Machine>) {
+/// Proposes what the flags ask for, unless that is the default, until the cluster has decided.
+pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, unsharded: bool) {
+    let (flag, command) = if unsharded {
+        ("--unsharded", Machine::select_unsharded())
+    } else if strategy == Some(Strategy::Ring) {
+        ("--placement ring", Machine::select_ring())
+    } else {
+        return;
+    };
     let mut last_advice = None;
     loop {
         // The read must be linearizable. In the log of an existing cluster the entry would have no effect, but it
@@ -50,12 +67,9 @@ pub(crate) async fn select_ring(handle: Handle<Machine>) {
                 return;
             }
             if have_all_started(&handle) {
-                let advice = handle.needs_upgrade(&handle.write(Machine::select_ring(), None).await);
+                let advice = handle.needs_upgrade(&handle.write(command.clone(), None).await);
                 if let Some(advice) = advice.filter(|advice| last_advice.as_ref() != Some(advice)) {
-                    tracing::error!(
-                        "cannot create the cluster with --placement ring: {}",
-                        advice.escape_debug()
-                    );
+                    tracing::error!("cannot create the cluster with {flag}: {}", advice.escape_debug());
                     last_advice = Some(advice);
                 }
             }

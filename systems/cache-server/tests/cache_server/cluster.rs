@@ -23,6 +23,8 @@ pub(crate) struct Cluster {
     /// The ports for the other nodes, and those for health and metrics.
     peers: Vec<Port>,
     admin: Vec<Port>,
+    /// The Sentinel ports of the initial nodes, if the cluster is unsharded.
+    pub(crate) sentinels: Vec<Port>,
 }
 
 impl Cluster {
@@ -35,6 +37,11 @@ impl Cluster {
         Cluster::start_nodes(3, more)
     }
 
+    /// Starts an unsharded cluster of three nodes with these flags. Each node has a Sentinel port.
+    pub(crate) fn start_unsharded(more: &[&str]) -> Cluster {
+        Cluster::start_with(&[&["--unsharded"], more].concat())
+    }
+
     /// Starts `count` nodes with these flags, and waits until every shard has three copies.
     pub(crate) fn start_nodes(count: usize, more: &[&str]) -> Cluster {
         let mut cluster = Cluster {
@@ -42,9 +49,14 @@ impl Cluster {
             flags: Vec::new(),
             peers: free_ports(count),
             admin: free_ports(count),
+            sentinels: free_ports(if more.contains(&"--unsharded") { count } else { 0 }),
         };
         for node in 0..count {
-            cluster.start_next(&["--listen-metrics-urls", &url(&cluster.admin[node])], more);
+            let metrics = url(&cluster.admin[node]);
+            let sentinel = cluster.sentinels.get(node).map(|port| format!("--sentinel={}", port.address()));
+            let mut own = vec!["--listen-metrics-urls", &metrics];
+            own.extend(sentinel.as_deref());
+            cluster.start_next(&own, more);
         }
         cluster.until_whole();
         cluster
@@ -81,6 +93,12 @@ impl Cluster {
     /// The index of the node that serves a key.
     pub(crate) fn primary(&self, key: &str) -> usize {
         self.ask_primary(format!("EXISTS {key}\r\n").as_bytes()).0
+    }
+
+    /// The index of the primary of an unsharded cluster, in which every node serves every key. No node may be paused.
+    pub(crate) fn unsharded_primary(&self) -> usize {
+        let is_primary = |node: &Running| node.try_ask(b"ROLE\r\n").is_ok_and(|role| role.contains("master"));
+        until("a node is the primary", || self.nodes.iter().position(is_primary))
     }
 
     /// The replies to requests about one slot, which must be safe to repeat.
@@ -140,9 +158,11 @@ impl Cluster {
 
 /// Whether one of these replies says that the node does not serve the slot at present.
 fn is_refused(replies: &str) -> bool {
-    replies
-        .lines()
-        .any(|line| ["-MOVED ", "-ASK ", "-CLUSTERDOWN "].iter().any(|code| line.starts_with(code)))
+    replies.lines().any(|line| {
+        ["-MOVED ", "-ASK ", "-CLUSTERDOWN ", "-READONLY ", "-MASTERDOWN "]
+            .iter()
+            .any(|code| line.starts_with(code))
+    })
 }
 
 #[test]
