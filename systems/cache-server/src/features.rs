@@ -1,13 +1,14 @@
-//! Enables lists, sets, sorted sets and pub/sub in a cluster when a client first uses them.
+//! Enables a [`Feature`] in a cluster when a client first uses it.
 //!
-//! Older nodes can't decode the messages for these features, so the cluster map has to [enable](Machine::enable_collections)
-//! them first, which Raft allows only once every member is upgraded. The first request that needs them waits for
-//! that decision. Until such a request arrives, the cluster can still be rolled back.
+//! Older nodes can't decode the messages for a feature, so the cluster map has to enable it first, which Raft allows
+//! only once every member is upgraded. The first request that needs the feature waits for that decision. Until such a
+//! request arrives, the cluster can still be rolled back.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use cache::command::table::{self, Spec};
-use cache::map::Machine;
+use cache::map::{Machine, Map};
 use cache::replication::Refusal;
 use node::Handle;
 use replica::Outcome;
@@ -16,13 +17,76 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::invalidation;
 use crate::strategy::have_all_started;
 
-/// How long the Raft thread tries to enable the features. It is shorter than the time for which a request waits.
+/// How long the Raft thread tries to enable a feature. It is shorter than the time for which a request waits.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long requests get the last error before the next attempt.
 const ERROR_LIFETIME: Duration = Duration::from_millis(250);
 
-/// The state of this node's attempt to enable the features.
+/// A group of commands that changes the messages between nodes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Feature {
+    Collections,
+    Streams,
+}
+
+impl Feature {
+    pub(crate) const ALL: [Feature; 2] = [Feature::Collections, Feature::Streams];
+
+    /// Returns the feature's name in error messages.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Feature::Collections => "lists, sets, sorted sets and pub/sub",
+            Feature::Streams => "streams",
+        }
+    }
+
+    pub(crate) fn is_enabled(self, map: &Map) -> bool {
+        match self {
+            Feature::Collections => map.has_collections(),
+            Feature::Streams => map.has_streams(),
+        }
+    }
+
+    fn log_entry(self) -> Bytes {
+        match self {
+            Feature::Collections => Machine::enable_collections(),
+            Feature::Streams => Machine::enable_streams(),
+        }
+    }
+
+    fn includes(self, spec: &Spec) -> bool {
+        match self {
+            Feature::Collections => {
+                spec.has(table::COLLECTION | table::WRITES)
+                    || matches!(spec.name, "publish" | "psubscribe" | "subscribe")
+            }
+            Feature::Streams => spec.has(table::STREAM | table::WRITES),
+        }
+    }
+
+    /// True if a request can't be executed without this feature.
+    pub(crate) fn is_needed(self, spec: &Spec, words: &[&[u8]]) -> bool {
+        // Client-side caching uses this channel without any messages between nodes.
+        let is_tracking = |channel: &&[u8]| *channel == invalidation::CHANNEL.as_bytes();
+        self.includes(spec) && !(spec.name == "subscribe" && words[1..].iter().all(is_tracking))
+    }
+
+    /// True if a request contains a script that names a command which needs this feature. A script can't wait halfway,
+    /// so the feature should be enabled before it runs.
+    pub(crate) fn is_named_in_script(self, spec: &Spec, words: &[&[u8]]) -> bool {
+        let (("eval", [_, source, ..]) | ("script", [_, _, source])) = (spec.name, words) else {
+            return false;
+        };
+        // Command names are string literals.
+        source
+            .split(|byte| matches!(byte, b'"' | b'\''))
+            .filter_map(table::named)
+            .any(|named| self.includes(named))
+    }
+}
+
+/// The state of this node's attempt to enable a feature.
 #[derive(Debug, Default)]
 pub(crate) enum Activation {
     #[default]
@@ -35,7 +99,7 @@ pub(crate) enum Activation {
 }
 
 impl Activation {
-    /// Returns the refusal for a request that needs the features. Calls `propose` if a new attempt is due, which
+    /// Returns the refusal for a request that needs the feature. Calls `propose` if a new attempt is due, which
     /// returns true if the attempt has started.
     pub(crate) fn refusal(&mut self, now: Duration, propose: impl FnOnce() -> bool) -> Refusal {
         match self {
@@ -49,17 +113,17 @@ impl Activation {
     }
 }
 
-/// Proposes the features. The error is the reply for clients.
-pub(crate) async fn enable(handle: &Handle<Machine>) -> Result<(), String> {
+/// Proposes a feature. The error is the reply for clients.
+pub(crate) async fn enable(handle: &Handle<Machine>, feature: Feature) -> Result<(), String> {
     let deadline = Instant::now() + TIMEOUT;
-    let mut error =
-        "CLUSTERDOWN lists, sets, sorted sets and pub/sub can't be enabled without a Raft leader".to_owned();
-    while let Ok(outcome) = timeout_at(deadline, handle.write(Machine::enable_collections(), None)).await {
+    let name = feature.name();
+    let mut error = format!("CLUSTERDOWN {name} can't be enabled without a Raft leader");
+    while let Ok(outcome) = timeout_at(deadline, handle.write(feature.log_entry(), None)).await {
         if let Outcome::Done(_) = outcome {
             return Ok(());
         }
         if let Some(advice) = handle.needs_upgrade(&outcome) {
-            error = format!("ERR lists, sets, sorted sets and pub/sub are not enabled: {advice}");
+            error = format!("ERR {name} are not enabled: {advice}");
             // A member of a new cluster looks outdated until it has started.
             if have_all_started(handle) {
                 break;
@@ -71,23 +135,4 @@ pub(crate) async fn enable(handle: &Handle<Machine>) -> Result<(), String> {
         sleep(RETRY_INTERVAL).await;
     }
     Err(error)
-}
-
-fn is_gated(spec: &Spec) -> bool {
-    spec.has(table::COLLECTION | table::WRITES) || matches!(spec.name, "publish" | "psubscribe" | "subscribe")
-}
-
-/// True if a request can't be executed without the features.
-pub(crate) fn are_needed(spec: &Spec, words: &[&[u8]]) -> bool {
-    // Client-side caching uses this channel without any messages between nodes.
-    let is_tracking = |channel: &&[u8]| *channel == invalidation::CHANNEL.as_bytes();
-    is_gated(spec) && !(spec.name == "subscribe" && words[1..].iter().all(is_tracking))
-}
-
-/// True if a request contains a script that names a command which needs the features. A script can't wait halfway, so
-/// they should be enabled before it runs.
-pub(crate) fn are_named_in_script(spec: &Spec, words: &[&[u8]]) -> bool {
-    let (("eval", [_, source, ..]) | ("script", [_, _, source])) = (spec.name, words) else { return false };
-    // Command names are string literals.
-    source.split(|byte| matches!(byte, b'"' | b'\'')).filter_map(table::named).any(is_gated)
 }

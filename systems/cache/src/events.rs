@@ -7,7 +7,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// The flags of `notify-keyspace-events`, in the order of their bits. Streams (`t`) and modules (`d`) have no events.
+/// The flags of `notify-keyspace-events`, in the order of their bits. Modules (`d`) have no events.
 const LETTERS: &str = "g$lshzxetdnKEm";
 
 /// A set of event classes, and of the channels on which their events are published.
@@ -23,6 +23,7 @@ impl Classes {
     pub(crate) const SORTED_SET: Classes = Classes(1 << 5);
     pub(crate) const EXPIRED: Classes = Classes(1 << 6);
     pub(crate) const EVICTED: Classes = Classes(1 << 7);
+    pub(crate) const STREAM: Classes = Classes(1 << 8);
     pub(crate) const NEW: Classes = Classes(1 << 10);
     const KEYSPACE: Classes = Classes(1 << 11);
     const KEYEVENT: Classes = Classes(1 << 12);
@@ -30,7 +31,8 @@ impl Classes {
     /// The classes that the flag `A` stands for.
     const ALL: Classes = Classes((1 << 10) - 1);
     /// The classes whose events can make an element available to a blocked client.
-    pub const UNBLOCKING: Classes = Classes::GENERIC.union(Classes::LIST).union(Classes::SORTED_SET);
+    pub const UNBLOCKING: Classes =
+        Classes::GENERIC.union(Classes::LIST).union(Classes::SORTED_SET).union(Classes::STREAM);
 
     /// Parses the value of `notify-keyspace-events`.
     pub fn parse(flags: &str) -> Option<Classes> {

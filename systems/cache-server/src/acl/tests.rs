@@ -26,7 +26,7 @@ fn invalid_line_is_reported_with_its_position_and_is_not_quoted() {
         ("user a +client|sesame", "rule 1: unknown command"),
         ("user a +select|0", "rule 1: `select` has no subcommands"),
         ("user a -get|sesame", "rule 1: `get` has no subcommands"),
-        ("user a +xadd", "rule 1: this server does not support `xadd`"),
+        ("user a +xack", "rule 1: this server does not support `xack`"),
         ("user a %sesame", "rule 1: a key pattern starts with"),
         ("user a %~sesame", "rule 1: a key pattern starts with"),
         ("user a ~* ~sesame", "rule 2: an earlier rule already allows all keys"),

@@ -1,9 +1,9 @@
-//! Blocking pops and moves, such as `BLPOP` and `BLMOVE`.
+//! Blocking commands, such as `BLPOP`, `BLMOVE` and `XREAD`.
 //!
 //! The store executes these commands without blocking, and replies with null if there is nothing to pop. The server
 //! then withholds that reply and remembers the command. After each request that changes one of its keys, the server
 //! executes the command again, for the longest-waiting client first. No other request runs in between, so the push and
-//! the pop are replicated in the same record.
+//! the pop are replicated in the same record. `XREAD` removes nothing, so one entry wakes all of its waiters.
 //!
 //! Waiting is not replicated. The reply to a woken client is held until the replicas acknowledge, like any other reply,
 //! and so is the null reply after a timeout. A client whose shard moves gets `MOVED`, and has popped nothing.
@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
 use cache::replication::Refusal;
+use cache::reply;
 use cache::slots::slot;
 
 use self::waiters::Waiter;
@@ -25,6 +26,8 @@ use crate::server::Server;
 
 /// How long a timeout is postponed while its shard is being handed over.
 const HANDOVER_RETRY: Duration = Duration::from_millis(10);
+/// The default `COUNT` of an `XREAD` that has been woken, as in Redis.
+const WOKEN_READ_COUNT: &[u8] = b"1000";
 
 fn is_null(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
@@ -34,7 +37,16 @@ fn is_move(spec: &Spec) -> bool {
     matches!(spec.name, "blmove" | "brpoplpush")
 }
 
-/// Rewrites a blocking command so that it pops only from `key`. Its other keys may have a wrong type by now.
+/// Returns the reply to `TYPE` for a key that can serve a blocking command.
+fn wanted_type(spec: &Spec) -> &'static [u8] {
+    match spec.name {
+        "xread" => b"+stream\r\n",
+        name if name.starts_with("bz") => b"+zset\r\n",
+        _ => b"+list\r\n",
+    }
+}
+
+/// Rewrites a blocking command so that it uses only `key`. Its other keys may have a wrong type by now.
 fn restricted_to<'a>(key: &'a [u8], spec: &Spec, words: &'a [Bytes]) -> Vec<&'a [u8]> {
     let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
     match spec.name {
@@ -43,6 +55,13 @@ fn restricted_to<'a>(key: &'a [u8], spec: &Spec, words: &'a [Bytes]) -> Vec<&'a 
             let options = &words[3 + spec.keys(&words).count()..];
             [&[words[0], words[1], b"1", key], options].concat()
         }
+        "xread" => {
+            let count = spec.keys(&words).count();
+            let (options, streams) = words[1..].split_at(words.len() - 1 - 2 * count);
+            let index =
+                streams.iter().position(|other| *other == key).expect("the client waits for this key");
+            [&[words[0], b"count", WOKEN_READ_COUNT], options, &[key, streams[count + index]]].concat()
+        }
         _ => vec![words[0], key, words[words.len() - 1]],
     }
 }
@@ -50,10 +69,14 @@ fn restricted_to<'a>(key: &'a [u8], spec: &Spec, words: &'a [Bytes]) -> Vec<&'a 
 impl Turn<'_> {
     /// Executes a blocking command outside of transactions and scripts.
     pub(crate) fn blocking_command(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Result<(), Refusal> {
+        if !spec.may_block(words) {
+            return self.store_command(spec, words);
+        }
         let earlier_wait = self.wait.clone();
         if self.try_pop(spec, words)? {
             return Ok(());
         }
+        let saved_words = self.words_for_retry(spec, words)?;
         // The client gets no reply yet, so there is nothing to hold for the replicas.
         self.wait = earlier_wait;
         let sources = spec.keys(words).take(if is_move(spec) { 1 } else { usize::MAX });
@@ -61,7 +84,7 @@ impl Turn<'_> {
         let waiter = Waiter {
             place: self.place,
             spec,
-            words: words.iter().copied().map(Bytes::copy_from_slice).collect(),
+            words: saved_words,
             database: self.connection.database,
             deadline: spec.timeout(words).map(|timeout| self.server.monotonic_time() + timeout),
             term: self.term(&keys[0]),
@@ -70,6 +93,22 @@ impl Turn<'_> {
         self.connection.blocked = Some(Blocked::Keys(self.server.waiters.add(waiter)));
         self.server.select_events();
         Ok(())
+    }
+
+    /// Copies a request that is about to wait. Each `$` of `XREAD` is replaced with the stream's current last ID, because
+    /// a later attempt would otherwise skip the entry that woke it.
+    fn words_for_retry(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<Vec<Bytes>, Refusal> {
+        let mut saved: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
+        if spec.has(table::STREAM) {
+            let first_id = words.len() - spec.keys(words).count();
+            for (position, key) in (first_id..).zip(spec.keys(words)) {
+                if words[position] == b"$" {
+                    let last_id = self.peek(table::PEEK_LAST_ID, self.connection.database, key)?;
+                    saved[position] = Bytes::copy_from_slice(reply::header(&last_id).1.trim_ascii_end());
+                }
+            }
+        }
+        Ok(saved)
     }
 
     /// Executes a blocking command once. Returns false, and writes no reply, if there is nothing to pop.
@@ -128,8 +167,7 @@ impl Server {
                 // A key of another type doesn't end the wait.
                 let found = turn.peek(table::PEEK_TYPE, database, key)?;
                 exists = found != b"+none\r\n";
-                let wanted = if spec.name.starts_with("bz") { b"+zset\r\n" } else { b"+list\r\n" };
-                Ok(found == wanted && turn.try_pop(spec, &restricted_to(key, spec, &words))?)
+                Ok(found == wanted_type(spec) && turn.try_pop(spec, &restricted_to(key, spec, &words))?)
             });
         }
     }
@@ -168,7 +206,7 @@ impl Server {
             };
             let key = &waiter.keys[0];
             let term = cluster.node.term(cluster.node.shard_of(key));
-            match cluster.node.admit(slot(key), true) {
+            match cluster.node.admit(slot(key), waiter.spec.writes()) {
                 Err(refusal) => self.resume(ticket, |_| Err(refusal)),
                 // Another node was the primary in between, and may have added elements.
                 Ok(()) if term != waiter.term => {

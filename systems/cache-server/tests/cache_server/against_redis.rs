@@ -164,7 +164,7 @@ const COMMANDS: [&str; 145] = [
 
 /// Commands about client-side caching, and some that change or read keys. `ID` stands for the number of the last connection.
 /// Left out is `NOLOOP` without `BCAST`: Redis forgets that such a client keeps a value when it changes the key itself.
-const TRACKING: [&str; 50] = [
+const TRACKING: [&str; 53] = [
     "CLIENT TRACKING ON",
     "CLIENT TRACKING ON",
     "CLIENT TRACKING ON OPTIN",
@@ -214,6 +214,9 @@ const TRACKING: [&str; 50] = [
     "EVAL_RO \"return redis.call('get', KEYS[1])\" 2 a b",
     "EVAL \"redis.call('set', KEYS[1], 1) return redis.call('get', KEYS[2])\" 3 b a ab",
     "EVAL \"return redis.call('set', KEYS[1], 1)\" 2 a b",
+    "XADD as 1-* f v",
+    "XTRIM as MAXLEN 1",
+    "XREAD COUNT 1 STREAMS as 0",
     "FLUSHALL",
 ];
 
@@ -353,6 +356,29 @@ fn replies_match_redis() {
     };
     let found = counts(&mut ours);
     assert_eq!((found.len(), &found), (2, &counts(&mut redis)));
+}
+
+/// Covers the stream commands that the random test leaves out.
+#[test]
+fn approximate_trimming_and_extreme_ids_match_redis() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut redis) = start("redis-server", directory.path(), &["--save", ""]) else {
+        return println!("skipped: redis-server is not installed");
+    };
+    let mut ours = start(env!("CARGO_BIN_EXE_cache-server"), directory.path(), &[]).unwrap();
+    let commands = "EVAL \"for i = 1, 12050 do redis.call('xadd', 's', i, 'f', 'v') end\" 0; \
+        XTRIM s MAXLEN ~ 12000; XTRIM s MAXLEN ~ 0 LIMIT 99; XTRIM s MAXLEN ~ 0 LIMIT 250; XTRIM s MINID ~ 450; \
+        XTRIM s MAXLEN ~ 0; XADD s MAXLEN ~ 500 LIMIT 0 20000 f v; XLEN s; XTRIM s MAXLEN ~ 0; EXISTS s; \
+        XTRIM s MAXLEN ~; XTRIM s MAXLEN ~ 1 LIMIT -1; XTRIM s LIMIT 0; XTRIM s FOO 1; XADD s MAXLEN ~ 1; \
+        XADD s 99999999999999-TOP f v; XADD s * f v; XADD s * f v; XADD s TOP-TOP f v; XADD s * f v; \
+        XRANGE s (TOP-TOP +; XRANGE s TOP +; XRANGE s TOP0 +; XRANGE s - + COUNT; XREAD STREAMS s TOP-TOP; \
+        XREAD COUNT 1 STREAMS; XREAD GROUP a b STREAMS s 0; XREAD NOACK STREAMS s 0; OBJECT ENCODING s; \
+        COMMAND GETKEYS XREAD COUNT 1 STREAMS streams block 0 0";
+    for command in commands.replace("TOP", &u64::MAX.to_string()).split("; ") {
+        assert_eq!(ours.ask(command), redis.ask(command), "{command}");
+    }
+    let error = ours.ask("XGROUP CREATE s workers $");
+    assert!(error.starts_with("-ERR") && error.contains("consumer groups"), "{error}");
 }
 
 #[test]

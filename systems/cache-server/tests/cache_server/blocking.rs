@@ -1,4 +1,4 @@
-//! Blocking pops on a single node.
+//! Blocking commands on a single node.
 
 use crate::client::Client;
 use crate::fixtures::wait::until;
@@ -79,4 +79,33 @@ fn waiter_can_be_unblocked() {
     until_blocked(&mut client, 1);
     assert_eq!(client.ask(&format!("CLIENT UNBLOCK {} ERROR", &id[1..])), ":1");
     assert_eq!(waiter.receive().line(), "-UNBLOCKED client unblocked via CLIENT UNBLOCK");
+}
+
+#[test]
+fn stream_entry_wakes_every_reader_that_is_behind_it() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    client.ask("XADD log 1 f old");
+    let [mut ahead, mut first, mut second] = block(
+        &server,
+        [
+            "XREAD BLOCK 0 STREAMS log 3",
+            "XREAD BLOCK 0 STREAMS log $",
+            "XREAD COUNT 1 BLOCK 0 STREAMS other log 9 $",
+        ],
+    );
+    client.ask("SET other wrong-type; MULTI; XADD log 2 f a; XADD log 3 f b; EXEC; XADD log 4 f c");
+    assert_eq!(first.receive().line(), "*1 *2 log *2 *2 2-0 *2 f a *2 3-0 *2 f b");
+    assert_eq!(second.receive().line(), "*1 *2 log *1 *2 2-0 *2 f a");
+    assert_eq!(ahead.receive().line(), "*1 *2 log *1 *2 4-0 *2 f c");
+}
+
+#[test]
+fn stream_reader_keeps_its_position_when_the_key_is_replaced() {
+    let server = Running::start();
+    let mut client = Client::of(server.address);
+    client.ask("XADD log MAXLEN 0 5 f trimmed");
+    let [mut reader] = block(&server, ["XREAD BLOCK 0 STREAMS log $"]);
+    client.ask("DEL log; XADD log 4 f early; XADD new 6 f late; RENAME new log");
+    assert_eq!(reader.receive().line(), "*1 *2 log *1 *2 6-0 *2 f late");
 }

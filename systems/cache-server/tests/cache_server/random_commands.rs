@@ -53,8 +53,19 @@ pub(crate) const OF_COLLECTIONS: &str = "LPUSH list member member, RPUSH list me
     BITPOS key bit number number unit, BITOP operation key key key, BITOP NOT key key, BITFIELD_RO key GET type offset, \
     COPY any any REPLACE, RENAME any any, TYPE any, PEXPIREAT any time, PEXPIRETIME any, SET any value, DEL any, DEL any";
 
+/// Commands for streams. They avoid `*` and `~`, whose results depend on the clock and on the storage layout.
+pub(crate) const OF_STREAMS: &str = "XADD stream new_id field value, XADD stream new_id field value field value, \
+    XADD stream trim trim new_id field value, XADD stream NOMKSTREAM trim new_id field value, \
+    XADD stream id field value field, XLEN stream, XDEL stream id id, XTRIM stream MAXLEN index trim, \
+    XTRIM stream MINID id, XRANGE stream - +, XRANGE stream id_bound id_bound count, \
+    XREVRANGE stream id_bound id_bound count, XREAD count STREAMS stream stream after after, \
+    XREAD BLOCK millis count STREAMS stream after, XREAD STREAMS stream stream after, COPY stream stream REPLACE, \
+    RENAME stream stream, TYPE stream, DEL stream, PEXPIREAT stream time, PEXPIRETIME stream, LLEN stream, \
+    SCAN 0 COUNT 10000 TYPE STREAM";
+
 /// Scripts that make collections large enough for several blocks.
-const FILLS: &str = "EVAL fill_list 1 list, EVAL fill_set 1 set, EVAL fill_zset 1 zset";
+const FILLS: &str =
+    "EVAL fill_list 1 list, EVAL fill_set 1 set, EVAL fill_zset 1 zset, EVAL fill_stream 1 stream";
 
 const OTHERS: &str = "MULTI, MULTI, MULTI, EXEC, EXEC, EXEC, EXEC, EXEC, DISCARD, WATCH key, WATCH key key, UNWATCH, \
     SWAPDB database database, FLUSHDB, HELLO protocol, EVAL script 1 key value, EVAL script 1 key value, \
@@ -85,6 +96,15 @@ const CHOICES: &[(&str, &str)] = &[
     ("fill_list", "'for i = 1, 300 do redis.call(\"rpush\", KEYS[1], i % 9) end'"),
     ("fill_set", "'for i = 1, 300 do redis.call(\"sadd\", KEYS[1], i) end'"),
     ("fill_zset", "'for i = 1, 300 do redis.call(\"zadd\", KEYS[1], i % 100, i) end'"),
+    ("fill_stream", "'for i = 1, 300 do redis.call(\"xadd\", KEYS[1], \"5-*\", i, i) end'"),
+    ("stream", "v|v|v|w|w|a"),
+    ("id", "0|1|2-1|5|5|5-1|5-2|5-150|7|-|5-x"),
+    ("new_id", "0|0-*|1|2-1|2-*|5-*|5-*|5-*|5-*|7-*|x"),
+    ("id_bound", "-|-|+|+|2|5|5-1|5-150|(0-0|(2|(5|(5-1|(+|x"),
+    ("after", "0|0|2|5-1|5-150|$|$|>|+"),
+    ("trim", "||||MAXLEN 2|MAXLEN = 0|MAXLEN 200|MINID 5-1|LIMIT 0|LIMIT 1"),
+    ("count", "|||COUNT 1|COUNT 2|COUNT 0|COUNT -1|COUNT x"),
+    ("millis", "1|1|1|-1|x"),
     ("overflow", "WRAP|SAT|FAIL"),
     ("type", "u1|u4|i3|i8|u9|u50|i51|i13|u64"),
     ("offset", "0|3|7|#1|9"),
@@ -124,12 +144,13 @@ pub(crate) fn command(random: &mut Random, templates: &'static str) -> String {
     words.map(fill).collect::<Vec<_>>().join(" ")
 }
 
-fn step(random: &mut Random, with_collections: bool) -> Step {
+/// Generates a step. Most steps use the templates in `focus`.
+fn step(random: &mut Random, focus: &'static str) -> Step {
     let (client, kind) = (random.below(2), random.below(10));
     let templates = match kind {
         0 | 1 => OTHERS,
-        4 if with_collections && random.below(3) == 0 => FILLS,
-        _ if with_collections && random.below(10) > 0 => OF_COLLECTIONS,
+        4 if focus != OF_KEYS && random.below(3) == 0 => FILLS,
+        _ if random.below(10) > 0 => focus,
         _ => OF_KEYS,
     };
     let command = command(random, templates);
@@ -190,9 +211,11 @@ fn random_commands_get_the_replies_of_redis() {
         format!("{steps:?}\n   ours: {:?}\n  Redis: {:?}", replies(&ours, &steps), replies(&redis, &steps))
     };
     let mut random = Random::seeded();
-    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 2000 } else { 200 };
-    let sequences =
-        (0..count).map(|number| (0..100).map(|_| step(&mut random, number % 2 == 1)).collect::<Vec<_>>());
+    let count = if std::env::var_os("HARNESS_NIGHT").is_some() { 2500 } else { 250 };
+    let focuses = [OF_KEYS, OF_COLLECTIONS, OF_KEYS, OF_COLLECTIONS, OF_STREAMS];
+    let sequences = (0..count).map(|number| {
+        (0..100).map(|_| step(&mut random, focuses[number % focuses.len()])).collect::<Vec<_>>()
+    });
     let differences: Vec<String> = sequences.filter(|steps| differ(steps)).take(3).map(minimize).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

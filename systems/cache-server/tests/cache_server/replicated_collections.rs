@@ -10,19 +10,26 @@ use cache::watches::Watches;
 use cache::{Millis, Store};
 
 use crate::against_redis::Random;
-use crate::random_commands::{OF_COLLECTIONS, command};
+use crate::random_commands::{OF_COLLECTIONS, OF_STREAMS, command};
 
 /// A store and its replica.
 struct Pair {
     primary: Store,
     replica: Store,
+    /// The primary's clock.
+    now: Millis,
     /// The changes of the last command.
     changes: Vec<Mutation>,
 }
 
 impl Pair {
     fn new() -> Pair {
-        Pair { primary: Store::with_random_seed(1), replica: Store::with_random_seed(1), changes: Vec::new() }
+        Pair {
+            primary: Store::with_random_seed(1),
+            replica: Store::with_random_seed(1),
+            now: Millis(1),
+            changes: Vec::new(),
+        }
     }
 
     /// Executes a command on the primary, and replicates it. Returns the lines of the reply that aren't headers.
@@ -30,7 +37,7 @@ impl Pair {
         let words: Vec<&[u8]> = command.split_whitespace().map(str::as_bytes).collect();
         let mut reply = Vec::new();
         let mut context = Context {
-            now: Millis(1),
+            now: self.now,
             database: 0,
             out: Counted { out: &mut reply, speaks_resp3: false, counts: &mut Counts::default() },
             watches: &mut Watches::default(),
@@ -70,7 +77,7 @@ fn replica_follows_random_commands() {
             pair.run(&format!("ZADD y 1 {}", members.join(" 2 ")));
             pair.run("SPOP s 20");
         }
-        let command = command(&mut random, OF_COLLECTIONS);
+        let command = command(&mut random, if step % 4 == 0 { OF_STREAMS } else { OF_COLLECTIONS });
         pair.run(&command);
         assert!(pair.primary == pair.replica, "step {step}: {command}");
     }
@@ -200,4 +207,58 @@ fn oversized_random_sample_is_rejected() {
     for count in [-1_000_000, -2_000_000, i64::MIN] {
         assert_eq!(pair.run(&format!("SRANDMEMBER set {count}")), ["-ERR value is out of range"]);
     }
+}
+
+#[test]
+fn stream_ids_keep_growing_on_a_primary_with_a_slower_clock() {
+    let mut pair = Pair::new();
+    pair.now = Millis(900);
+    assert_eq!(pair.run("XADD log MAXLEN 0 * f v"), ["900-0"]);
+
+    pair.now = Millis(100);
+    std::mem::swap(&mut pair.primary, &mut pair.replica);
+    assert_eq!(pair.run("XADD log MAXLEN 0 * f v"), ["900-1"]);
+
+    // The stream is empty, so the full copy has no entry from which to infer the last ID.
+    pair.primary = Store::default();
+    pair.primary.apply_mutations(&pair.replica.mutations());
+    pair.run("RENAME log renamed");
+    pair.run("COPY renamed copied");
+    assert_eq!(pair.run("XADD copied * f v"), ["900-2"]);
+    pair.assert_equal();
+}
+
+#[test]
+fn digest_includes_the_last_id_of_an_empty_stream() {
+    let mut pair = Pair::new();
+    pair.run("XADD log MAXLEN 0 1 f v");
+    let before = pair.primary.digest();
+    pair.run("XADD log MAXLEN 0 2 f v");
+    assert_ne!(pair.primary.digest(), before);
+}
+
+#[test]
+fn large_stream_is_replicated_in_small_changes() {
+    let mut pair = Pair::new();
+    let mut random = Random::seeded();
+    let mut expected = VecDeque::new();
+    for time in 1..20_000 {
+        let entry = [format!("{time}-0"), "f".to_owned(), member(&mut random)];
+        pair.run(&format!("XADD log MAXLEN 8000 {}", entry.join(" ")));
+        expected.push_back(entry);
+        if expected.len() > 8000 {
+            expected.pop_front();
+        }
+        if random.below(4) == 0 {
+            let [id, ..] = expected.remove(random.below(expected.len())).unwrap();
+            assert_eq!(pair.run(&format!("XDEL log {id} {id}")), [":1"]);
+        }
+    }
+    assert_eq!(pair.run("XRANGE log - +"), Vec::from(expected).concat());
+    pair.assert_equal();
+
+    pair.run("XADD log MAXLEN 0 * f v");
+    assert!(format!("{:?}", pair.changes).len() < 500, "{:?}", pair.changes);
+    assert!(pair.primary.used_memory() < 5000, "{}", pair.primary.used_memory());
+    pair.assert_equal();
 }

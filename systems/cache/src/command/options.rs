@@ -149,3 +149,27 @@ pub(crate) fn timeout(text: &[u8]) -> Result<Duration, Refused> {
         .filter(|timeout| i64::try_from(timeout.as_millis()).is_ok());
     timeout.ok_or(Refused::Other("ERR timeout is out of range"))
 }
+
+/// The arguments of `XREAD`. Routing, permission checks and execution all use this split, so they agree on the keys.
+pub(crate) struct StreamRead<'a, 'b> {
+    /// The names and values before `STREAMS`.
+    pub(crate) options: &'a [[&'b [u8]; 2]],
+    pub(crate) keys: &'a [&'b [u8]],
+    pub(crate) ids: &'a [&'b [u8]],
+}
+
+impl<'a, 'b> StreamRead<'a, 'b> {
+    /// Splits the arguments without validating them.
+    pub(crate) fn split(arguments: &'a [&'b [u8]]) -> StreamRead<'a, 'b> {
+        let (pairs, _) = arguments.as_chunks::<2>();
+        let count = pairs.iter().take_while(|[name, _]| !name.eq_ignore_ascii_case(b"streams")).count();
+        let streams = arguments.get(2 * count + 1..).unwrap_or_default();
+        let (keys, ids) = streams.split_at(streams.len() / 2);
+        StreamRead { options: &pairs[..count], keys, ids }
+    }
+
+    /// Returns the value of the last `BLOCK` option.
+    pub(crate) fn block(&self) -> Option<&'b [u8]> {
+        self.options.iter().rfind(|[name, _]| name.eq_ignore_ascii_case(b"block")).map(|[_, value]| *value)
+    }
+}

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 pub use self::list::TABLE;
 pub use super::help::{Help, help};
+use super::options::StreamRead;
 use super::{Refused, integer, options, shown};
 pub use crate::released::{COMMANDS, Known, known};
+use crate::store::commands::collections::streams;
 use crate::store::commands::{Call, Done, keys};
 
 /// It reads keys, and never changes one.
@@ -37,6 +39,10 @@ pub const COLLECTION: u16 = 1 << 9;
 pub const BLOCKS: u16 = 1 << 10;
 /// It belongs to pub/sub.
 pub const PUBSUB: u16 = 1 << 11;
+/// It belongs to streams.
+pub const STREAM: u16 = 1 << 12;
+/// Its keys follow the word `STREAMS`, and it blocks only with the option `BLOCK`.
+const STREAM_READ: u16 = STREAM | BLOCKS;
 const ADDS: u16 = WRITES | GROWS;
 
 const NO_KEY: [i64; 3] = [0, 0, 0];
@@ -54,10 +60,14 @@ pub const PEEK: &Spec = &store("exists", 2, ONE_KEY, FAST, keys::peek);
 /// `TYPE` for internal use. Like [`PEEK`], it doesn't count as a use of the key.
 pub const PEEK_TYPE: &Spec = &store("type", 2, ONE_KEY, FAST, keys::peek_type);
 
+/// An internal command that returns the ID for which `$` stands in `XREAD`, as a bulk string.
+pub const PEEK_LAST_ID: &Spec = &store("xread", 2, ONE_KEY, FAST, streams::peek_last_id);
+
 /// The most common commands of the data types that are not supported.
-const LEFT_OUT: [(&str, &str); 4] = [
+const LEFT_OUT: [(&str, &str); 5] = [
     ("sorting", "sort sort_ro"),
-    ("streams", "xadd xread xreadgroup xrange xrevrange xgroup xlen xtrim"),
+    ("consumer groups", "xack xautoclaim xclaim xgroup xpending xreadgroup"),
+    ("stream metadata commands", "xinfo xsetid"),
     ("geo commands", "geoadd geopos geodist geosearch georadius"),
     ("HyperLogLog", "pfadd pfcount pfmerge"),
 ];
@@ -151,7 +161,8 @@ impl Spec {
     pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
         let names =
             ["readonly", "write", "denyoom", "fast", "movablekeys", "noscript", "no_multi", "no_auth"];
-        let flags = self.flags | if self.key_count_at > 0 { COUNTED_KEYS } else { 0 };
+        let flags =
+            self.flags | if self.key_count_at > 0 || self.has(STREAM_READ) { COUNTED_KEYS } else { 0 };
         let names = (0..).zip(names).chain([(BLOCKS.ilog2(), "blocking"), (PUBSUB.ilog2(), "pubsub")]);
         names.filter(move |(bit, _)| flags >> bit & 1 == 1).map(|(_, name)| name)
     }
@@ -164,14 +175,28 @@ impl Spec {
         });
         let fixed = if first > 0 { words.get(first..=last) } else { None };
         let counted = match self.key_count_at {
+            0 if self.has(STREAM_READ) => Some(StreamRead::split(&words[1..]).keys),
             0 => None,
             at => integer(words[at]).and_then(|count| words[at + 1..].get(..count.try_into().ok()?)),
         };
         fixed.unwrap_or_default().iter().step_by(step.max(1)).chain(counted.unwrap_or_default()).copied()
     }
 
+    /// True if a request asks to [wait](BLOCKS) for its keys.
+    pub fn may_block(&self, words: &[&[u8]]) -> bool {
+        if self.has(STREAM_READ) {
+            StreamRead::split(&words[1..]).block().is_some()
+        } else {
+            self.has(BLOCKS)
+        }
+    }
+
     /// Returns how long a valid request for a [blocking](BLOCKS) command may wait, or `None` if there is no limit.
     pub fn timeout(&self, words: &[&[u8]]) -> Option<Duration> {
+        if self.has(STREAM_READ) {
+            let millis = integer(StreamRead::split(&words[1..]).block()?)?;
+            return (millis > 0).then(|| Duration::from_millis(millis.unsigned_abs()));
+        }
         let position = if self.key_count_at > 0 { 1 } else { words.len() - 1 };
         options::timeout(words[position]).ok().filter(|timeout| !timeout.is_zero())
     }

@@ -39,7 +39,7 @@ pub(super) enum Kind {
     PackedHash,
     /// Nothing: the fields are in a table of their own.
     LargeHash,
-    /// A list, a set or a sorted set. The value [says which](super::collections).
+    /// A list, a set, a sorted set or a stream. The value [says which](super::collections).
     Collection,
 }
 

@@ -59,6 +59,12 @@ pub(super) const COMMANDS: &[(&str, Needs, &str)] = &[
     ("write sortedset slow", Keys(ReadWrite), "zmpop"),
     ("write sortedset slow", Keys(Write), "zremrangebylex zremrangebyrank zremrangebyscore"),
     ("write sortedset slow blocking", Keys(ReadWrite), "bzmpop"),
+    // Streams
+    ("read stream fast", Keys(Any), "xlen"),
+    ("read stream slow", Keys(Read), "xrange xrevrange"),
+    ("read stream slow blocking", Keys(Read), "xread"),
+    ("write stream fast", Keys(Write), "xadd xdel"),
+    ("write stream slow", Keys(Write), "xtrim"),
     // Keys of any type
     ("keyspace read fast", Keys(Any), "exists touch type"),
     ("keyspace read fast", Keys(Read), "expiretime pexpiretime pttl ttl"),
@@ -126,7 +132,6 @@ pub(super) const UNSUPPORTED: &str = "\
     latency|help latency|histogram latency|history latency|latest latency|reset lolwut memory|doctor \
     memory|malloc-stats memory|purge memory|stats migrate module module|help module|list module|load \
     module|loadex module|unload monitor pfadd pfcount pfdebug pfmerge pfselftest psync replconf replicaof \
-    restore restore-asking save script|debug shutdown slaveof sort sort_ro sync xack xadd xautoclaim \
-    xclaim xdel xgroup xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|help \
-    xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help xinfo|stream xlen xpending xrange xread \
-    xreadgroup xrevrange xsetid xtrim";
+    restore restore-asking save script|debug shutdown slaveof sort sort_ro sync xack xautoclaim \
+    xclaim xgroup xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|help \
+    xgroup|setid xinfo xinfo|consumers xinfo|groups xinfo|help xinfo|stream xpending xreadgroup xsetid";

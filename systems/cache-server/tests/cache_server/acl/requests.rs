@@ -23,6 +23,8 @@ const TEMPLATES: &str = "\
     zrangebyscore K 0 1; zrangestore K K 0 1; zrank K a; zrem K a; zremrangebylex K - +; zremrangebyrank K 0 1; \
     zremrangebyscore K 0 1; zrevrange K 0 1; zrevrangebylex K + -; zrevrangebyscore K 1 0; zrevrank K a; \
     zscan K 0; zscore K a; zunion 2 K K; zunionstore K 2 K K; \
+    xadd K * f v; xdel K 1; xlen K; xrange K - +; xread streams K 0; xread count 1 block 1 streams K K 0 $; \
+    xrevrange K + -; xtrim K maxlen 0; \
     copy K K; del K K; exists K K; expire K 9; expireat K 9; expiretime K; memory help; memory usage K; move K 1; \
     object encoding K; object freq K; object help; object idletime K; object refcount K; persist K; pexpire K 9; \
     pexpireat K 9; pexpiretime K; pttl K; rename K K; renamenx K K; touch K K; ttl K; type K; unlink K K; \

@@ -2,10 +2,10 @@
 
 use super::{
     ADDS, ALL_BUT_FIRST, ALL_BUT_LAST, ALL_KEYS, AT_ONCE, BLOCKS, COLLECTION, COUNTED_KEYS, Combine, FAST,
-    NO_AUTH, NO_KEY, NO_MULTI, NO_SCRIPT, ONE_KEY, PAIRS, PUBSUB, READS, Runner, SECOND, Spec, TWO_KEYS,
-    WRITES, spec, store,
+    NO_AUTH, NO_KEY, NO_MULTI, NO_SCRIPT, ONE_KEY, PAIRS, PUBSUB, READS, Runner, SECOND, STREAM, STREAM_READ,
+    Spec, TWO_KEYS, WRITES, spec, store,
 };
-use crate::store::commands::collections::{algebra, lists, pops, ranges, sets, sorted_sets};
+use crate::store::commands::collections::{algebra, lists, pops, ranges, sets, sorted_sets, streams};
 use crate::store::commands::{bitmaps, bits, databases, expiry, hashes, keys, numbers, strings, subsequence};
 
 const READS_MEMBERS: u16 = READS | COLLECTION;
@@ -215,4 +215,12 @@ pub const TABLE: &[Spec] = &[
     spec("spublish", 3, ONE_KEY, PUBSUB | FAST, Runner::Server),
     spec("ssubscribe", -2, ALL_KEYS, SUBSCRIBES, Runner::Server),
     spec("sunsubscribe", -1, ALL_KEYS, SUBSCRIBES, Runner::Server),
+    // Streams
+    store("xadd", -5, ONE_KEY, ADDS | STREAM | FAST, streams::xadd),
+    store("xdel", -3, ONE_KEY, WRITES | STREAM | FAST, streams::xdel),
+    store("xlen", 2, ONE_KEY, READS | STREAM | FAST, streams::xlen),
+    store("xrange", -4, ONE_KEY, READS | STREAM, streams::xrange),
+    store("xread", -4, NO_KEY, READS | STREAM_READ, streams::xread),
+    store("xrevrange", -4, ONE_KEY, READS | STREAM, streams::xrange),
+    store("xtrim", -4, ONE_KEY, WRITES | STREAM, streams::xtrim),
 ];

@@ -1,10 +1,11 @@
-//! Lists, sets and sorted sets, which are all stored as [trees](tree) of byte strings.
+//! Lists, sets, sorted sets and streams, which are all stored as [trees](tree) of byte strings.
 //!
 //! | Type | Items, in order | Index of a large collection |
 //! |---|---|---|
 //! | list | the elements | none |
 //! | set | the members, by length and then by value; none once there is an index | hash, member |
 //! | sorted set | score, member | hash, member, score |
+//! | [stream] | the entries, then the last ID | none |
 //!
 //! A collection that fits into one [block] is *small*. It has no index, and is [stored](storage) inside its key's entry.
 //!
@@ -15,6 +16,7 @@
 mod block;
 mod snapshot;
 mod storage;
+mod stream;
 mod tree;
 mod view;
 
@@ -23,6 +25,7 @@ use std::ops::Range;
 
 pub(super) use self::snapshot::CollectionSnapshot;
 pub(super) use self::storage::{CollectionSnapshots, LargeCollections};
+pub(super) use self::stream::StreamId;
 use self::tree::Tree;
 pub(super) use self::view::View;
 use self::view::hash;
@@ -34,6 +37,7 @@ pub(super) enum Type {
     List,
     Set,
     SortedSet,
+    Stream,
 }
 
 impl Type {
@@ -43,13 +47,26 @@ impl Type {
             Type::List => "list",
             Type::Set => "set",
             Type::SortedSet => "zset",
+            Type::Stream => "stream",
         }
     }
 
-    /// Returns an edit that adds members to a collection of this type. In a list, they are inserted at `position`.
+    /// True if items are inserted and removed by position, as in a list.
+    pub(super) fn is_sequence(self) -> bool {
+        matches!(self, Type::List | Type::Stream)
+    }
+
+    /// Returns an edit that replaces a range of a list or a stream.
+    pub(super) fn splice(self, range: Range<usize>, items: Strings) -> Edit {
+        if self == Type::Stream { Edit::SpliceStream(range, items) } else { Edit::Splice(range, items) }
+    }
+
+    /// Returns an edit that adds members to a collection of this type. In a sequence, they are inserted at `position`.
     fn insertion<'a>(self, position: usize, members: impl Iterator<Item = (&'a [u8], f64)>) -> Edit {
         match self {
-            Type::List => Edit::Splice(position..position, members.map(|(element, _)| element).collect()),
+            Type::List | Type::Stream => {
+                self.splice(position..position, members.map(|(element, _)| element).collect())
+            }
             Type::Set => Edit::AddMembers(members.map(|(member, _)| member).collect()),
             Type::SortedSet => Edit::SetScores(Strings::from_scored(members)),
         }
@@ -91,12 +108,15 @@ impl Collection {
                 pairs.scored().for_each(|(member, score)| self.set_score(member, score));
             }
             Edit::RemoveRanks(ranks) => self.remove_ranks(clamp(ranks)),
-            Edit::Splice(range, elements) => self.splice(clamp(range), elements.iter()),
+            Edit::Splice(range, elements) | Edit::SpliceStream(range, elements) => {
+                self.splice(clamp(range), elements.iter());
+            }
+            Edit::RemoveEntries(ids) => ids.iter().for_each(|id| _ = self.remove_entry(id)),
             Edit::RemoveEqual(range, element) => _ = self.remove_equal(clamp(range), element),
         }
     }
 
-    /// Replaces a range of a list with other elements.
+    /// Replaces a range of a list or a stream with other elements.
     pub(super) fn splice<'a>(&mut self, range: Range<usize>, elements: impl Iterator<Item = &'a [u8]>) {
         self.items.remove(range.clone());
         for (index, element) in (range.start..).zip(elements) {

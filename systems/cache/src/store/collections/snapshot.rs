@@ -43,7 +43,7 @@ impl CollectionSnapshot {
         let mut blocks = vec![self.blocks.pop_front()?];
         let mut size = blocks[0].bytes.len();
         while size < max_size
-            && (self.kind == Type::List || blocks.len() < MAX_SET_BLOCKS)
+            && (self.kind.is_sequence() || blocks.len() < MAX_SET_BLOCKS)
             && let Some(block) = self.blocks.pop_front()
         {
             size += block.bytes.len();

@@ -2,7 +2,7 @@
 //!
 //! The value of a collection's entry ends with two bytes: the number of items, and the type. For a small collection,
 //! its block comes before them. For a large collection, the number of items is 0, and the value starts with the
-//! collection's slot in [`LargeCollections`]. An empty collection is never stored.
+//! collection's slot in [`LargeCollections`]. A collection without items is never stored.
 
 use super::block::Block;
 use super::tree::{Items, Tree};
@@ -36,7 +36,7 @@ fn decode(entry: Entry<'_>) -> Option<Stored<'_>> {
     if len == 0 {
         return Some(Stored::Large { slot: usize::from_le_bytes(*body.first_chunk()?) });
     }
-    let kind = [Type::List, Type::Set, Type::SortedSet][usize::from(kind)];
+    let kind = [Type::List, Type::Set, Type::SortedSet, Type::Stream][usize::from(kind)];
     Some(Stored::Small { kind, block: body, len: len.into() })
 }
 
@@ -165,6 +165,7 @@ impl Table {
             Edit::AddMembers(_) | Edit::RemoveMembers(_) => Type::Set,
             Edit::SetScores(_) | Edit::RemoveScored(_) | Edit::RemoveRanks(_) => Type::SortedSet,
             Edit::Splice(..) | Edit::RemoveEqual(..) => Type::List,
+            Edit::SpliceStream(..) | Edit::RemoveEntries(_) => Type::Stream,
         };
         let place = self.find(key);
         let has_type = |place| self.collection(self.get(place)).is_some_and(|view| view.kind == kind);

@@ -158,7 +158,7 @@ impl<'a> View<'a> {
     pub(in crate::store) fn digest(self, seed: u64) -> u64 {
         let seed = mix(seed, self.kind.name().as_bytes());
         let members = (0_u64..).zip(self.scored(0..self.len())).map(|(position, (member, score))| {
-            let detail = if self.kind == Type::List { position } else { score.to_bits() };
+            let detail = if self.kind.is_sequence() { position } else { score.to_bits() };
             mix(mix(seed, member), &detail.to_le_bytes())
         });
         members.fold(0, u64::wrapping_add)
@@ -172,7 +172,7 @@ impl PartialEq for View<'_> {
             _ if self.kind != other.kind || self.len() != other.len() => false,
             // Small and large sets have different orders.
             Type::Set => self.members(all).all(|member| other.score(member).is_some()),
-            Type::List | Type::SortedSet => self.scored(all.clone()).eq(other.scored(all)),
+            Type::List | Type::SortedSet | Type::Stream => self.scored(all.clone()).eq(other.scored(all)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Commands for lists, sets and sorted sets, and the steps that they share.
+//! Commands for lists, sets, sorted sets and streams, and the steps that they share.
 //!
 //! A write looks its key up as a [`Target`], changes it with [`Call::edit`], and describes the change for replicas and
 //! subscribers with [`Call::commit`]. A blocking command never blocks here. It replies with null if there is nothing
@@ -10,6 +10,7 @@ pub(crate) mod pops;
 pub(crate) mod ranges;
 pub(crate) mod sets;
 pub(crate) mod sorted_sets;
+pub(crate) mod streams;
 
 use std::ops::Range;
 
@@ -150,9 +151,9 @@ impl<'b> Call<'_, 'b> {
         Ok(removed)
     }
 
-    /// Removes a range of a list or a sorted set.
+    /// Removes a range of a list, a stream or a sorted set.
     fn remove_range(&mut self, target: Target<'_>, range: Range<usize>, event: &'static str) {
-        if target.kind == Type::List {
+        if target.kind.is_sequence() {
             self.splice(target, range, [].into_iter(), event);
         } else if !range.is_empty() {
             self.edit(target, |set| set.remove_ranks(range.clone()));
@@ -160,7 +161,7 @@ impl<'b> Call<'_, 'b> {
         }
     }
 
-    /// Replaces a range of a list with other elements.
+    /// Replaces a range of a list or a stream with other elements.
     fn splice<'e>(
         &mut self,
         target: Target<'_>,
@@ -169,7 +170,7 @@ impl<'b> Call<'_, 'b> {
         event: &'static str,
     ) {
         self.edit(target, |list| list.splice(range.clone(), elements.clone()));
-        self.commit(target, event, || Edit::Splice(range, elements.collect()));
+        self.commit(target, event, || target.kind.splice(range, elements.collect()));
     }
 }
 
@@ -183,6 +184,7 @@ fn event_class(kind: Type) -> Classes {
         Type::List => Classes::LIST,
         Type::Set => Classes::SET,
         Type::SortedSet => Classes::SORTED_SET,
+        Type::Stream => Classes::STREAM,
     }
 }
 
