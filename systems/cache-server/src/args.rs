@@ -162,7 +162,15 @@ pub(crate) struct Flags {
 #[derive(Subcommand, Clone, Debug)]
 pub(crate) enum Action {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes
-    Cluster(ClusterCommand),
+    Cluster {
+        /// Keep all keys in one shard and open a Sentinel port on each node, for clients that don't support Redis
+        /// Cluster
+        #[arg(long)]
+        unsharded: bool,
+
+        #[command(flatten)]
+        command: ClusterCommand,
+    },
     #[command(flatten)]
     Admin(admin::Command),
 }
@@ -221,6 +229,7 @@ Exit codes:
 
 Examples:
   cache-server cluster                three nodes on this machine
+  cache-server cluster --unsharded    three nodes for clients without Redis Cluster support
   cache-server --port 6380            then: redis-cli -p 6380
   cache-server --aclfile users.acl    with lines such as: user shop on >PASSWORD ~shop:* +@all -@dangerous
   cache-server --tls-port 6380 --tls-cert-file node.crt --tls-key-file node.key --tls-ca-cert-file ca.crt

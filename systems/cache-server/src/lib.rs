@@ -96,7 +96,9 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         }
     };
     match &flags.action {
-        Some(Action::Cluster(command)) => return command.clone().run(&admin::CacheServer),
+        Some(Action::Cluster { unsharded, command }) => {
+            return command.clone().run(&admin::CacheServer { unsharded: *unsharded });
+        }
         Some(Action::Admin(command)) => return admin::run(command),
         None => {}
     }

@@ -54,6 +54,7 @@ pub(crate) fn lines(map: &Map, members: &Members, observer: &Observer) -> String
             moved.shards, moved.copies, moved.total_copies, moved.primaries
         );
     }
+    let _ = write!(out, "shards:{}\r\n", map.shards.len());
     out
 }
 

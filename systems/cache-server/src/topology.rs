@@ -12,7 +12,7 @@ use raft::NodeId;
 use crate::cluster::Cluster;
 
 /// The id of a node, with as many digits as in Redis.
-fn id(node: NodeId) -> String {
+pub(crate) fn id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn host_and_port(map: &Map, node: NodeId) -> (String, i64) {
 pub(crate) fn locate(key: &[u8], cluster: &Cluster, out: &mut dyn Sink) {
     let map = cluster.node.map();
     let slot = slots::slot(key);
-    let number = slots::shard(slot);
+    let number = if map.is_unsharded() { 0 } else { slots::shard(slot) };
     let shard = &map.shards[usize::from(number)];
 
     let mut nodes: Vec<(NodeId, &str)> = shard.primary.iter().map(|node| (*node, "primary")).collect();

@@ -4,20 +4,22 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
-use cache::slots::SHARDS;
 use node::local::{Change, Clients, Node, Observation, Server};
 
 use super::client::{Client, ClientError};
 use super::locate;
 use super::snapshot::{Fields, Registration, last_rebalance};
 use super::status::describe;
+use crate::args::DEFAULT_SENTINEL_NAME;
 
 const KEY: &str = "greeting";
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// This is longer than the node's own timeout, whose error says more.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(crate) struct CacheServer;
+pub(crate) struct CacheServer {
+    pub(crate) unsharded: bool,
+}
 
 impl Server for CacheServer {
     fn name(&self) -> &'static str {
@@ -30,12 +32,31 @@ impl Server for CacheServer {
 
     fn address_flags(&self, node: &Node) -> Vec<String> {
         let address = node.client_address();
-        vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())]
+        let mut flags = vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())];
+        flags.extend(node.extra_address().map(|address| format!("--sentinel={address}")));
+        // If --data-dir holds a sharded cluster, this flag makes its nodes report the conflict.
+        if self.unsharded {
+            flags.push("--unsharded".to_owned());
+        }
+        flags
+    }
+
+    fn needs_extra_port(&self) -> bool {
+        self.unsharded
     }
 
     fn examples(&self, clients: &Clients) -> Vec<String> {
-        let client = format!("redis-cli -c -p {}", clients.running.port());
-        vec![format!("{client} set {KEY} hello"), format!("{client} get {KEY}")]
+        let sentinels = &clients.extra_addresses;
+        let client = if sentinels.is_empty() {
+            format!("redis-cli -c -p {}", clients.running.port())
+        } else {
+            format!("redis-cli -u redis://{}", clients.running)
+        };
+        let mut lines = vec![format!("{client} set {KEY} hello"), format!("{client} get {KEY}")];
+        if !sentinels.is_empty() {
+            lines.push(format!("# Sentinels for {DEFAULT_SENTINEL_NAME}: {sentinels}"));
+        }
+        lines
     }
 
     fn example_key(&self) -> Option<&'static str> {
@@ -94,7 +115,11 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
     };
     let copies = status.of_node("copies", number).and_then(|line| line.split(',').next()).unwrap_or("-");
     observation.cells = vec![own.shards_served.to_string(), copies.to_owned(), info.keys().to_string()];
-    observation.summary = format!("serves {} of {SHARDS} shards", own.shards_served);
+    observation.summary = match (own.shards_served, status.shards()) {
+        (0, 1) => "relays its clients to the primary".to_owned(),
+        (_, 1) => "serves all keys".to_owned(),
+        (served, shards) => format!("serves {served} of {shards} shards"),
+    };
     observation.is_primary = locate::primary(&mut client, KEY)?.is_some_and(|primary| primary == own.address);
     observation.is_ready = is_ready(&status, &nodes, running);
     Ok(observation)
@@ -108,5 +133,5 @@ fn is_ready(status: &Fields, nodes: &[Registration<'_>], running: &[SocketAddr])
     let served: u64 = nodes.iter().filter(|node| is_running(node)).map(|node| node.shards_served).sum();
     let has_leader = status.get::<u16>("leader").is_some_and(|leader| leader != 0);
     let is_placed = status.get::<u64>("unplaced") == Some(0);
-    has_leader && served == u64::from(SHARDS) && (is_placed || !nodes.iter().all(is_running))
+    has_leader && served == status.shards() && (is_placed || !nodes.iter().all(is_running))
 }

@@ -68,6 +68,8 @@ pub(super) struct Cluster {
     pub(super) term: u64,
     /// False while a new cluster waits for its initial nodes.
     pub(super) is_founded: bool,
+    /// The number of shards, which is 1 in an unsharded cluster.
+    pub(super) shards: u64,
     pub(super) placement: String,
     pub(super) replication: String,
     pub(super) min_copies: u64,
@@ -110,6 +112,11 @@ impl Fields {
             let (node, rest) = value.split_once(',').unwrap_or((value, ""));
             (node.parse() == Ok(number)).then_some(rest)
         })
+    }
+
+    /// Returns the number of shards in a `CACHE STATUS` reply. A release that doesn't report it is always sharded.
+    pub(super) fn shards(&self) -> u64 {
+        self.get("shards").unwrap_or(u64::from(cache::slots::SHARDS))
     }
 
     /// Returns the number of keys in all databases of an `INFO` reply.
@@ -291,6 +298,7 @@ fn summarize(status: &Fields, nodes: &[Node], has_leader: bool) -> Option<Cluste
         leader,
         term: status.get("term")?,
         is_founded: nodes.iter().any(|node| node.shards_served.is_some_and(|shards| shards > 0)),
+        shards: status.shards(),
         // A release that doesn't report its placement has only the default.
         placement: status
             .get("placement")

@@ -1,7 +1,5 @@
 //! Renders the output of `cache-server status`: a table of the nodes, and a summary below it.
 
-use cache::slots::SHARDS;
-
 use super::snapshot::{Cluster, Node, Rebalance, Snapshot, State};
 
 const HEADINGS: [&str; 7] = ["NODE", "ADDRESS", "STATE", "SHARDS SERVED", "COPIES HELD", "KEYS", "MEMORY"];
@@ -71,7 +69,8 @@ fn summary(cluster: &Cluster) -> Vec<String> {
     }
 
     let paused = if cluster.moves_paused { " (moves are paused)" } else { "" };
-    lines.push(format!("placement:   {}{paused}", cluster.placement.escape_debug()));
+    let placement = if cluster.shards == 1 { "unsharded" } else { cluster.placement.as_str() };
+    lines.push(format!("placement:   {}{paused}", placement.escape_debug()));
     if let Some(rebalance) = &cluster.last_rebalance {
         let verb = if cluster.unplaced_shards == 0 { "moved" } else { "reassigned" };
         lines.push(format!("last change: {verb} {}", describe(rebalance)));
@@ -82,9 +81,11 @@ fn summary(cluster: &Cluster) -> Vec<String> {
         cluster.replication.escape_debug(),
         cluster.min_copies
     ));
-    lines.push(match cluster.unplaced_shards {
-        0 => format!("shards:      all {SHARDS} are on their assigned nodes"),
-        unplaced => format!("shards:      {unplaced} of {SHARDS} are not on their assigned nodes"),
+    lines.push(match (cluster.unplaced_shards, cluster.shards) {
+        (0, 1) => "shards:      the only shard is on its assigned nodes".to_owned(),
+        (_, 1) => "shards:      the only shard is not on its assigned nodes".to_owned(),
+        (0, shards) => format!("shards:      all {shards} are on their assigned nodes"),
+        (unplaced, shards) => format!("shards:      {unplaced} of {shards} are not on their assigned nodes"),
     });
     if cluster.lost_shards > 0 {
         lines.push(format!("lost shards: {} lost their last copy and restarted empty", cluster.lost_shards));

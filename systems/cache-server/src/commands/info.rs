@@ -13,10 +13,7 @@ use crate::server::Server;
 pub(super) const REDIS: &str = "7.4.0";
 
 pub(super) fn mode(server: &Server) -> &'static str {
-    match &server.engine {
-        Engine::Alone(_) => "standalone",
-        Engine::Cluster(_) => "cluster",
-    }
+    if server.engine.is_sharded() { "cluster" } else { "standalone" }
 }
 
 pub(super) fn commands<'a>(known: impl ExactSizeIterator<Item = Option<&'a Spec>>, out: &mut dyn Sink) {
@@ -42,15 +39,14 @@ pub(super) fn commands<'a>(known: impl ExactSizeIterator<Item = Option<&'a Spec>
 
 /// The reply to `INFO`, with the fields that Redis clients look for. Without names, it has all sections.
 pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
-    let (databases, process, enabled) = match &server.engine {
-        Engine::Alone(store) => (store.databases().collect(), String::new(), 0),
+    let databases: Vec<(usize, usize)> = match &server.engine {
+        Engine::Alone(store) => store.databases().collect(),
+        Engine::Cluster(cluster) if server.engine.is_sharded() => vec![(cluster.node.keys(), 0)],
         Engine::Cluster(cluster) => {
-            let node = &cluster.node;
-            let process =
-                format!("cache_node:{}\r\ncache_incarnation:{}\r\n", node.id().0, node.incarnation());
-            (vec![(node.keys(), 0)], process, 1)
+            cluster.node.store(0).into_iter().flat_map(cache::Store::databases).collect()
         }
     };
+    let enabled = u8::from(server.engine.is_sharded());
     let (used, evicted) = match &server.engine {
         Engine::Alone(store) => (store.used_memory(), store.evicted()),
         Engine::Cluster(cluster) => (cluster.node.used_memory(), cluster.node.evicted()),
@@ -65,19 +61,8 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
     let scripts = server.scripts.as_ref().map_or(0, |scripts| scripts.count());
     let [channels, patterns, shard_channels] =
         [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| server.subscriptions.names(kind).len());
-    let bits = usize::BITS;
     let sections = [
-        (
-            "Server",
-            format!(
-                "redis_version:{REDIS}\r\nredis_mode:{}\r\ncache_version:{}\r\nprocess_id:{}\r\n\
-                 uptime_in_seconds:{}\r\narch_bits:{bits}\r\n{process}",
-                mode(server),
-                env!("CARGO_PKG_VERSION"),
-                std::process::id(),
-                server.started.elapsed().as_secs(),
-            ),
-        ),
+        ("Server", server_section(server, mode(server))),
         (
             "Clients",
             format!(
@@ -107,6 +92,35 @@ pub(super) fn info(server: &Server, names: &[bytes::Bytes]) -> String {
         ("Cluster", format!("cluster_enabled:{enabled}\r\n")),
         ("Keyspace", keyspace.concat()),
     ];
+    select_sections(&sections, names)
+}
+
+impl Server {
+    /// Returns the reply to `INFO` on the Sentinel port, given the fields of its Sentinel section.
+    pub(crate) fn sentinel_info(&self, fields: String, names: &[bytes::Bytes]) -> String {
+        select_sections(&[("Server", server_section(self, "sentinel")), ("Sentinel", fields)], names)
+    }
+}
+
+fn server_section(server: &Server, mode: &str) -> String {
+    let process = match &server.engine {
+        Engine::Alone(_) => String::new(),
+        Engine::Cluster(cluster) => {
+            let node = &cluster.node;
+            format!("cache_node:{}\r\ncache_incarnation:{}\r\n", node.id().0, node.incarnation())
+        }
+    };
+    format!(
+        "redis_version:{REDIS}\r\nredis_mode:{mode}\r\ncache_version:{}\r\nprocess_id:{}\r\n\
+         uptime_in_seconds:{}\r\narch_bits:{}\r\n{process}",
+        env!("CARGO_PKG_VERSION"),
+        std::process::id(),
+        server.started.elapsed().as_secs(),
+        usize::BITS,
+    )
+}
+
+fn select_sections(sections: &[(&str, String)], names: &[bytes::Bytes]) -> String {
     let is_asked = |section: &str| {
         let has = |name: &bytes::Bytes| {
             [section, "all", "default", "everything"]

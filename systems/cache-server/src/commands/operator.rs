@@ -12,6 +12,8 @@ use crate::engine::Engine;
 use crate::preview;
 use crate::topology::{locate, topology};
 
+const NO_CLUSTER: &str = "ERR This instance has cluster support disabled";
+
 impl Turn<'_> {
     pub(super) fn cluster_command(&mut self, command: Command) -> Done {
         let cluster = require_cluster(&mut self.server.engine)?;
@@ -22,6 +24,8 @@ impl Turn<'_> {
         };
         match command {
             Command::Cluster(_) if cluster.is_starting() => return Err(Refusal::Later),
+            // Some clients try these commands to find out whether they should use Redis Cluster.
+            Command::Cluster(_) if cluster.node.map().is_unsharded() => return Err(error(NO_CLUSTER)),
             Command::Cluster(asked) => connection.sink(|out| topology(&asked, cluster, out)),
             Command::Preview(asked) => reply::text(
                 &mut connection.replies,
@@ -63,7 +67,7 @@ impl Turn<'_> {
 }
 
 fn require_cluster(engine: &mut Engine) -> Result<&mut Cluster, Refusal> {
-    engine.cluster().ok_or_else(|| error("ERR This instance has cluster support disabled"))
+    engine.cluster().ok_or_else(|| error(NO_CLUSTER))
 }
 
 /// Writes, for each shard of which this process has an in-sync copy, the number of its last record and the digest of its

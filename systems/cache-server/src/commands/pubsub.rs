@@ -11,8 +11,8 @@ use crate::pubsub::{Kind, Publication, confirm, may_receive};
 const MAX_PUBLISHED_BYTES: usize = 64 << 20;
 
 impl Turn<'_> {
-    pub(super) fn pubsub_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
-        let kind = Kind::from_command(spec.name);
+    pub(crate) fn pubsub_command(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
+        let kind = Kind::from_command(spec.name, self.connection.is_sentinel);
         match spec.name {
             "pubsub" => return self.describe_subscriptions(words[1], &words[2..]),
             "unsubscribe" | "punsubscribe" | "sunsubscribe" => self.unsubscribe(spec.name, &words[1..]),
@@ -66,7 +66,8 @@ impl Turn<'_> {
 
     /// Ends these subscriptions, or all subscriptions of the command's kind if there are no names.
     fn unsubscribe(&mut self, command: &str, names: &[&[u8]]) {
-        let (client, kind) = (self.connection.number, Kind::from_command(command));
+        let client = self.connection.number;
+        let kind = Kind::from_command(command, self.connection.is_sentinel);
         let subscriptions = &mut self.server.subscriptions;
         let names = match names {
             [] => subscriptions.names_of(client, kind),

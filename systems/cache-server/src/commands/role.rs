@@ -2,20 +2,31 @@
 //!
 //! Redis replicates whole nodes, and this cache replicates shards. Every node is therefore a master, and its replicas
 //! are the nodes that hold an in-sync copy of at least one shard that it serves. Offsets count batches, not bytes.
+//!
+//! In an unsharded cluster, only the primary is a master. Sentinel clients check this after they connect.
 
 use std::fmt::Write as _;
 
 use cache::reply;
 
 use crate::engine::Engine;
+use crate::sentinel::is_primary_up;
 use crate::topology::host_and_port;
 
 /// The replication state of this node.
 #[derive(Default)]
 pub(super) struct Role {
-    /// The last batch that this node has sent.
+    /// The last batch that this node has sent, or that it has received from `primary`.
     offset: u64,
     replicas: Vec<Replica>,
+    /// The primary of an unsharded cluster, unless that is this node.
+    primary: Option<Primary>,
+}
+
+struct Primary {
+    host: String,
+    port: i64,
+    is_up: bool,
 }
 
 struct Replica {
@@ -30,6 +41,15 @@ impl Role {
         let mut role = Role::default();
         let Engine::Cluster(cluster) = engine else { return role };
         let map = cluster.node.map();
+        if !engine.is_sharded() && !cluster.node.leads(0) {
+            let primary = map.shards[0].primary;
+            let (host, port) = primary.map_or_else(|| ("?".to_owned(), 0), |node| host_and_port(map, node));
+            let received =
+                primary.and_then(|node| Some(cluster.node.taken_from(node, map.incarnation(node)?)));
+            role.offset = received.unwrap_or(0);
+            role.primary = Some(Primary { host, port, is_up: is_primary_up(cluster) });
+            return role;
+        }
         for (peer, sent, acknowledged) in cluster.node.peers() {
             role.offset = role.offset.max(sent);
             let mut served = (0..map.shards.len()).filter(|shard| cluster.node.leads(*shard));
@@ -43,7 +63,16 @@ impl Role {
 
     /// Returns the fields of `INFO replication`.
     pub(super) fn info(&self) -> String {
-        let mut text = format!("role:master\r\nconnected_slaves:{}\r\n", self.replicas.len());
+        let mut text = match &self.primary {
+            Some(Primary { host, port, is_up }) => format!(
+                "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{}\r\n\
+                 slave_repl_offset:{}\r\n",
+                if *is_up { "up" } else { "down" },
+                self.offset
+            ),
+            None => "role:master\r\n".to_owned(),
+        };
+        let _ = write!(text, "connected_slaves:{}\r\n", self.replicas.len());
         for (number, Replica { host, port, offset }) in self.replicas.iter().enumerate() {
             // The lag is in whole seconds, and a node that lags by 0.4 s is no longer listed.
             let _ =
@@ -55,6 +84,15 @@ impl Role {
 
     /// Writes the reply to `ROLE`.
     pub(super) fn write(&self, out: &mut Vec<u8>) {
+        if let Some(Primary { host, port, is_up }) = &self.primary {
+            reply::list(out, 5);
+            reply::text(out, b"slave");
+            reply::text(out, host.as_bytes());
+            reply::integer(out, *port);
+            reply::text(out, if *is_up { "connected" } else { "connect" }.as_bytes());
+            reply::integer(out, self.offset.cast_signed());
+            return;
+        }
         reply::list(out, 3);
         reply::text(out, b"master");
         reply::integer(out, self.offset.cast_signed());

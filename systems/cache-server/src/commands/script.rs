@@ -14,7 +14,6 @@ use cache_scripts::{Host, Script, Scripts};
 
 use super::permissions::denied_in_script;
 use super::{Done, Turn, Unit, error, is};
-use crate::engine::Engine;
 
 /// How often the other clients are answered while a script is busy.
 const ANSWER_EVERY: Duration = Duration::from_millis(10);
@@ -132,7 +131,7 @@ impl Turn<'_> {
         unit: &mut Unit,
     ) -> Result<bool, cache::replication::Refusal> {
         let Some(flags) = script.flags else { return Ok(!spec.has(table::READS)) };
-        if flags.refuses_clusters && matches!(self.server.engine, Engine::Cluster(_)) {
+        if flags.refuses_clusters && self.server.engine.is_sharded() {
             return Err(error("ERR Can not run script on cluster, 'no-cluster' flag is set."));
         }
         if !flags.never_writes && spec.has(table::READS) {

@@ -13,7 +13,6 @@ use super::role::Role;
 use super::{Done, Turn, error, is};
 use crate::acl::Login;
 use crate::connection::Connection;
-use crate::engine::Engine;
 use crate::replicas::Waiting;
 use crate::server::Server;
 use crate::tracking;
@@ -57,8 +56,10 @@ impl Turn<'_> {
         self.connection.database =
             match (usize::try_from(number(database).map_err(error)?), &self.server.engine) {
                 (Ok(database), engine) if database < engine.databases() => database,
-                (_, Engine::Alone(_)) => return Err(error("ERR DB index is out of range")),
-                (_, Engine::Cluster(_)) => return Err(error("ERR SELECT is not allowed in cluster mode")),
+                (_, engine) if engine.is_sharded() => {
+                    return Err(error("ERR SELECT is not allowed in cluster mode"));
+                }
+                _ => return Err(error("ERR DB index is out of range")),
             };
         self.connection.refused_select = None;
         self.status("OK")
@@ -140,7 +141,7 @@ fn greet(connection: &mut Connection, hello: Hello, server: &Server) {
     }
     let number = i64::try_from(connection.number).unwrap_or(i64::MAX);
     let version = if connection.speaks_resp3 { 3 } else { 2 };
-    let mode = mode(server);
+    let mode = if connection.is_sentinel { "sentinel" } else { mode(server) };
     connection.sink(|out| {
         out.map(7);
         let out = out.bytes();

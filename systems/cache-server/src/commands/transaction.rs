@@ -98,7 +98,7 @@ impl Turn<'_> {
 
     pub(super) fn enqueue(&mut self, spec: &'static Spec, words: &[&[u8]]) -> Done {
         let changes_all_slots =
-            spec.writes() && spec.keys(words).next().is_none() && self.server.engine.cluster().is_some();
+            spec.writes() && spec.keys(words).next().is_none() && self.server.engine.is_sharded();
         let admitted = match self.unit_for(spec.keys(words), spec.writes()) {
             _ if spec.has(table::NO_MULTI) || changes_all_slots => {
                 Err(error("ERR Command not allowed inside a transaction"))

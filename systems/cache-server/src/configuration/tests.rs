@@ -43,6 +43,14 @@ fn flags_override_the_file() {
 }
 
 #[test]
+fn file_can_select_the_unsharded_mode() {
+    let file = "unsharded yes\nsentinel 127.0.0.1:26379\ndatabases 16\nsave ''";
+    let found = resolved(file, &["--initial-cluster=n1=http://127.0.0.1:1"]).unwrap();
+    assert_eq!(found.arguments[2..], ["--unsharded", "--sentinel=127.0.0.1:26379"]);
+    assert!(found.warnings.is_empty(), "{found:?}");
+}
+
+#[test]
 fn invalid_or_unsupported_line_is_rejected_with_its_location() {
     for (line, expected) in [
         ("save 60 1", "`save`: this server never writes"),

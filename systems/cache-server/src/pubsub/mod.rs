@@ -21,7 +21,7 @@ use crate::server::Server;
 /// A published message.
 #[derive(Clone, Debug)]
 pub(crate) struct Publication {
-    /// Either [`Kind::Channel`] or [`Kind::Shard`].
+    /// [`Kind::Channel`], [`Kind::Shard`] or [`Kind::Event`].
     pub(crate) kind: Kind,
     pub(crate) channel: Bytes,
     pub(crate) message: Bytes,
@@ -62,12 +62,14 @@ pub(crate) fn confirm(
     name: Option<&[u8]>,
 ) {
     let count = |kind| subscriptions.count_of(connection.number, kind);
-    let (unsharded, sharded) = (count(Kind::Channel) + count(Kind::Pattern), count(Kind::Shard));
-    connection.is_subscribed = unsharded + sharded > 0;
+    let total: usize = Kind::ALL.into_iter().map(count).sum();
+    let sharded = count(Kind::Shard);
+    connection.is_subscribed = total > 0;
     begin_push(connection, 3);
     reply::text(&mut connection.replies, command.as_bytes());
     connection.sink(|out| out.text_or_nil(name));
-    let remaining = if Kind::from_command(command) == Kind::Shard { sharded } else { unsharded };
+    let kind = Kind::from_command(command, connection.is_sentinel);
+    let remaining = if kind == Kind::Shard { sharded } else { total - sharded };
     reply::integer(&mut connection.replies, remaining.try_into().unwrap_or(i64::MAX));
 }
 
@@ -78,6 +80,8 @@ impl Server {
             self.deliver(&publication, current.as_deref_mut());
             if let Engine::Cluster(cluster) = &mut self.engine
                 && publication.kind == Kind::Channel
+                // In an unsharded cluster, all subscribers are connected or relayed to the primary.
+                && !cluster.node.map().is_unsharded()
             {
                 cluster.forward(&publication);
             }
@@ -93,7 +97,7 @@ impl Server {
     }
 
     /// Writes a message to every subscriber on this node.
-    fn deliver(&mut self, publication: &Publication, mut current: Option<&mut Connection>) {
+    pub(crate) fn deliver(&mut self, publication: &Publication, mut current: Option<&mut Connection>) {
         let Publication { kind, channel, message } = publication;
         let limit = self.settings.pubsub_buffer_limit();
         for (client, pattern) in self.subscriptions.receivers(*kind, channel) {

@@ -12,12 +12,21 @@ pub(crate) enum Kind {
     Channel,
     Pattern,
     Shard,
+    /// A channel on the Sentinel port.
+    Event,
+    /// A pattern on the Sentinel port.
+    EventPattern,
 }
 
 impl Kind {
+    pub(super) const ALL: [Kind; 5] =
+        [Kind::Channel, Kind::Pattern, Kind::Shard, Kind::Event, Kind::EventPattern];
+
     /// Returns the kind that a command such as `psubscribe` or `spublish` refers to.
-    pub(crate) fn from_command(name: &str) -> Kind {
+    pub(crate) fn from_command(name: &str, is_sentinel: bool) -> Kind {
         match name {
+            "psubscribe" | "punsubscribe" if is_sentinel => Kind::EventPattern,
+            _ if is_sentinel => Kind::Event,
             "psubscribe" | "punsubscribe" => Kind::Pattern,
             "ssubscribe" | "sunsubscribe" | "spublish" => Kind::Shard,
             _ => Kind::Channel,
@@ -29,7 +38,7 @@ impl Kind {
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     /// For each kind, the subscribers of each channel or pattern.
-    by_name: [BTreeMap<Bytes, BTreeSet<ClientId>>; 3],
+    by_name: [BTreeMap<Bytes, BTreeSet<ClientId>>; Kind::ALL.len()],
     by_client: BTreeMap<(ClientId, Kind), BTreeSet<Bytes>>,
 }
 
@@ -57,7 +66,7 @@ impl Subscriptions {
 
     /// Removes all subscriptions of a client.
     pub(crate) fn remove_client(&mut self, client: ClientId) {
-        for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
+        for kind in Kind::ALL {
             for name in self.names_of(client, kind) {
                 self.remove(client, kind, &name);
             }
@@ -88,9 +97,10 @@ impl Subscriptions {
         kind: Kind,
         channel: &[u8],
     ) -> impl Iterator<Item = (ClientId, Option<&Bytes>)> {
-        let patterns = self.by_name[Kind::Pattern as usize].iter();
+        let pattern_kind = if kind == Kind::Event { Kind::EventPattern } else { Kind::Pattern };
+        let patterns = self.by_name[pattern_kind as usize].iter();
         let matching =
-            patterns.filter(move |(pattern, _)| kind == Kind::Channel && pattern::matches(pattern, channel));
+            patterns.filter(move |(pattern, _)| kind != Kind::Shard && pattern::matches(pattern, channel));
         let by_pattern = matching
             .flat_map(|(pattern, clients)| clients.iter().map(move |client| (*client, Some(pattern))));
         self.subscribers(kind, channel).map(|client| (client, None)).chain(by_pattern)

@@ -65,3 +65,24 @@ fn value_survives_the_replacement_of_its_primary() {
     writeln!(actions, "quit").unwrap();
     assert!(cluster.wait().unwrap().success());
 }
+
+#[test]
+fn unsharded_cluster_prints_its_sentinels() {
+    let scratch = TempDir::new().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cache-server"));
+    command.args(["cluster", "--unsharded", "--port", "0"]).env("TMPDIR", scratch.path());
+    let mut cluster = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut actions = cluster.stdin.take().unwrap();
+    let lines = &mut BufReader::new(cluster.stdout.take().unwrap()).lines();
+
+    let line = until(lines, "Sentinels for mymaster");
+    let sentinels: Vec<SocketAddr> = line.split([' ', ',']).filter_map(|word| word.parse().ok()).collect();
+    assert_eq!(sentinels.len(), 3, "{line}");
+    until(lines, "the cluster is ready");
+    for sentinel in sentinels {
+        assert_eq!(Client::of(sentinel).ask("ROLE"), "*2 sentinel *1 mymaster");
+    }
+
+    writeln!(actions, "quit").unwrap();
+    assert!(cluster.wait().unwrap().success());
+}

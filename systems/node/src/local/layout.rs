@@ -47,7 +47,7 @@ pub(super) struct Layout {
     manifest: Manifest,
     directory: PathBuf,
     first_port: u16,
-    ports: BTreeMap<u32, [Port; 2]>,
+    ports: BTreeMap<u32, Vec<Port>>,
     /// The next node to add. It keeps its ports if adding fails, because the cluster may have added it anyway.
     candidate: Option<Node>,
     lock: File,
@@ -61,6 +61,7 @@ impl Layout {
         directory: Option<&Path>,
         nodes: Option<u8>,
         first_port: u16,
+        has_extra_port: bool,
     ) -> Result<Layout, ClusterError> {
         let mut temporary = None;
         let directory = if let Some(directory) = directory {
@@ -90,15 +91,15 @@ impl Layout {
         let ports = BTreeMap::new();
         let mut layout = Layout { manifest, directory, first_port, ports, candidate: None, lock, temporary };
         if is_new {
-            layout.found(nodes.unwrap_or(DEFAULT_NODES))?;
+            layout.found(nodes.unwrap_or(DEFAULT_NODES), has_extra_port)?;
         } else {
             layout.reserve_stored_ports()?;
         }
         Ok(layout)
     }
 
-    fn found(&mut self, count: u8) -> Result<(), ClusterError> {
-        let nodes: Vec<Node> = (0..count).map(|_| self.allocate()).collect::<Result<_, _>>()?;
+    fn found(&mut self, count: u8, has_extra_port: bool) -> Result<(), ClusterError> {
+        let nodes: Vec<Node> = (0..count).map(|_| self.allocate(has_extra_port)).collect::<Result<_, _>>()?;
         let list = initial_cluster(nodes.iter());
         let founder =
             |node| Member { node, initial_cluster: list.clone(), is_founder: true, is_leaving: false };
@@ -115,18 +116,24 @@ impl Layout {
                     source,
                 })
             };
-            self.ports.insert(node.number, [reserve(node.client_port)?, reserve(node.peer_port)?]);
+            let ports = [node.client_port, node.peer_port].into_iter().chain(node.extra_port);
+            self.ports.insert(node.number, ports.map(reserve).collect::<Result<_, _>>()?);
         }
         Ok(())
     }
 
-    fn allocate(&mut self) -> Result<Node, ClusterError> {
+    fn allocate(&mut self, has_extra_port: bool) -> Result<Node, ClusterError> {
         let client = Port::reserve_from(self.first_port)?;
         let peer = Port::reserve_from(self.first_port)?;
+        let extra = has_extra_port.then(|| Port::reserve_from(self.first_port)).transpose()?;
         self.manifest.last_number += 1;
-        let node =
-            Node { number: self.manifest.last_number, client_port: client.number, peer_port: peer.number };
-        self.ports.insert(node.number, [client, peer]);
+        let node = Node {
+            number: self.manifest.last_number,
+            client_port: client.number,
+            peer_port: peer.number,
+            extra_port: extra.as_ref().map(|port| port.number),
+        };
+        self.ports.insert(node.number, [client, peer].into_iter().chain(extra).collect());
         Ok(node)
     }
 
@@ -134,7 +141,7 @@ impl Layout {
     pub(super) fn candidate(&mut self) -> Result<Node, ClusterError> {
         let node = match self.candidate.take() {
             Some(node) => node,
-            None => self.allocate()?,
+            None => self.allocate(self.members().iter().any(|member| member.node.extra_port.is_some()))?,
         };
         Ok(self.candidate.insert(node).clone())
     }

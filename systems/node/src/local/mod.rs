@@ -41,7 +41,7 @@ const MAX_NODES: u8 = 9;
 /// Flags that would change a node's identity or addresses, or lock this command out. An entry that ends in a dash is
 /// a prefix.
 const RESERVED_FLAGS: &str = "name data-dir port bind config-file etcd-env requirepass aclfile user include listen- advertise- \
-    initial- cluster-announce- peer- tls- cert-file certificate-file";
+    initial- cluster-announce- peer- tls- cert-file certificate-file sentinel sentinel-";
 
 const AFTER_HELP: &str = "\
 Actions, one per line on standard input:
@@ -109,7 +109,13 @@ impl ClusterCommand {
             // From here on, a signal must not kill this process before it has cleaned up.
             let signals = event_loop::Signals::install()?;
             let first_port = self.port.unwrap_or_else(|| server.default_port());
-            let layout = Layout::open(server.name(), self.data_dir.as_deref(), self.nodes, first_port)?;
+            let layout = Layout::open(
+                server.name(),
+                self.data_dir.as_deref(),
+                self.nodes,
+                first_port,
+                server.needs_extra_port(),
+            )?;
             let supervisor = Supervisor::start(server, layout, self.flags)?;
             event_loop::run(supervisor, signals).await
         })

@@ -27,6 +27,11 @@ pub trait Server {
     /// `--initial-cluster` flags, which all servers share.
     fn address_flags(&self, node: &Node) -> Vec<String>;
 
+    /// True if each node of a new cluster needs a second port for clients, which is [`Node::extra_address`].
+    fn needs_extra_port(&self) -> bool {
+        false
+    }
+
     /// Lines that tell the user how to write and read a value.
     fn examples(&self, clients: &Clients) -> Vec<String>;
 
@@ -107,6 +112,8 @@ pub struct Node {
     pub(super) number: u32,
     pub(super) client_port: u16,
     pub(super) peer_port: u16,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) extra_port: Option<u16>,
 }
 
 impl Node {
@@ -118,6 +125,11 @@ impl Node {
     /// The address for clients.
     pub fn client_address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.client_port))
+    }
+
+    /// The second address for clients, if the server [needs one](Server::needs_extra_port).
+    pub fn extra_address(&self) -> Option<SocketAddr> {
+        self.extra_port.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     }
 
     /// The address for other nodes.
@@ -132,6 +144,8 @@ impl Node {
 pub struct Clients {
     /// The client addresses of all nodes, separated by commas.
     pub addresses: String,
+    /// The [extra addresses](Node::extra_address) of all nodes, separated by commas.
+    pub extra_addresses: String,
     /// An address for clients that take only one. If possible, its node is running and is not the primary, so the
     /// address still works after `kill`.
     pub running: SocketAddr,

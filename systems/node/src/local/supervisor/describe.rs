@@ -61,8 +61,11 @@ impl Supervisor<'_> {
         // In a new cluster, the primary isn't known yet, but it is usually the first node.
         let safest = all.iter().max_by_key(|address| (running.contains(address), Some(**address) != primary));
         let addresses: Vec<String> = all.iter().map(ToString::to_string).collect();
+        let extra = self.layout.members().iter().filter_map(|member| member.node.extra_address());
+        let extra: Vec<String> = extra.map(|address| address.to_string()).collect();
         self.server.examples(&Clients {
             addresses: addresses.join(","),
+            extra_addresses: extra.join(","),
             running: *safest.expect("a cluster has a member"),
             program: invocation(),
         })
