@@ -35,7 +35,7 @@ use crate::run::any_plan::AnyName;
 use crate::run::options::RunOptions;
 use crate::run::plan::Plan;
 use crate::run::settings::Settings;
-use crate::run::variant::Variant;
+use crate::run::variant::{Placement, Variant};
 use crate::run::{Needs, ObservedRun, RunConfig, run};
 use crate::shrink::recorded_ops::{Drained, RecordedOps, ReplayOp};
 
@@ -374,7 +374,7 @@ struct Simulation<'a> {
     config: &'a RunConfig,
     ops: OpSource<'a>,
     options: RunOptions<'a>,
-    placement: cache::placement::Strategy,
+    placement: Placement,
 }
 
 impl Simulation<'_> {

@@ -54,6 +54,7 @@ use crate::cluster::second_core::{Input, SecondCore, SecondPlane};
 use crate::cluster::transfers::LeaderTransfers;
 use crate::random::RandomStream;
 use crate::run::settings::Settings;
+use crate::run::variant::Placement;
 use crate::system::{Background, Machine};
 
 const SECOND: u64 = 1_000_000_000;
@@ -143,7 +144,7 @@ pub(crate) struct ClusterConfig {
     /// Whether processes also do what servers do [beside](Background) the state machine.
     pub(crate) has_background: bool,
     /// The placement with which the cache is created.
-    pub(crate) placement: cache::placement::Strategy,
+    pub(crate) placement: Placement,
 }
 
 pub(crate) struct SimCluster<M: Machine> {

@@ -26,6 +26,7 @@ use crate::cluster::network::{Arrival, Arrivals, Network, Parcel};
 use crate::cluster::node::{Node, NodeState};
 use crate::random::RandomStream;
 use crate::run::settings::Settings;
+use crate::run::variant::Placement;
 use crate::system::Machine;
 
 /// How long it takes until a second core learns that the replica has applied entries, in nanoseconds: usually, and in one
@@ -112,7 +113,7 @@ pub(crate) struct Process<'a> {
     pub(crate) is_calm: bool,
     pub(crate) settings: &'a Settings,
     /// The placement with which the cache is created.
-    pub(crate) placement: cache::placement::Strategy,
+    pub(crate) placement: Placement,
 }
 
 /// What second cores of this state machine send to each other.

@@ -20,7 +20,7 @@ fn cluster_of(seed: u64, nodes: u16) -> SimCluster<kv::Store> {
         settings,
         bugs,
         has_background: false,
-        placement: cache::placement::Strategy::default(),
+        placement: Placement::default(),
     });
     for node in 0..usize::from(nodes) {
         cluster.start_process(node);

@@ -24,7 +24,6 @@ use std::fmt::Write as _;
 use std::hash::Hash;
 use std::time::Duration;
 
-use cache::placement::Strategy;
 use nemesis::{AppliedFault, Nemesis, Schedule, Time};
 use raft::Bugs;
 use raft::script::Move;
@@ -49,6 +48,7 @@ use crate::panics;
 use crate::random::RandomStream;
 use crate::run::options::RunOptions;
 use crate::run::settings::Settings;
+use crate::run::variant::Placement;
 use crate::system::{Background as _, Machine};
 
 const SECOND: u64 = 1_000_000_000;
@@ -180,7 +180,7 @@ pub(crate) struct Needs {
     pub(crate) situations: &'static [&'static str],
     pub(crate) audit: Option<Audit>,
     /// The placement with which the cache is created.
-    pub(crate) placement: Strategy,
+    pub(crate) placement: Placement,
 }
 
 /// Runs one configuration.

@@ -4,15 +4,21 @@ use cache::placement::Strategy;
 
 use crate::system::System;
 
-/// The name of the cache with the hash ring in a replay file.
-const CACHE_RING: &str = "cache-ring";
+/// The way in which the cache distributes its keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Placement {
+    #[default]
+    Balanced,
+    Ring,
+    Unsharded,
+}
 
 /// A system and its options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Variant {
     pub(crate) system: System,
     /// The cache's placement. Other systems have the default.
-    pub(crate) placement: Strategy,
+    pub(crate) placement: Placement,
 }
 
 /// The reason that an option can't be set.
@@ -20,48 +26,77 @@ pub(crate) struct Variant {
 #[non_exhaustive]
 pub enum OptionError {
     /// The system has no option of this name.
-    #[error("unknown option; the only simulated option is `placement`, for --system cache")]
+    #[error("unknown option; the only simulated options are `placement` and `unsharded`, for --system cache")]
     UnknownName,
     /// The option doesn't accept this value.
     #[error("the placement must be `balanced` or `ring`")]
     UnknownValue,
+    /// The option needs a boolean value.
+    #[error("the value must be `true` or `false`")]
+    NotBoolean,
+    /// Both the ring and the unsharded mode were selected.
+    #[error("placement=ring can't be combined with unsharded=true")]
+    UnshardedRing,
 }
 
 impl From<System> for Variant {
     fn from(system: System) -> Variant {
-        Variant { system, placement: Strategy::default() }
+        Variant { system, placement: Placement::default() }
     }
 }
 
 impl Variant {
     /// Finds a variant by its name in a replay file.
     pub(crate) fn from_name(name: &str) -> Option<Variant> {
-        if name == CACHE_RING {
-            return Some(Variant { system: System::Cache, placement: Strategy::Ring });
-        }
-        System::named(name).map(Variant::from)
+        let caches = [Placement::Ring, Placement::Unsharded]
+            .map(|placement| Variant { system: System::Cache, placement });
+        caches
+            .into_iter()
+            .find(|cache| cache.name() == name)
+            .or_else(|| System::named(name).map(Variant::from))
     }
 
     /// Returns the name for a replay file.
     pub(crate) fn name(self) -> &'static str {
-        if self.placement == Strategy::Ring { CACHE_RING } else { self.system.name() }
+        match self.placement {
+            Placement::Balanced => self.system.name(),
+            Placement::Ring => "cache-ring",
+            Placement::Unsharded => "cache-unsharded",
+        }
     }
 
     /// Sets an option.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
-        if self.system != System::Cache || name != "placement" {
-            return Err(OptionError::UnknownName);
+        let mut is_ring = self.placement == Placement::Ring;
+        let mut is_unsharded = self.placement == Placement::Unsharded;
+        match (self.system, name) {
+            (System::Cache, "placement") => {
+                is_ring = Strategy::from_name(value).ok_or(OptionError::UnknownValue)? == Strategy::Ring;
+            }
+            (System::Cache, "unsharded") => {
+                is_unsharded = match value {
+                    "true" | "yes" | "on" => true,
+                    "false" | "no" | "off" => false,
+                    _ => return Err(OptionError::NotBoolean),
+                };
+            }
+            _ => return Err(OptionError::UnknownName),
         }
-        self.placement = Strategy::from_name(value).ok_or(OptionError::UnknownValue)?;
+        self.placement = match (is_ring, is_unsharded) {
+            (false, false) => Placement::Balanced,
+            (true, false) => Placement::Ring,
+            (false, true) => Placement::Unsharded,
+            (true, true) => return Err(OptionError::UnshardedRing),
+        };
         Ok(())
     }
 
     /// Returns the names and values of the options that differ from their defaults.
     pub(crate) fn options(self) -> Vec<(&'static str, &'static str)> {
-        if self.placement == Strategy::default() {
-            Vec::new()
-        } else {
-            vec![("placement", self.placement.name())]
+        match self.placement {
+            Placement::Balanced => Vec::new(),
+            Placement::Ring => vec![("placement", "ring")],
+            Placement::Unsharded => vec![("unsharded", "true")],
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::system::{OpSource, System, simulate};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayFile {
-    /// The system, or `cache-ring` for the cache with the hash ring.
+    /// The system, or `cache-ring` or `cache-unsharded` for the cache in that mode.
     pub system: String,
     /// The workload.
     pub workload: String,

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use nemesis::{Kind, Kinds};
-use sim::{AnyPlan, Plan, ReplayFile, RunOptions, System, sweep};
+use sim::{AnyPlan, OptionError, Plan, ReplayFile, RunOptions, System, sweep};
 use workload::Name;
 
 fn plan(workload: Name, nodes: u16) -> Plan {
@@ -69,17 +69,35 @@ fn bugs_of_lists_and_sets_are_detected() {
     }
 }
 
-fn with_ring(plan: Plan) -> AnyPlan {
+fn with_option(plan: Plan, name: &str, value: &str) -> AnyPlan {
     let mut plan = AnyPlan::from(plan);
-    plan.set_option("placement", "ring").expect("the cache has this option");
+    plan.set_option(name, value).expect("the cache has this option");
     plan
 }
 
 #[test]
 fn ring_is_valid_under_partitions_kills_and_membership_changes() {
     let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Membership]);
-    let plan = with_ring(Plan { kinds, ..plan(Name::CasRegister, 5) });
-    let seeds = crate::simulator::seeds(24);
+    let plan = with_option(Plan { kinds, ..plan(Name::CasRegister, 5) }, "placement", "ring");
+    assert_survives(&plan, crate::simulator::seeds(24), Kind::Membership);
+}
+
+#[test]
+fn unsharded_cache_is_valid_under_partitions_kills_and_pauses() {
+    let kinds = Kinds::of([Kind::Partition, Kind::Kill, Kind::Pause]);
+    let plan = with_option(Plan { kinds, ..plan(Name::Register, 3) }, "unsharded", "true");
+    assert_survives(&plan, crate::simulator::seeds(12), Kind::Kill);
+}
+
+#[test]
+fn unsharded_option_rejects_the_ring_and_unknown_values() {
+    let mut plan = with_option(plan(Name::Register, 3), "unsharded", "true");
+    assert_eq!(plan.set_option("placement", "ring"), Err(OptionError::UnshardedRing));
+    assert_eq!(plan.set_option("unsharded", "maybe"), Err(OptionError::NotBoolean));
+}
+
+/// Asserts that the first seeds are valid, and that this kind of fault occurred.
+fn assert_survives(plan: &AnyPlan, seeds: u64, kind: Kind) {
     let mut swept = sim::SweepResult::default();
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
     if let Some((seed, run)) = &swept.failed {
@@ -87,18 +105,28 @@ fn ring_is_valid_under_partitions_kills_and_membership_changes() {
     }
     assert!(swept.without_verdict == 0, "{:?}", swept.no_verdicts);
     assert!(swept.conclusive >= seeds * 9 / 10, "{:?}", swept.unproven);
-    assert!(swept.table.faults.get(&Kind::Membership).is_some_and(|(runs, ..)| *runs > 0));
+    assert!(swept.table.faults.get(&kind).is_some_and(|(runs, ..)| *runs > 0));
 }
 
 #[test]
-fn reduced_failure_keeps_the_ring() {
+fn reduced_failure_keeps_its_options() {
+    assert!(reduced_trace("placement", "ring").contains("the placement is ring"));
+    assert!(reduced_trace("unsharded", "true").contains("the cluster is unsharded"));
+}
+
+/// Reduces a failure of the cache with this option, and returns the trace of its replay.
+fn reduced_trace(name: &str, value: &str) -> String {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
-    let plan = with_ring(Plan { bugs, time_limit: Duration::from_secs(1), ..plan(Name::Register, 3) });
+    let plan = with_option(
+        Plan { bugs, time_limit: Duration::from_secs(1), ..plan(Name::Register, 3) },
+        name,
+        value,
+    );
     let reduced = plan.shrink(0, &mut |_, _, _| {}, &AtomicBool::new(false)).unwrap();
     let file = ReplayFile::parse(&reduced.file.to_json()).unwrap();
     let replayed = file.run(RunOptions::traced()).unwrap().result;
     assert!(replayed.outcome.is_failure() && file.simulated() == Some(System::Cache));
-    assert!(replayed.trace.unwrap().contains("the placement is ring"));
+    replayed.trace.unwrap()
 }
 
 /// The log is slow in this run, so a replaced primary needs long to count its losses.

@@ -15,8 +15,6 @@ use rand::seq::IteratorRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use super::SHARDS;
-
 const CLIENT: ClientId = 1;
 /// The time between two reads, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 10..200;
@@ -45,8 +43,8 @@ struct Kept {
 }
 
 impl Keeper {
-    pub(super) fn new(seed: u64) -> Keeper {
-        let mut tracking = Tracking::with_fixed_seed(SHARDS);
+    pub(super) fn new(seed: u64, shards: usize) -> Keeper {
+        let mut tracking = Tracking::with_fixed_seed(shards);
         let on = cache::command::TrackingOptions { is_on: true, ..Default::default() };
         tracking.set(CLIENT, on).expect("these options are valid");
         Keeper {

@@ -5,6 +5,7 @@
 //! cluster.
 
 mod collections;
+mod databases;
 mod keeper;
 mod machine;
 mod observer;
@@ -27,7 +28,7 @@ pub(crate) use machine::Cluster;
 use machine::{Query, Reply};
 pub use settings::CacheSettings;
 
-/// How many shards a simulated cluster has.
+/// How many shards a simulated cluster has, unless it is unsharded.
 const SHARDS: usize = 8;
 
 /// A command of a client.
@@ -89,6 +90,12 @@ impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRA
             replica::Outcome::Done(Reply::Answer(answer)) => answer,
             replica::Outcome::Done(Reply::Closed) => {
                 return Ok(Next::Over(unanswered(changes, "the connection was closed".to_owned())));
+            }
+            replica::Outcome::Done(Reply::Relay(primary)) if asked == 1 => {
+                return Ok(Next::Elsewhere(primary, self.call(op, key), asked + 1));
+            }
+            replica::Outcome::Done(Reply::Relay(_)) => {
+                return Ok(Next::Over(Outcome::Fail("relayed to a node that is not the primary".to_owned())));
             }
             replica::Outcome::Failed(why) => return Ok(Next::Over(Outcome::Fail(why.to_string()))),
             replica::Outcome::Unknown(why) => {

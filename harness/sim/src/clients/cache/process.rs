@@ -27,15 +27,16 @@ use super::observer::{self, Observer};
 use super::random_proposals::RandomProposals;
 use super::situations::{self, Situations};
 use super::streams::{Incoming, Outgoing, Said};
-use super::{Asked, CacheSettings, SHARDS};
+use super::{Asked, CacheSettings, SHARDS, databases};
 use crate::cluster::node::Node;
 use crate::cluster::second_core::{Input, Output, Process, SecondCore};
+use crate::run::variant::Placement;
 
 /// How long a command waits for the handover of its shard.
 const PARKED: Duration = Duration::from_secs(5);
 /// A client's connection is closed when its answer has waited for this long.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause between two proposals to select the ring, or to enable collections.
+/// The pause between two proposals to select the placement, or to enable collections.
 const SELECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A process of the cache.
@@ -43,8 +44,10 @@ pub(crate) struct CacheProcess {
     pub(super) node: replication::Node,
     policy: Policy,
     timers: Timers,
-    /// When this process next proposes the ring, if it was started with `--placement ring`.
-    selects_ring_at: Option<Duration>,
+    /// The placement that this process was started with, if any.
+    placement: Option<Placement>,
+    /// When this process may next propose its placement.
+    selects_at: Duration,
     /// When this process may next propose to enable collections.
     enables_collections_at: Duration,
     outgoing: LiteMap<NodeId, Outgoing>,
@@ -128,6 +131,24 @@ impl CacheProcess {
             }
         }
         Ok(())
+    }
+
+    /// Handles a new command from a client.
+    fn accept(&mut self, call: CallId, command: Command, now: (Duration, Millis), out: &mut Output<Cluster>) {
+        let key = command.keys().first();
+        self.keeper.iter_mut().zip(key).for_each(|(keeper, key)| keeper.knows(key));
+        if self.node.map().is_unsharded() {
+            if let Some(primary) = self.node.map().shards[0].primary
+                && primary != self.node.id()
+            {
+                return out.reply.push((call, replica::Outcome::Done(Reply::Relay(primary))));
+            }
+            if let Some(key) = key {
+                databases::write(&mut self.node, key, self.pass, now.1);
+            }
+        }
+        self.execute(call, command, now, out);
+        self.wake(false, now, out);
     }
 
     fn execute(
@@ -229,13 +250,18 @@ impl CacheProcess {
         }
     }
 
-    /// Returns the log entry that selects the ring, if it is time to propose it.
-    fn select_ring(&mut self, now: Duration) -> Option<Bytes> {
-        if self.node.map().strategy() == Strategy::Ring || now < self.selects_ring_at? {
+    /// Returns the log entry that selects the placement, if it is time to propose it.
+    fn select_placement(&mut self, now: Duration) -> Option<Bytes> {
+        if now < self.selects_at {
             return None;
         }
-        self.selects_ring_at = Some(now + SELECT_INTERVAL);
-        Some(Machine::select_ring())
+        let entry = match self.placement? {
+            Placement::Ring if self.node.map().strategy() != Strategy::Ring => Machine::select_ring(),
+            Placement::Unsharded if !self.node.map().is_unsharded() => Machine::select_unsharded(),
+            _ => return None,
+        };
+        self.selects_at = now + SELECT_INTERVAL;
+        Some(entry)
     }
 
     /// Opens connections that are due.
@@ -290,7 +316,7 @@ impl CacheProcess {
         }
         if is_new {
             let before = Arc::clone(self.node.map());
-            let led: Vec<_> = (0..SHARDS).map(|shard| self.node.term(shard)).collect();
+            let led: Vec<_> = (0..before.shards.len()).map(|shard| self.node.term(shard)).collect();
             self.learn(cluster)?;
             for (shard, _) in led
                 .iter()
@@ -317,14 +343,7 @@ impl CacheProcess {
                 continue;
             };
             match Command::parse(&words, now.1) {
-                Ok(command) => {
-                    self.keeper
-                        .iter_mut()
-                        .zip(command.keys().first())
-                        .for_each(|(keeper, key)| keeper.knows(key));
-                    self.execute(call, command, now, out);
-                    self.wake(false, now, out);
-                }
+                Ok(command) => self.accept(call, command, now, out),
                 Err(refused) => {
                     let answer = format!("-{refused}\r\n").into();
                     out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
@@ -348,7 +367,7 @@ impl CacheProcess {
         }
         let mut entries: Vec<Bytes> =
             sent.proposals.iter().map(|proposal| self.node.map().encode(proposal)).collect();
-        entries.extend(self.select_ring(now.0));
+        entries.extend(self.select_placement(now.0));
         out.calls.extend(entries.into_iter().map(|command| Call::Write { request: None, command }));
         for (to, message) in sent.messages {
             let stream = self.outgoing.get_mut(&to);
@@ -383,6 +402,9 @@ fn changes(before: &Map, now: &Map) -> impl Iterator<Item = String> {
     if before.strategy() != now.strategy() {
         changed.push(format!("the placement is {}", now.strategy().name()));
     }
+    if before.is_unsharded() != now.is_unsharded() {
+        changed.push("the cluster is unsharded".to_owned());
+    }
     if before.has_collections() != now.has_collections() {
         changed.push("collections are enabled".to_owned());
     }
@@ -411,13 +433,19 @@ impl SecondCore<Cluster> for CacheProcess {
         let mut node = replication::Node::new(id, Incarnation(random), SHARDS, bugs).with_pieces_of(piece);
         node.watch(keeps_values);
         node.record_events(Classes::UNBLOCKING);
+        let shards = if placement == Placement::Unsharded { 1 } else { SHARDS };
         // Only the founders name the placement. Nodes that join later learn it from the map.
-        let strategy = (id.0 <= nodes).then_some(placement);
+        let placement = (id.0 <= nodes).then_some(placement);
+        let policy = Policy::new(id.0.to_string(), nodes.into())
+            .with_window(window)
+            .with_strategy((placement == Some(Placement::Ring)).then_some(Strategy::Ring))
+            .with_unsharded(placement == Some(Placement::Unsharded));
         CacheProcess {
             node,
-            policy: Policy::new(id.0.to_string(), nodes.into()).with_window(window).with_strategy(strategy),
+            policy,
             timers: Timers::default(),
-            selects_ring_at: (strategy == Some(Strategy::Ring)).then_some(Duration::ZERO),
+            placement,
+            selects_at: Duration::ZERO,
             enables_collections_at: Duration::ZERO,
             outgoing: LiteMap::default(),
             incoming: Incoming::default(),
@@ -429,7 +457,7 @@ impl SecondCore<Cluster> for CacheProcess {
             pass: 0,
             proposals: RandomProposals::of(random, late_proposals, window.is_some()).filter(|_| !is_calm),
             situations: Situations::default(),
-            keeper: keeps_values.then(|| Keeper::new(random)),
+            keeper: keeps_values.then(|| Keeper::new(random, shards)),
             has_left: false,
         }
     }
@@ -476,7 +504,7 @@ impl SecondCore<Cluster> for CacheProcess {
 
     fn digest(&self) -> u64 {
         let mut digest = crate::checks::digest::Digest::default();
-        for shard in 0..SHARDS {
+        for shard in 0..self.node.map().shards.len() {
             let (record, content) = self.node.digest(shard).unwrap_or_default();
             digest.mix(&[record, content]);
         }
