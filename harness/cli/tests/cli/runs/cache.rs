@@ -41,3 +41,9 @@ fn lock_with_fencing_survives_pauses() {
     let faults = "--nemesis pause --interval 1,1 --time-limit 5 --seed 1";
     survives(&folder(&[]), &format!("--system cache --workload lock --fencing {faults}"), &["pause"]);
 }
+
+#[test]
+#[ignore = "night: real run"]
+fn unsharded_cache_survives_an_isolated_primary() {
+    assert_no_false_alarm("set", ISOLATE_LEADER, "--system cache --set unsharded=true");
+}

@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout_at};
 pub use workload::redis::DEFINITE;
 use workload::redis::{Answer, Command, Dialect, REDIRECTIONS, Reply, is_definite, moved};
 use workload::registry::Entry;
+use workload::store::InvalidResponse;
 
 use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::client_entry::{ClientEntry, ForRunning};
@@ -123,6 +124,8 @@ struct Client {
     address: SocketAddr,
     dialect: Dialect,
     reads: Reads,
+    /// True if the cluster must look like a standalone Redis, so that a redirect is an invalid response.
+    is_standalone: bool,
     /// By address: a node can redirect the client to another one.
     connections: BTreeMap<SocketAddr, Connection>,
     /// The values that it keeps, in workloads of such clients.
@@ -144,6 +147,7 @@ impl Client {
             address,
             dialect,
             reads,
+            is_standalone: false,
             connections: BTreeMap::new(),
             kept: Kept::default(),
             login: Login::default(),
@@ -173,6 +177,12 @@ impl Client {
             let Some(Moved(to)) = self.ask_at(address, &command, deadline, pending).await? else {
                 return Ok(());
             };
+            if self.is_standalone {
+                return Err(InvalidResponse(format!(
+                    "a redirect to {to}, although the cluster is unsharded"
+                ))
+                .into());
+            }
             let Some(next) = self.login.transport.address_of(&to) else {
                 pending.failed(format!("redirected to {to}, which is not one of the system's addresses"));
                 return Ok(());
@@ -242,6 +252,11 @@ impl Client {
             Ok(Ok(Answer::Reply(_))) if watches => {
                 return self.transact(address, connection, &command.words[1..], deadline, pending).await;
             }
+            // The node may close this connection next, which would leave the next write's outcome unknown.
+            Ok(Ok(Answer::Error(error))) if self.is_standalone && is_failover(&error) => {
+                self.kept.forget(address);
+                pending.failed(error);
+            }
             Ok(Ok(answer)) => {
                 self.connections.insert(address, connection);
                 match answer {
@@ -267,6 +282,11 @@ impl Client {
         }
         Ok(None)
     }
+}
+
+/// True if a node rejected the command because the connection doesn't lead to a working primary.
+fn is_failover(error: &str) -> bool {
+    matches!(error.split(' ').next(), Some("READONLY" | "MASTERDOWN"))
 }
 
 fn late(limit: Duration) -> String {

@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 use workload::{Registers, Sets};
 
 use super::*;
+use crate::cluster::interface::system::System as _;
 use crate::execution::open_op;
 use crate::testing::{let_ops_time_out, stop_clock};
 
@@ -152,4 +153,24 @@ async fn set_is_a_string_only_on_a_cache_that_started_without_sets() {
     }
     let error = "ERR the outcome is unknown";
     assert_eq!(add_and_read_without_sets(Dialect::Cache, error).await, Outcome::Fail(error.to_owned()));
+}
+
+#[tokio::test]
+async fn client_of_an_unsharded_cache_reconnects_after_a_failover_and_rejects_redirects() {
+    let _clock = stop_clock();
+    let other = server(vec!["+OK\r\n"]).await;
+    let redirect: &'static str = format!("-MOVED 0 {other}\r\n").leak();
+    let address =
+        server(vec!["-READONLY deposed\r\n", "-MASTERDOWN no primary\r\n", "+OK\r\n", redirect]).await;
+    let plan = Plan { settings: [("unsharded".to_owned(), "true".to_owned())].into(), ..Plan::default() };
+    let protocol = cache::Cache.client_protocol(&plan);
+    let mut client = protocol.client(NodeId(1), &Endpoints::at(address), Reads::Linearizable);
+
+    for error in ["READONLY deposed", "MASTERDOWN no primary"] {
+        assert_eq!(ask(&mut *client, WRITE).await.unwrap(), Outcome::Fail(error.to_owned()));
+    }
+    assert!(matches!(ask(&mut *client, WRITE).await, Ok(Outcome::Ok(_))));
+    // The server closes the connection once it has read this write.
+    assert!(matches!(ask(&mut *client, WRITE).await, Ok(Outcome::Info(_))));
+    assert!(ask(&mut *client, WRITE).await.is_err());
 }

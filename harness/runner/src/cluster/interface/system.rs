@@ -51,6 +51,11 @@ pub trait System: Send + Sync {
     /// Returns the protocol that clients use.
     fn protocol(&self) -> &dyn Protocol;
 
+    /// Returns the protocol that the workload's clients use with this plan's settings.
+    fn client_protocol(&self, _plan: &Plan) -> &dyn Protocol {
+        self.protocol()
+    }
+
     /// Returns the faults that `--nemesis all` selects.
     fn faults(&self) -> &[Kind];
 

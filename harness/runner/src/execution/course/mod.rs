@@ -390,7 +390,7 @@ impl Run {
         self.progress.phase(Phase::Running);
         let outlive_all_nodes = ops.outlive_all_nodes();
         let system = Arc::clone(&self.system);
-        let protocol = system.protocol();
+        let protocol = system.client_protocol(&self.settings.plan);
         let reads = self.settings.plan.reads;
         let connect = |node, endpoints: &Endpoints| protocol.client(node, endpoints, reads);
         let mut drive = Drive::of(ops, connect, recorder, cluster.endpoints());

@@ -17,7 +17,7 @@ use nemesis_net::Launch;
 use workload::redis::Dialect;
 use workload::registry::Entry;
 
-use super::Redis;
+use super::Client;
 use crate::clients::bundled;
 use crate::cluster::Cluster;
 use crate::cluster::addresses::{ClusterMap, Endpoints};
@@ -41,7 +41,11 @@ impl System for Cache {
     }
 
     fn protocol(&self) -> &dyn Protocol {
-        &Nodes
+        &Nodes { is_unsharded: false }
+    }
+
+    fn client_protocol(&self, plan: &Plan) -> &dyn Protocol {
+        if is_unsharded(plan) { &Nodes { is_unsharded: true } } else { self.protocol() }
     }
 
     fn faults(&self) -> &[Kind] {
@@ -77,6 +81,10 @@ impl System for Cache {
             let why = "a single cache node does not replicate: `async-set` needs --nodes 3";
             return Err(Error::Plan(why.to_owned()));
         }
+        if plan.nodes == 1 && is_unsharded(plan) {
+            let why = "a single cache node is not a cluster: `unsharded` needs --nodes 3";
+            return Err(Error::Plan(why.to_owned()));
+        }
         if plan.disk == Disk::Lossy {
             let why = "cache keeps its data in memory, so it has no lossy disk";
             return Err(Error::Plan(why.to_owned()));
@@ -104,6 +112,24 @@ impl System for Cache {
     }
 }
 
+/// True if the plan turns on `--unsharded`, in any spelling that the server accepts.
+fn is_unsharded(plan: &Plan) -> bool {
+    let value = plan.settings.get("unsharded").map(|value| value.to_lowercase());
+    matches!(value.as_deref(), Some("true" | "t" | "yes" | "y" | "on" | "1"))
+}
+
+/// Returns the client addresses of the primaries, or `None` while a shard has yet to reach its assigned nodes.
+#[cfg(feature = "bench")]
+pub(crate) async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketAddr>> {
+    let status = probe::status(address).await?;
+    if status.get("unplaced")? != "0" {
+        return None;
+    }
+    let primary = status.get("primary");
+    let primaries = status.members().filter(|(id, _)| primary.is_none_or(|primary| primary == *id));
+    primaries.map(|(_, address)| address.parse().ok()).collect()
+}
+
 /// The number of copies of the shard that has the fewest, if this node of a cluster answers.
 #[cfg(feature = "bench")]
 pub(crate) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
@@ -111,11 +137,16 @@ pub(crate) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
 }
 
 /// Its clients use the protocol of Redis; its status has commands of its own.
-struct Nodes;
+struct Nodes {
+    is_unsharded: bool,
+}
 
 impl Protocol for Nodes {
-    fn client(&self, node: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
-        Redis(Dialect::Cache).client(node, endpoints, reads)
+    fn client(&self, _: NodeId, endpoints: &Endpoints, reads: Reads) -> Box<dyn protocol::Client> {
+        Box::new(Client {
+            is_standalone: self.is_unsharded,
+            ..Client::new(endpoints.client, Dialect::Cache, reads)
+        })
     }
 
     fn serves(&self, workload: &Entry) -> bool {

@@ -38,7 +38,12 @@ impl Probe {
         let member = member.parse().ok()?;
         let status = status(self.address).await?;
         let number = |name| status.get(name)?.parse().ok();
-        Some(NodeStatus { member, term: number("term")?, leader: number("leader")?, version })
+        // Only an unsharded cluster reports a primary. Clients depend on that node rather than on Raft's leader.
+        let (leader, term) = match number("primary") {
+            Some(primary) => (primary, number("primary_term")?),
+            None => (number("leader")?, number("term")?),
+        };
+        Some(NodeStatus { member, term, leader, version })
     }
 
     /// Whether the cluster knows the current process of this node, and each shard has at least two copies. If
