@@ -26,6 +26,7 @@ use super::{progress, runtime, to_refusal};
 #[command(after_help = "Exit code: 0 measured, 254 wrong arguments, 255 the harness itself failed.
 Example:   harness bench cache --against redis
            harness bench cache --against redis --nodes 3
+           harness bench cache --unsharded
            harness bench cache --memory
            harness bench cache --failover 10
            harness bench cache --invalidations 10000")]
@@ -34,8 +35,13 @@ pub(super) struct CacheArgs {
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
 
+    /// Compare an unsharded cluster, at its primary and through a relay, with a sharded cluster; uses 3 nodes by
+    /// default
+    #[arg(long, conflicts_with_all = ["against", "memory", "failover", "invalidations"])]
+    unsharded: bool,
+
     /// Number of cache-server nodes; with more than one, only SET is measured and Redis gets one replica
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(long, value_name = "N", default_value_t = 1, default_value_if("unsharded", "true", "3"))]
     nodes: u16,
 
     /// Number of connections
@@ -115,7 +121,9 @@ pub(super) fn cache(args: CacheArgs) -> Result<Exit, Refusal> {
         rounds: args.rounds.into(),
         out,
     };
-    print(runtime.block_on(bench::bench(&asked, progress)), args.json)
+    let table =
+        if args.unsharded { bench::unsharded(&asked, progress) } else { bench::bench(&asked, progress) };
+    print(runtime.block_on(table), args.json)
 }
 
 fn print<T: Display + Serialize>(measured: Result<T, runner::Error>, as_json: bool) -> Result<Exit, Refusal> {

@@ -52,6 +52,17 @@ fn clusters_have_figures_for_each_system() {
 
 #[test]
 #[ignore = "night: real run"]
+fn unsharded_cluster_is_compared_with_a_sharded_one() {
+    let table = measured(&[&SHORT[..], &["--unsharded"]].concat());
+    let row = &table["rows"][0];
+    for (index, name) in ["unsharded", "sharded", "relayed"].into_iter().enumerate() {
+        assert_eq!(row["systems"][index]["system"], name, "{table}");
+    }
+    assert!(row["ratio"]["commands_per_second"].as_f64().unwrap() > 0.0, "{table}");
+}
+
+#[test]
+#[ignore = "night: real run"]
 fn memory_grows_with_the_keys() {
     if !is_installed("redis-server") {
         return;

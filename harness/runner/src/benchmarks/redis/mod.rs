@@ -56,13 +56,29 @@ pub fn bench<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
 ) -> BoxFuture<'a, Result<Table, Error>> {
+    let systems: &[System] =
+        if bench.with_redis { &[System::Cache, System::Redis] } else { &[System::Cache] };
+    compare(systems, bench, tell)
+}
+
+/// Compares an unsharded cluster, at its primary and through a relay, with a sharded cluster. Redis isn't measured.
+pub fn unsharded<'a>(
+    bench: &'a Bench,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Table, Error>> {
+    compare(&[System::Unsharded, System::Sharded, System::Relayed], bench, tell)
+}
+
+fn compare<'a>(
+    systems: &'static [System],
+    bench: &'a Bench,
+    tell: impl Fn(&str) + Send + Sync + 'a,
+) -> BoxFuture<'a, Result<Table, Error>> {
     Box::pin(async move {
         let (servers, clients) = cores()?;
-        let systems: &[System] =
-            if bench.with_redis { &[System::Cache, System::Redis] } else { &[System::Cache] };
         let plan = |system: &System| match system {
-            System::Cache => Plan { nodes: bench.nodes, ..system.plan(bench.out.clone(), Some(servers)) },
             System::Redis => system.plan(bench.out.clone(), Some(servers)),
+            _ => Plan { nodes: bench.nodes, ..system.plan(bench.out.clone(), Some(servers)) },
         };
         let plans: Vec<Plan> = systems.iter().map(plan).collect();
         for plan in &plans {

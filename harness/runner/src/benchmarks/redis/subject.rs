@@ -12,13 +12,14 @@ use super::keys::{self, Routes};
 use super::load::Load;
 use super::table::{Sample, VALUE};
 use crate::benchmarks::{Tell, start};
+use crate::clients::redis::cache;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::settings::plan::Plan;
 
-/// How long a replica of Redis may take to connect.
+/// How long a replica of Redis may take to connect, and a cluster of `cache-server` to place its shards.
 const CONNECTED: Duration = Duration::from_secs(30);
-/// The interval of checks for it.
+/// The interval of checks for both.
 const POLL: Duration = Duration::from_millis(50);
 /// How often a turn is tried.
 const ATTEMPTS: usize = 3;
@@ -28,6 +29,12 @@ const ATTEMPTS: usize = 3;
 pub(super) enum System {
     Cache,
     Redis,
+    /// A sharded cluster, as the baseline for the unsharded clusters.
+    Sharded,
+    /// An unsharded cluster whose clients connect to the primary.
+    Unsharded,
+    /// An unsharded cluster whose clients connect to a replica.
+    Relayed,
 }
 
 impl System {
@@ -35,13 +42,17 @@ impl System {
         match self {
             System::Cache => "cache-server",
             System::Redis => "redis",
+            System::Sharded => "sharded",
+            System::Unsharded => "unsharded",
+            System::Relayed => "relayed",
         }
     }
 
     /// One process. Redis writes no file either.
     pub(super) fn plan(self, out: PathBuf, cores: Option<Cores>) -> Plan {
         let (system, settings): (_, &[(&str, &str)]) = match self {
-            System::Cache => ("cache", &[]),
+            System::Cache | System::Sharded => ("cache", &[]),
+            System::Unsharded | System::Relayed => ("cache", &[("unsharded", "true")]),
             System::Redis => ("redis", &[("save", "\"\""), ("appendonly", "no")]),
         };
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -92,6 +103,29 @@ impl Subject {
         *self.cluster.addresses().values().next().expect("a cluster has a node")
     }
 
+    /// Returns the address that clients connect to first. When modes are compared, this waits until all shards are in
+    /// place, because a cluster with a missing replica would have less work to do.
+    async fn await_entry(&mut self) -> Result<SocketAddr, Error> {
+        let first = self.address();
+        if matches!(self.system, System::Cache | System::Redis) {
+            return Ok(first);
+        }
+        let wants_primary = self.system != System::Relayed;
+        let deadline = Instant::now() + CONNECTED;
+        while Instant::now() < deadline {
+            if let Some(primaries) = cache::settled_primaries(first).await {
+                let mut addresses = self.cluster.addresses().into_values();
+                if let Some(entry) = addresses.find(|address| primaries.contains(address) == wants_primary) {
+                    return Ok(entry);
+                }
+            }
+            self.all_alive()?;
+            tokio::time::sleep(POLL).await;
+        }
+        let missing = format!("the replicas of the {} cluster", self.system.name());
+        Err(Error::NotReady { seconds: CONNECTED.as_secs(), missing })
+    }
+
     pub(super) fn cluster(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
@@ -103,7 +137,8 @@ impl Subject {
 
     /// Writes this many keys, with values of this size.
     pub(super) async fn fill(&mut self, keys: u32, value: usize) -> Result<(), Error> {
-        self.routes = keys::fill(self.address(), keys, value).await.map_err(|error| self.failed(&error))?;
+        let entry = self.await_entry().await?;
+        self.routes = keys::fill(entry, keys, value).await.map_err(|error| self.failed(&error))?;
         Ok(())
     }
 
@@ -114,6 +149,13 @@ impl Subject {
         let mut left = ATTEMPTS;
         loop {
             left -= 1;
+            // After an unplanned failover, the old route would measure the wrong path without any error.
+            let entry = self.await_entry().await?;
+            if matches!(self.system, System::Unsharded | System::Relayed)
+                && let Some((_, keys)) = self.routes.pop_first()
+            {
+                self.routes.insert(entry, keys);
+            }
             match block_in_place(|| load.run(&self.routes, &self.pids())) {
                 Ok(sample) => return Ok(sample),
                 Err(error) if left > 0 && error.to_string().contains("`-MOVED ") => {

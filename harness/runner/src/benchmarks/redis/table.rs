@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::Command;
+use super::{Command, System};
 use crate::report::figures::median;
 
 /// The size of a value in bytes.
@@ -67,9 +67,9 @@ pub struct Row {
     pub command: Command,
     /// How many commands a client sends at a time.
     pub pipeline: usize,
-    /// The results of `cache-server`, and then those of Redis.
+    /// The results of `cache-server`, and then those of the systems that it is compared with.
     pub systems: Vec<Measured>,
-    /// Each figure of `cache-server` divided by that of Redis in the turn beside it: the medians.
+    /// Each figure of the first system divided by that of the second in the turn beside it: the medians.
     pub ratio: Option<Sample>,
 }
 
@@ -77,7 +77,7 @@ impl Row {
     /// `turns` has the name and the turns of each system.
     pub(super) fn new(command: Command, pipeline: usize, turns: Vec<(&'static str, Vec<Sample>)>) -> Row {
         let ratio = match turns.as_slice() {
-            [(_, ours), (_, theirs)] => Some(Sample::each(|figure| {
+            [(_, ours), (_, theirs), ..] => Some(Sample::each(|figure| {
                 let both = ours.iter().zip(theirs).map(|(ours, theirs)| figure(ours) / figure(theirs));
                 // The CPU time of a very short turn can be 0.
                 median(both.filter(|ratio| ratio.is_finite()).collect()).unwrap_or(f64::NAN)
@@ -119,7 +119,7 @@ impl fmt::Display for Table {
             row.write(f)?;
         }
         let Table { nodes, clients, keys, turn, rounds, rows } = self;
-        let compared = rows.iter().any(|row| row.ratio.is_some());
+        let systems = rows.first().map_or(&[][..], |row| row.systems.as_slice());
         writeln!(f)?;
         writeln!(
             f,
@@ -128,10 +128,11 @@ impl fmt::Display for Table {
             turn.as_secs_f64()
         )?;
         if *nodes > 1 {
-            writeln!(
-                f,
-                "{nodes} nodes; Redis has one replica, and clients send WAIT 1 0 after each group of SETs"
-            )?;
+            write!(f, "{nodes} nodes")?;
+            if systems.iter().any(|measured| measured.system == System::Redis.name()) {
+                write!(f, "; Redis has one replica, and clients send WAIT 1 0 after each group of SETs")?;
+            }
+            writeln!(f)?;
         }
         writeln!(f, "p50, p99: time until a client had all replies to one pipelined batch")?;
         writeln!(f, "CPU: server time per command; server, clients: share of a core that each used.")?;
@@ -140,8 +141,8 @@ impl fmt::Display for Table {
             "The server was the bottleneck only if its share is near 100 %. If neither share is, other"
         )?;
         write!(f, "programs were using the cores, and only the CPU time and the ratios are meaningful")?;
-        if compared {
-            write!(f, "\nratio: cache-server to redis, median over adjacent turns")?;
+        if let [first, second, ..] = systems {
+            write!(f, "\nratio: {} to {}, median over adjacent turns", first.system, second.system)?;
         }
         Ok(())
     }
