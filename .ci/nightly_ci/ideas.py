@@ -23,7 +23,7 @@ EXPECTED: dict[str, list[str | None]] = {
     # Entry 2 of term 1 stays uncommitted, so a later leader may overwrite it.
     "The Raft paper's scenarios": [r"n1 log \[1@t1 2@t1 3@t3\] commit=0.*n2 log \[1@t1 2@t2 3@t4\] commit=3"],
     "consistent hashing": [READY, "n5 started", r"rebalancing moved \d+ of \d+ copies \((1[5-9]|2[0-5])%\)", ""],
-    "Sync replication": [None],
+    "Sync replication": [None, None],
     "Async replication": [None],
     "TTLs": ["cache-server listens at", r'"20"\n\(nil\)'],
     "Invalidation": ["", "OK", r"\(nil\)", "OK", "invalidate: 'price'"],

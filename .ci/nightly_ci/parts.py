@@ -170,6 +170,7 @@ def suites(context: Context) -> Iterator[Check]:
         ("--nemesis all --nodes 5", "1000..2000", "1000..5000"),
         ("--system event-store --workload queue --nemesis all", "0..1000", "0..5000"),
         ("--system cache --set placement=ring --nodes 5 --nemesis partition,kill,membership", "0..500", "0..2000"),
+        ("--system cache --set unsharded=true --nemesis partition,kill,pause,membership", "0..500", "0..2000"),
     ]
     commands += [f"sim {flags} --seeds {long if context.is_long else short}" for flags, short, long in sweeps]
     for command in commands:
@@ -199,6 +200,21 @@ def ring(context: Context) -> Iterator[Check]:
     """a real run of the cache with consistent hashing and membership changes, alone on the machine"""
     flags = "--system cache --set placement=ring --nodes 5 --nemesis partition,kill,membership --time-limit 90"
     yield from valid_runs(context, "cache-ring", flags)
+
+
+def unsharded(context: Context) -> Iterator[Check]:
+    """real runs of the unsharded cache, which loses writes only in async mode"""
+    system = "--system cache --set unsharded=true"
+    for workload in ["set", "register", "list-append"]:
+        flags = f"{system} --workload {workload} --nemesis partition,kill,pause --time-limit 60"
+        yield from valid_runs(context, f"unsharded-{workload}", flags)
+    yield from valid_runs(context, "unsharded-membership", f"{system} --nemesis membership --time-limit 60")
+    loses_writes = Demonstration(
+        f"harness run {system} --set replication=async --workload set --nemesis partition --out seeds/unsharded-async",
+        finds=["history: lost write"],
+        also=["history: stale read", "history: missed write", "history: set"],
+    )
+    yield loses_writes.check(context.shell, context.out, path_with(optimized_harness(context).parent))
 
 
 def soak(context: Context) -> Iterator[Check]:
@@ -346,6 +362,7 @@ PARTS = [
     Part(suites),
     Part(seeds, threads=3),
     Part(ring),
+    Part(unsharded, threads=2),
     Part(soak),
     Part(historical),
     Part(builds),
