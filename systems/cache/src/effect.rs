@@ -120,6 +120,11 @@ pub trait Journal {
 
     /// Records an effect. A journal that keeps nothing does not call the function.
     fn note(&mut self, effect: impl FnOnce() -> Effect);
+
+    /// Records the expiry or eviction of a key in a database. By default, the database isn't recorded.
+    fn note_in(&mut self, _database: usize, effect: impl FnOnce() -> Effect) {
+        self.note(effect);
+    }
 }
 
 /// The journal of a process without replicas keeps nothing.

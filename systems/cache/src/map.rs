@@ -28,6 +28,7 @@
 //! [`policy`](crate::policy) decides when to propose changes. Safety doesn't depend on those decisions.
 
 mod async_mode;
+mod features;
 mod machine;
 mod ring;
 
@@ -42,6 +43,7 @@ use crate::bug::{Bug, Bugs};
 use crate::placement::{self, NodeSpec, Rebalance, Strategy};
 
 pub use async_mode::{AsyncMode, Replaced, TermCount};
+pub(crate) use features::Feature;
 pub use machine::{Machine, Reply};
 
 /// The number of copies of each shard, if the cluster has enough nodes.
@@ -93,9 +95,9 @@ pub struct Map {
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
     #[serde(skip)]
     last_rebalance: Option<Rebalance>,
-    /// True once feature level 2 is in use. Like the strategy, it is stored as the snapshot's format version.
+    /// The highest feature that is enabled. Like the strategy, it is stored as the snapshot's format version.
     #[serde(skip)]
-    has_collections: bool,
+    feature: Option<Feature>,
 }
 
 /// The properties of a node that affect shard placement.
@@ -289,19 +291,13 @@ impl Map {
             async_mode: AsyncMode::default(),
             strategy: Strategy::default(),
             last_rebalance: None,
-            has_collections: false,
+            feature: None,
         }
     }
 
     /// Returns the placement algorithm. It can't change once the cluster [is founded](Map::is_founded).
     pub fn strategy(&self) -> Strategy {
         self.strategy
-    }
-
-    /// True if nodes may send each other lists, sets, sorted sets and pub/sub messages. See
-    /// [`Machine::enable_collections`].
-    pub fn has_collections(&self) -> bool {
-        self.has_collections
     }
 
     /// Returns the amount of shard movement caused by the latest change of nodes, weights or zones.
@@ -379,6 +375,7 @@ impl Map {
         if changed {
             self.version = index;
             self.count_copies();
+            self.prefer_current_primary();
         }
         changed
     }

@@ -5,6 +5,8 @@
 //!
 //! A [`Mutation::Key`] is encoded exactly like its [`Effect`], so nodes at feature level 0 can decode it.
 
+mod databases;
+
 use std::fmt;
 use std::ops::Range;
 
@@ -14,9 +16,13 @@ use serde::de::{DeserializeSeed, EnumAccess, VariantAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::effect::{Changes, Effect, Journal};
+pub use databases::DatabaseEffect;
+pub(crate) use databases::DatabaseOp;
 
 /// The variant number of [`Mutation::Collection`] on the wire. The variants of [`Effect`] have the lower numbers.
 const COLLECTION_TAG: u32 = 10;
+/// The variant number of [`Mutation::Database`].
+const DATABASE_TAG: u32 = 12;
 
 /// The [cost](Mutation::cost) of one key or hash field, in addition to its bytes.
 const KEY_COST: usize = 128;
@@ -33,6 +39,8 @@ pub enum Mutation {
     Key(Effect),
     /// A change to the members of a list, a set or a sorted set.
     Collection(CollectionEffect),
+    /// A change that involves two databases, or the choice of a database for the rest of a list of mutations.
+    Database(DatabaseEffect),
 }
 
 /// A change to the members of a list, a set or a sorted set.
@@ -110,11 +118,13 @@ impl Mutation {
         Mutation::Collection(CollectionEffect { key: Bytes::copy_from_slice(key), edit })
     }
 
-    /// Returns the key that changes, or `None` if all keys are removed.
+    /// Returns the key that changes, or `None` if the mutation concerns whole databases.
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Mutation::Key(effect) => effect.key(),
             Mutation::Collection(effect) => Some(&effect.key),
+            Mutation::Database(DatabaseEffect(DatabaseOp::Import { key, .. })) => Some(key),
+            Mutation::Database(_) => None,
         }
     }
 
@@ -122,6 +132,7 @@ impl Mutation {
     pub(crate) fn size(&self) -> usize {
         match self {
             Mutation::Key(effect) => effect.size(),
+            Mutation::Database(effect) => effect.to_effect().as_ref().map_or(0, Effect::size),
             Mutation::Collection(CollectionEffect { key, edit }) => match edit {
                 Edit::AddMembers(Strings(bytes))
                 | Edit::RemoveMembers(Strings(bytes))
@@ -139,7 +150,8 @@ impl Mutation {
     pub(crate) fn cost(&self) -> usize {
         let items = match self {
             Mutation::Key(Effect::Fields { fields, .. }) => fields.len() * KEY_COST,
-            Mutation::Key(_) => 0,
+            Mutation::Database(DatabaseEffect(DatabaseOp::Select(_))) => return 0,
+            Mutation::Key(_) | Mutation::Database(_) => 0,
             Mutation::Collection(effect) => match &effect.edit {
                 Edit::AddMembers(members)
                 | Edit::RemoveMembers(members)
@@ -165,6 +177,11 @@ impl Changes {
             match mutation {
                 Mutation::Key(effect) => self.add(effect),
                 Mutation::Collection(effect) => self.keys.push(effect.key.clone()),
+                Mutation::Database(effect) => {
+                    if let Some(effect) = effect.to_effect() {
+                        self.add(&effect);
+                    }
+                }
             }
         }
     }
@@ -173,13 +190,25 @@ impl Changes {
 /// Collects mutations, if anyone needs them.
 pub(crate) struct Log<'a>(pub(crate) Option<&'a mut Vec<Mutation>>);
 
+impl Log<'_> {
+    pub(crate) fn push(&mut self, mutation: impl FnOnce() -> Mutation) {
+        if let Some(mutations) = &mut self.0 {
+            mutations.push(mutation());
+        }
+    }
+}
+
 impl Journal for Log<'_> {
     const LONGEST: usize = crate::request::LONGEST;
 
     fn note(&mut self, effect: impl FnOnce() -> Effect) {
-        if let Some(mutations) = &mut self.0 {
-            mutations.push(Mutation::Key(effect()));
-        }
+        self.push(|| Mutation::Key(effect()));
+    }
+
+    fn note_in(&mut self, database: usize, effect: impl FnOnce() -> Effect) {
+        self.enter(database);
+        self.note(effect);
+        self.leave(database);
     }
 }
 
@@ -189,6 +218,9 @@ impl Serialize for Mutation {
             Mutation::Key(effect) => effect.serialize(serializer),
             Mutation::Collection(effect) => {
                 serializer.serialize_newtype_variant("Mutation", COLLECTION_TAG, "Collection", effect)
+            }
+            Mutation::Database(effect) => {
+                serializer.serialize_newtype_variant("Mutation", DATABASE_TAG, "Database", effect)
             }
         }
     }
@@ -212,6 +244,7 @@ impl<'de> Visitor<'de> for MutationVisitor {
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Mutation, A::Error> {
         match data.variant()? {
             (COLLECTION_TAG, fields) => fields.newtype_variant().map(Mutation::Collection),
+            (DATABASE_TAG, fields) => fields.newtype_variant().map(Mutation::Database),
             (tag, fields) => {
                 Effect::deserialize(EnumAccessDeserializer::new(Tagged { tag, fields })).map(Mutation::Key)
             }

@@ -18,7 +18,8 @@
 //!   immediately. A node that was removed from a shard for being silent may go silent again, so it is added back with
 //!   exponential backoff.
 //! * **A6** Leadership of each shard returns to the shard's first home node, so that every node leads its share of
-//!   the shards. While that node is down, its shards are spread evenly over the surviving nodes.
+//!   the shards. While that node is down, its shards are spread evenly over the surviving nodes. In an unsharded
+//!   cluster, any home node that becomes the primary also becomes the first home node, so leadership stays there.
 //! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
 //!   also hands over the shards that it leads. Its peers give it no new copies or shards (`shutdown.rs`).
 //! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The surviving
@@ -127,6 +128,8 @@ pub struct Policy {
     window: Option<Duration>,
     /// The placement strategy that this node requires, if any.
     strategy: Option<Strategy>,
+    /// True if this node only registers in an unsharded cluster.
+    requires_unsharded: bool,
     /// The reports that `async_reports` last proposed, and the time at which it proposed them.
     reported: Option<([Vec<TermCount>; 2], Duration)>,
     /// The time of the last proposal about nodes or shard placement.
@@ -192,6 +195,7 @@ impl Policy {
             traits: Traits::default(),
             window: None,
             strategy: None,
+            requires_unsharded: false,
             reported: None,
             placed: None,
             changed: (Index::default(), Duration::ZERO),
@@ -222,6 +226,13 @@ impl Policy {
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
+    }
+
+    /// Makes the node wait until the map is unsharded before it registers, like [`with_strategy`](Policy::with_strategy).
+    /// The caller has to propose [`Machine::select_unsharded`](crate::map::Machine::select_unsharded).
+    #[must_use]
+    pub fn with_unsharded(self, requires_unsharded: bool) -> Policy {
+        Policy { requires_unsharded, ..self }
     }
 
     /// Handles an operator's request to immediately take over the shards whose other members are silent (A8).
@@ -426,7 +437,9 @@ impl Policy {
     /// cluster, or if it is too early to retry.
     fn register(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         let map = node.map();
-        if self.strategy.is_some_and(|required| required != map.strategy()) {
+        if self.strategy.is_some_and(|required| required != map.strategy())
+            || self.requires_unsharded && !map.is_unsharded()
+        {
             return None;
         }
         // Propose this node's async setting before registering. A new cluster decides whether to use async mode when

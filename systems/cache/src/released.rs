@@ -133,7 +133,11 @@ fn to_message((node, frame): (NodeId, Frame)) -> (NodeId, Message) {
 }
 
 fn to_effect(mutation: Mutation) -> Option<Effect> {
-    if let Mutation::Key(effect) = mutation { Some(effect) } else { None }
+    match mutation {
+        Mutation::Key(effect) => Some(effect),
+        Mutation::Database(effect) => effect.to_effect(),
+        Mutation::Collection(_) => None,
+    }
 }
 
 #[doc(hidden)]

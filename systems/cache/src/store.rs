@@ -39,8 +39,12 @@ use table::Table;
 /// The reply to a command that needs memory when no key may be removed.
 pub const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
-/// How many databases a process without a cluster has.
+/// The number of databases in a single node or an unsharded cluster.
 pub const DATABASES: usize = 16;
+
+/// The number of parts of each hash table in an unsharded cluster. Growing a table and `SCAN` both process a whole
+/// part in one step, which is a few thousand keys if there are five million.
+const UNSHARDED_PARTS: usize = 1024;
 
 /// Milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -49,12 +53,14 @@ pub struct Millis(pub u64);
 /// The content of a cache, or of one of its shards.
 #[derive(Clone, Debug)]
 pub struct Store {
-    /// Database 0, the only one that has replicas.
+    /// Database 0, the only one in a sharded cluster.
     keys: Table,
     /// The next databases, as far as they were used.
     others: Vec<Table>,
     eviction: Eviction,
     recorder: Recorder,
+    /// True if this is the only shard of an unsharded cluster.
+    is_unsharded: bool,
 }
 
 impl Default for Store {
@@ -64,6 +70,7 @@ impl Default for Store {
             others: Vec::new(),
             eviction: Eviction::default(),
             recorder: Recorder::default(),
+            is_unsharded: false,
         }
     }
 }
@@ -78,6 +85,17 @@ impl Store {
         let hasher = SeedableRandomState::random();
         let eviction = Eviction::with_seed(hasher.hash_one(0));
         Store { keys: Table::new(parts, hasher), eviction, ..Store::default() }
+    }
+
+    /// Prepares an empty store to hold all keys and databases of an unsharded cluster.
+    pub(crate) fn make_unsharded(&mut self) {
+        self.keys = Table::new(UNSHARDED_PARTS, self.hasher().clone());
+        self.is_unsharded = true;
+    }
+
+    /// Returns the hasher that all databases use.
+    fn hasher(&self) -> &SeedableRandomState {
+        self.keys.large.hasher()
     }
 
     /// Selects the classes of events that are recorded from now on. The caller must take them regularly.
@@ -148,7 +166,7 @@ impl Store {
                 && keys.next_due().is_some_and(|at| at <= now)
                 && let Some(place) = keys.first_due()
             {
-                journal.note(|| Effect::Expired(Bytes::copy_from_slice(keys.get(place).key())));
+                journal.note_in(database, || Effect::Expired(Bytes::copy_from_slice(keys.get(place).key())));
                 self.recorder.record(Classes::EXPIRED, "expired", database, keys.get(place).key());
                 keys.remove(place);
                 left -= 1;
@@ -163,15 +181,19 @@ impl Store {
 
     /// A digest of the content: equal for two stores with the same content, and almost always different otherwise.
     pub fn digest(&self) -> u64 {
+        let entries = self
+            .tables()
+            .zip(0..)
+            .flat_map(|(keys, database)| keys.iter().map(move |entry| (database, keys, entry)));
         // A sum does not depend on the order of the keys, which differs from store to store.
-        self.keys.iter().fold(0, |sum: u64, entry| {
+        entries.fold(0, |sum: u64, (database, keys, entry)| {
             let expires = entry.expires().map_or(u64::MAX, |Millis(at)| at);
-            let hash = mix(mix(0, &expires.to_le_bytes()), entry.key());
-            if let Some(collection) = self.keys.collection(entry) {
+            let hash = mix(mix(database, &expires.to_le_bytes()), entry.key());
+            if let Some(collection) = keys.collection(entry) {
                 return sum.wrapping_add(collection.digest(hash));
             }
             let hash = mix(hash, entry.value());
-            let fields = self.keys.fields(entry).into_iter().flat_map(Fields::iter);
+            let fields = keys.fields(entry).into_iter().flat_map(Fields::iter);
             fields
                 .map(|(field, value)| mix(mix(hash, field), value))
                 .fold(sum.wrapping_add(hash), u64::wrapping_add)
@@ -180,17 +202,17 @@ impl Store {
 
     /// Returns the mutations that make an empty store equal to database 0 of this store.
     pub fn mutations(&self) -> Vec<Mutation> {
-        Snapshot::new(&mut self.keys.clone()).collect()
+        Snapshot::new(once(&mut self.keys.clone())).collect()
     }
 
-    /// Returns the same mutations as [`mutations`](Store::mutations), but produces them on demand.
+    /// Returns the mutations that rebuild all databases. They are produced on demand.
     pub(crate) fn snapshot(&mut self) -> Snapshot {
-        Snapshot::new(&mut self.keys)
+        Snapshot::new(once(&mut self.keys).chain(&mut self.others))
     }
 
-    /// Iterates over the memory of each key in database 0 that has expired but hasn't been removed yet.
+    /// Iterates over the memory of each key that has expired but hasn't been removed yet.
     pub(crate) fn expired_sizes(&self, now: Millis) -> impl Iterator<Item = usize> {
-        self.keys.expired(now).map(|place| self.keys.bytes_of(place))
+        self.tables().flat_map(move |keys| keys.expired(now).map(move |place| keys.bytes_of(place)))
     }
 
     fn has_expired_keys(&self, now: Millis) -> bool {
@@ -225,7 +247,7 @@ impl Store {
                 return false;
             };
             let keys = database.checked_sub(1).map_or(&mut self.keys, |other| &mut self.others[other]);
-            journal.note(|| Effect::Evicted(Bytes::copy_from_slice(keys.get(place).key())));
+            journal.note_in(database, || Effect::Evicted(Bytes::copy_from_slice(keys.get(place).key())));
             self.recorder.record(Classes::EVICTED, "evicted", database, keys.get(place).key());
             keys.remove(place);
             self.eviction.count += 1;
@@ -252,6 +274,13 @@ impl Store {
             self.add_databases(database);
         }
         &mut self.others[other]
+    }
+
+    fn swap_databases(&mut self, one: usize, other: usize) {
+        let mut spare = self.keys.empty();
+        for database in [one, other, one] {
+            std::mem::swap(self.table_mut(database), &mut spare);
+        }
     }
 
     #[cold]

@@ -12,6 +12,8 @@
 //! | snapshot | 3 | a map, then the last [`Rebalance`] if there was one. Earlier releases ignore that part |
 //! | snapshot | 4 | the same fields, for a cluster that uses the ring |
 //! | snapshot | 5, 6 | the fields of versions 3 and 4, for a cluster that has enabled collections |
+//! | snapshot | 7, 8 | the fields of versions 3 and 4, for a cluster that has enabled streams |
+//! | snapshot | 9 | the fields of version 3, for an unsharded cluster |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ring::RingEntry;
-use super::{AsyncMode, Map, Placement, Proposal, Registered, Shard, in_turns};
+use super::{AsyncMode, Feature, Map, Placement, Proposal, Registered, Shard, in_turns};
 use crate::bug::Bugs;
 use crate::placement::{Rebalance, Strategy};
 
@@ -33,23 +35,19 @@ const VERSION: u8 = 1;
 const RING_VERSION: u8 = 2;
 /// The version of log entries that hold a [`Feature`].
 const FEATURE_VERSION: u8 = 3;
-/// The snapshot version of a cluster with the default placement.
-const SNAPSHOT: u8 = 3;
-/// The snapshot version of a cluster that uses the ring.
-const RING_SNAPSHOT: u8 = 4;
-/// The snapshot versions of a cluster that has enabled collections.
-const COLLECTIONS_SNAPSHOT: u8 = 5;
-const RING_COLLECTIONS_SNAPSHOT: u8 = 6;
+/// The snapshot versions that this build writes, each with the strategy and the feature that it stands for.
+const SNAPSHOTS: [(u8, Strategy, Option<Feature>); 7] = [
+    (3, Strategy::Balanced, None),
+    (4, Strategy::Ring, None),
+    (5, Strategy::Balanced, Some(Feature::Collections)),
+    (6, Strategy::Ring, Some(Feature::Collections)),
+    (7, Strategy::Balanced, Some(Feature::Streams)),
+    (8, Strategy::Ring, Some(Feature::Streams)),
+    (9, Strategy::Balanced, Some(Feature::Unsharded)),
+];
+const LATEST_SNAPSHOT: u8 = SNAPSHOTS[SNAPSHOTS.len() - 1].0;
 /// The feature level that introduced the ring.
 const RING_LEVEL: u32 = 1;
-/// The feature level that introduced lists, sets, sorted sets and pub/sub.
-const COLLECTIONS_LEVEL: u32 = 2;
-
-/// A feature that changes the messages between nodes.
-#[derive(Serialize, Deserialize)]
-enum Feature {
-    Collections,
-}
 
 /// A snapshot of version 1.
 #[derive(Deserialize)]
@@ -83,12 +81,10 @@ fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
 
 /// Reads the fields of a snapshot of version 3 or later.
 fn current(fields: &[u8], version: u8) -> Result<Map, postcard::Error> {
-    let is_ring = matches!(version, RING_SNAPSHOT | RING_COLLECTIONS_SNAPSHOT);
-    let strategy = if is_ring { Strategy::Ring } else { Strategy::Balanced };
-    let has_collections = version >= COLLECTIONS_SNAPSHOT;
+    let (_, strategy, feature) = SNAPSHOTS[usize::from(version - SNAPSHOTS[0].0)];
     let (map, rest) = postcard::take_from_bytes::<Map>(fields)?;
     let last_rebalance = if rest.is_empty() { None } else { Some(postcard::from_bytes::<Rebalance>(rest)?) };
-    Ok(Map { strategy, last_rebalance, has_collections, ..map })
+    Ok(Map { strategy, last_rebalance, feature, ..map })
 }
 
 /// Appends a value to `bytes`.
@@ -155,10 +151,22 @@ impl Machine {
     pub fn enable_collections() -> Bytes {
         append(vec![FEATURE_VERSION], &Feature::Collections).into()
     }
+
+    /// Returns the log entry that enables streams, and with them [collections](Machine::enable_collections). It has
+    /// feature level 3.
+    pub fn enable_streams() -> Bytes {
+        append(vec![FEATURE_VERSION], &Feature::Streams).into()
+    }
+
+    /// Returns the log entry that makes a new cluster [unsharded](Map::is_unsharded), and enables collections and
+    /// streams. It has feature level 3, and no effect once the shards are assigned or the ring is selected.
+    pub fn select_unsharded() -> Bytes {
+        append(vec![FEATURE_VERSION], &Feature::Unsharded).into()
+    }
 }
 
 impl Map {
-    /// Encodes a proposal for the log of this cluster. Unlike [`Proposal::encode`], this also works with the ring.
+    /// Encodes a proposal for the log of this cluster. Unlike [`Proposal::encode`], this works in every mode.
     pub fn encode(&self, proposal: &Proposal) -> Bytes {
         if self.needs_ring_entry(proposal) {
             append(vec![RING_VERSION], &RingEntry::Register(proposal.clone())).into()
@@ -201,7 +209,7 @@ impl StateMachine for Machine {
     }
 
     fn level(&self) -> u32 {
-        COLLECTIONS_LEVEL
+        Feature::Unsharded.level()
     }
 
     fn level_of(&self, command: &Bytes) -> u32 {
@@ -209,12 +217,11 @@ impl StateMachine for Machine {
             return u32::MAX;
         }
         if command.starts_with(&[FEATURE_VERSION]) {
-            return COLLECTIONS_LEVEL;
+            return decode(command, FEATURE_VERSION).unwrap_or(Feature::Collections).level();
         }
-        // An older member halts at the entry that selected the ring, so it never sees a later one. Waiting for its
+        // An older member halts at the entry that selected the mode, so it never sees a later one. Waiting for its
         // upgrade would only keep restarted nodes from registering.
-        let is_ring = self.map.strategy == Strategy::Ring;
-        if command.starts_with(&[RING_VERSION]) && !is_ring { RING_LEVEL } else { 0 }
+        if command.starts_with(&[RING_VERSION]) && !self.map.excludes_old_releases() { RING_LEVEL } else { 0 }
     }
 
     fn apply(&mut self, entry: &Entry, command: &Bytes) -> Reply {
@@ -224,9 +231,8 @@ impl StateMachine for Machine {
             !map.needs_ring_entry(&proposal) && map.apply_with(index, &proposal, self.bugs)
         } else if let Some(ring_entry) = decode(command, RING_VERSION) {
             map.apply_ring_entry(index, &ring_entry, self.bugs)
-        } else if let Some(Feature::Collections) = decode(command, FEATURE_VERSION) {
-            map.version = index;
-            !std::mem::replace(&mut map.has_collections, true)
+        } else if let Some(feature) = decode(command, FEATURE_VERSION) {
+            map.enable(index, feature)
         } else {
             // An invalid entry changes nothing, on any node.
             false
@@ -246,12 +252,10 @@ impl StateMachine for Machine {
     }
 
     fn freeze(&self) -> Self::Frozen {
-        let version = match (self.map.strategy, self.map.has_collections) {
-            (Strategy::Balanced, false) => SNAPSHOT,
-            (Strategy::Ring, false) => RING_SNAPSHOT,
-            (Strategy::Balanced, true) => COLLECTIONS_SNAPSHOT,
-            (Strategy::Ring, true) => RING_COLLECTIONS_SNAPSHOT,
-        };
+        let (version, ..) = SNAPSHOTS
+            .into_iter()
+            .find(|(_, strategy, feature)| *strategy == self.map.strategy && *feature == self.map.feature)
+            .expect("an unsharded cluster never uses the ring");
         let mut bytes = append(vec![version], &*self.map);
         if let Some(rebalance) = &self.map.last_rebalance {
             bytes = append(bytes, rebalance);
@@ -262,7 +266,7 @@ impl StateMachine for Machine {
     fn restore(&mut self, pieces: &mut dyn Iterator<Item = Bytes>) -> Result<(), Unreadable> {
         let bytes: Vec<u8> = pieces.flatten().collect();
         let why = match bytes.split_first() {
-            Some((version @ 1..=RING_COLLECTIONS_SNAPSHOT, fields)) => {
+            Some((version @ 1..=LATEST_SNAPSHOT, fields)) => {
                 let read = match version {
                     1 => postcard::from_bytes::<First>(fields).map(Map::from),
                     2 => second(fields),
@@ -277,7 +281,7 @@ impl StateMachine for Machine {
                 }
             }
             Some((version, _)) => {
-                format!("version {version}, and this build reads 1 to {RING_COLLECTIONS_SNAPSHOT}")
+                format!("version {version}, and this build reads 1 to {LATEST_SNAPSHOT}")
             }
             None => "it is empty".to_owned(),
         };

@@ -8,7 +8,9 @@
 //! * An older node may propose its registration before it halts. So a ring cluster ignores a plain
 //!   [`Proposal::Register`], and accepts only [`RingEntry::Register`], which an older node can't write.
 //!
-//! A cluster with the default placement has neither entry in its log.
+//! An unsharded cluster uses the second rule too. A release that has the ring but not the unsharded mode only writes
+//! [`RingEntry::Register`] once its map uses the ring, which never happens in an unsharded cluster. Any other cluster
+//! has neither entry in its log.
 
 use raft::Index;
 use serde::{Deserialize, Serialize};
@@ -30,7 +32,7 @@ impl Map {
     /// Applies the log entry at `index`. Returns true if the map changed.
     pub(super) fn apply_ring_entry(&mut self, index: Index, entry: &RingEntry, bugs: Bugs) -> bool {
         match entry {
-            RingEntry::Select if self.is_founded() || self.strategy == Strategy::Ring => false,
+            RingEntry::Select if self.is_founded() || self.excludes_old_releases() => false,
             RingEntry::Select => {
                 self.strategy = Strategy::Ring;
                 self.version = index;
@@ -42,6 +44,11 @@ impl Map {
 
     /// Returns true if this proposal counts only as a [`RingEntry::Register`].
     pub(super) fn needs_ring_entry(&self, proposal: &Proposal) -> bool {
-        self.strategy == Strategy::Ring && matches!(proposal, Proposal::Register { .. })
+        self.excludes_old_releases() && matches!(proposal, Proposal::Register { .. })
+    }
+
+    /// True if the ring or the unsharded mode has been selected.
+    pub(super) fn excludes_old_releases(&self) -> bool {
+        self.strategy == Strategy::Ring || self.is_unsharded()
     }
 }

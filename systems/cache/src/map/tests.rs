@@ -9,6 +9,7 @@ use super::machine::Machine;
 use super::*;
 
 mod async_mode;
+mod features;
 
 fn nodes(numbers: &[u16]) -> BTreeSet<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
@@ -140,8 +141,8 @@ fn log_and_snapshot_formats_are_stable() {
         other.restore(&mut [bytes].into_iter()).unwrap();
         assert_eq!(other, machine);
     }
-    let refused = machine.restore(&mut [Bytes::from_static(&[7])].into_iter());
-    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 7, and this build reads 1 to 6");
+    let refused = machine.restore(&mut [Bytes::from_static(&[10])].into_iter());
+    assert_eq!(refused.unwrap_err().0, "the map of the cache: version 10, and this build reads 1 to 9");
 }
 
 /// The snapshot of a cluster of three nodes with two shards, as version 1 wrote it.

@@ -28,10 +28,12 @@ pub(super) fn preferred(map: &Map, available: &BTreeSet<NodeId>) -> Vec<Option<N
         if primary.is_some() {
             continue;
         }
-        // A node that is being removed would have to hand the shard over again, so it comes last.
+        // A node that is being removed would have to hand the shard over again, so it comes last. The same goes
+        // for a spare node, which matters in an unsharded cluster because each handover closes all connections.
         let rank = |node: &NodeId| {
             let weight = map.traits.get(node).map_or(1, |traits| traits.weight.max(1));
-            (map.leaving.contains(node), (counts[node] + 1) * SHARD_LOAD / u64::from(weight))
+            let is_spare = map.is_unsharded() && map.homes(0).all(|home| home != *node);
+            (map.leaving.contains(node), is_spare, (counts[node] + 1) * SHARD_LOAD / u64::from(weight))
         };
         *primary = shard.members.intersection(available).copied().min_by_key(rank);
         if let Some(node) = primary {

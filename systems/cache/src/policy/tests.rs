@@ -4,6 +4,7 @@
 mod async_mode;
 mod failover;
 mod shutdown;
+mod unsharded;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -62,6 +63,11 @@ impl TestCluster {
     }
 
     fn of(nodes: u16, phase: u64) -> TestCluster {
+        TestCluster::from_map(Map::new(SHARDS), nodes, phase)
+    }
+
+    fn from_map(map: Map, nodes: u16, phase: u64) -> TestCluster {
+        let shards = map.shards.len();
         let key = |shard| {
             let all = (0..).map(|number| Bytes::from(format!("key{number}")));
             let is_there = |key: &Bytes| usize::from(slot(key)) * SHARDS / usize::from(SLOTS) == shard;
@@ -72,7 +78,7 @@ impl TestCluster {
             step_millis: 1,
             piece: 1 << 20,
             only_reads: false,
-            map: Map::new(SHARDS),
+            map,
             processes: BTreeMap::new(),
             log: VecDeque::new(),
             deaf: None,
@@ -80,7 +86,7 @@ impl TestCluster {
             starts: 0,
             founders: nodes.into(),
             keys: (0..SHARDS).map(key).collect(),
-            answered: vec![0; SHARDS],
+            answered: vec![0; shards],
             longest: 0,
         };
         for node in 1..=nodes {

@@ -24,6 +24,8 @@ const MAX_PER_BATCH: usize = 1 << 20;
 /// How much the cost of the writes during a copy may exceed the cost of the pieces so far. Further writes have to wait,
 /// because the receiver must buffer all of them.
 const MAX_WRITES_AHEAD: usize = 32 << 20;
+/// The memory that one write may duplicate while a snapshot exists, which is one chunk of the store.
+const COPY_ON_WRITE_BYTES: usize = 32 << 10;
 
 impl Node {
     /// Starts to copy a shard to a node that is not a member (D4). The copy has the content at the end of the pass in
@@ -51,6 +53,15 @@ impl Node {
     pub(crate) fn is_mid_copy(&self, shard: usize) -> bool {
         let joining = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref());
         joining.is_some_and(Joining::is_mid_copy)
+    }
+
+    /// Estimates the memory that this pass has duplicated for the snapshot of an unsharded cluster. That snapshot shares
+    /// all data, so a long pass of random writes could duplicate everything, and take long enough for a failover.
+    pub(super) fn copy_on_write_bytes(&self) -> usize {
+        if !self.map.is_unsharded() || !self.is_mid_copy(0) {
+            return 0;
+        }
+        self.shards[0].lead.as_ref().map_or(0, |lead| lead.effects.len() * COPY_ON_WRITE_BYTES)
     }
 
     /// Cancels the copy to a node that was not proposed as a member yet.
@@ -225,7 +236,7 @@ impl Joining {
             self.seq = data.seq;
         }
         let rest = self.rest.get_or_insert_with(|| Box::new(data.store.snapshot()));
-        let mut content = Vec::new();
+        let mut content: Vec<_> = rest.selection().into_iter().collect();
         let mut size = 0;
         let mut cost = 0;
         self.is_whole = loop {

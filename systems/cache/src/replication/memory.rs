@@ -10,6 +10,9 @@
 //!
 //! Expired keys don't count toward the limit, because they are about to be removed. A replica can't remove them itself,
 //! and would otherwise cause rejections or evictions until the primary's removals arrive.
+//!
+//! A tick only evicts a limited number of keys from each shard, which may be too few in an unsharded cluster. The next
+//! ticks then continue the work, and writes have to wait if they add data faster than it is evicted.
 
 use raft::{Index, NodeId};
 
@@ -41,6 +44,10 @@ pub(super) struct Memory {
     share: u32,
     /// How many bytes the others will remove because of that.
     expected: usize,
+    /// While an eviction takes several ticks, the lowest memory usage that it has reached.
+    low_mark: Option<usize>,
+    /// True if the last tick ended above `low_mark`. Only a tick changes this, so it can't interrupt a transaction.
+    pub(super) throttles_writes: bool,
 }
 
 impl Node {
@@ -70,6 +77,8 @@ impl Node {
     /// while commands for the shard have to wait (D7, E2).
     pub fn evict(&mut self, now: Millis) {
         let Limit { bytes, policy } = self.memory.limit;
+        let low_mark = self.memory.low_mark.take().unwrap_or(usize::MAX);
+        self.memory.throttles_writes = false;
         let is_asked = self.peers.values().any(|peer| peer.share > 0);
         // One more round after the last limit has gone lifts those of the shards.
         let was_limited = std::mem::replace(&mut self.memory.is_limited, bytes > 0 || is_asked);
@@ -84,6 +93,7 @@ impl Node {
         let used = self.counted_memory();
         let excess = used.saturating_sub(self.memory.expected).saturating_sub(bytes);
         let own = if bytes > 0 { share(excess, used) } else { 0 };
+        let mut fulfilled_share = u32::MAX;
         for shard in 0..self.shards.len() {
             let asked = |node: NodeId| self.peers.get(&node).map_or(0, |peer| peer.share);
             let share = self.required(shard).map(asked).fold(own, u32::max) as usize;
@@ -101,7 +111,13 @@ impl Node {
                 data.store.set_limit(Limit { bytes, policy });
                 let before = lead.effects.len();
                 data.store.record_events(self.event_classes);
-                data.store.shrink(now, &mut Log(Some(&mut lead.effects)));
+                let can_evict = data.store.make_room(now, &mut Log(Some(&mut lead.effects)));
+                if can_evict && data.store.is_over() && self.map.is_unsharded() {
+                    let left = data.store.used_memory();
+                    fulfilled_share = self::share(used.saturating_sub(left), used);
+                    self.memory.low_mark = Some(left.min(low_mark));
+                    self.memory.throttles_writes = left > low_mark;
+                }
                 if lead.effects.len() > before {
                     self.touched.insert(shard);
                 }
@@ -113,7 +129,7 @@ impl Node {
             self.collect_events(shard);
         }
         for peer in self.peers.values_mut() {
-            peer.share = 0;
+            peer.share = peer.share.saturating_sub(fulfilled_share);
             peer.ceiling = None;
         }
     }

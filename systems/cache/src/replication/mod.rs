@@ -350,7 +350,12 @@ impl Node {
 
     /// The shard to which a key belongs.
     pub fn shard_of(&self, key: &[u8]) -> usize {
-        self.shard_of_slot(slot(key))
+        if self.map.is_unsharded() { 0 } else { self.shard_of_slot(slot(key)) }
+    }
+
+    /// Returns this process's copy of a shard, if it has one. The copy may be incomplete or have unconfirmed changes.
+    pub fn store(&self, shard: usize) -> Option<&Store> {
+        self.shards[shard].data.as_ref().map(|data| &data.store)
     }
 
     /// If this process is the shard's primary, returns the index of the Raft log entry that made it the primary.
@@ -393,9 +398,10 @@ impl Node {
     }
 
     /// Returns the size in bytes of the keys and values changed in the current pass. These changes are sent as one
-    /// message.
+    /// message. While an unsharded cluster is being copied, this includes the memory that the changes may have
+    /// duplicated. A server should end the pass when the size gets large.
     pub fn changed(&self) -> usize {
-        self.changed
+        self.changed + self.copy_on_write_bytes()
     }
 
     /// Returns the locally stored value of a key, even if the key has expired and is waiting to be removed.

@@ -25,6 +25,11 @@ impl Node {
         }
         let was_registered = self.is_registered();
         let was = mem::replace(&mut self.map, Arc::clone(map));
+        if map.is_unsharded() && !was.is_unsharded() {
+            // The mode is selected before any shard is assigned, so this process has no data yet.
+            self.shards.truncate(1);
+            self.empty.make_unsharded();
+        }
         if !self.is_registered() {
             if map.forgotten.contains(&self.id) {
                 // It holds nothing any more, and remains a member of the Raft cluster until that removes it: the others may

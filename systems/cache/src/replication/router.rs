@@ -12,6 +12,7 @@ use crate::mutation::Mutation;
 use crate::reply::{self, Sink};
 use crate::request::LONGEST_IN_CLUSTER;
 use crate::slots::{SLOTS, slot};
+use crate::store::commands::databases::ONLY_DATABASE_0;
 use crate::store::{Context, Millis, Store};
 
 /// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script or a
@@ -26,7 +27,7 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 pub enum Refusal {
     /// The client gets this error.
     Error(String),
-    /// Its shard is being handed over, or a copy of the shard has to catch up. Retry it after the next tick.
+    /// Its shard is being handed over, or a copy or an eviction has to catch up. Retry it after the next tick.
     Later,
 }
 
@@ -44,6 +45,28 @@ pub fn common_slot<'a>(
 }
 
 impl Node {
+    /// Returns the [common slot](common_slot) of these keys. In an unsharded cluster, that is always slot 0.
+    pub fn slot_of<'a>(
+        &self,
+        known: Option<u16>,
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<Option<u16>, Refusal> {
+        if self.map.is_unsharded() { Ok(Some(0)) } else { common_slot(known, keys) }
+    }
+
+    /// Returns the slot in which a command is executed, or `None` if it concerns no shard or all shards.
+    fn route(&self, spec: &Spec, words: &[&[u8]], database: usize) -> Result<Option<u16>, Refusal> {
+        if self.map.is_unsharded() {
+            // `DBSIZE` needs the primary although it has no key, but `PING` doesn't.
+            let uses_data = spec.writes() || spec.has(table::READS) || spec.keys(words).next().is_some();
+            return Ok(uses_data.then_some(0));
+        }
+        if database != 0 {
+            return Err(Refusal::Error(ONLY_DATABASE_0.to_owned()));
+        }
+        common_slot(None, spec.keys(words))
+    }
+
     /// Executes a command that [`find`](crate::command::table::find) has accepted. Its reply may be sent when the wait is over.
     pub fn call(
         &mut self,
@@ -52,8 +75,13 @@ impl Node {
         context: &mut Context<'_>,
     ) -> Result<Option<Wait>, Refusal> {
         self.recheck_memory(context.now);
-        if let Some(slot) = common_slot(None, spec.keys(words))? {
+        if let Some(slot) = self.route(spec, words, context.database)? {
             self.admit(slot, spec.writes())?;
+            if spec.has(table::STREAM | table::WRITES) && !self.map.has_streams() {
+                return Err(Refusal::Error(
+                    "TRYAGAIN streams are not enabled in this cluster yet".to_owned(),
+                ));
+            }
             if spec.has(table::COLLECTION | table::WRITES) && !self.map.has_collections() {
                 return Err(Refusal::Error(NOT_ENABLED.to_owned()));
             }
@@ -141,8 +169,10 @@ impl Node {
             changes.add_all(effects);
         }
         self.touched.insert(shard);
-        let is_requested =
-            |effect: &Mutation| !matches!(effect, Mutation::Key(Effect::Expired(_) | Effect::Evicted(_)));
+        let is_requested = |effect: &Mutation| {
+            effect.selected().is_none()
+                && !matches!(effect, Mutation::Key(Effect::Expired(_) | Effect::Evicted(_)))
+        };
         let has_changed = effects.iter().any(is_requested);
         if data.store.has_events() {
             self.collect_events(shard);
@@ -211,19 +241,29 @@ impl Node {
     /// Why this process does not execute a command for this shard now. `None` if it does.
     fn refusal(&self, shard: usize, slot: u16, writes: bool) -> Option<Refusal> {
         let known = &self.map.shards[shard];
+        let is_unsharded = self.map.is_unsharded();
         let error = |text: &str| Some(Refusal::Error(text.to_owned()));
         let Some(lead) = &self.shards[shard].lead else {
             let primary = known.primary.filter(|primary| *primary != self.id && self.is_registered());
             let address = primary.and_then(|primary| self.map.nodes.get(&primary)).map(|node| &node.address);
             return match address {
+                // Sentinel clients look up the primary again when they get `READONLY`.
+                Some(_) if is_unsharded => error("READONLY This node is not the primary"),
+                None if is_unsharded => error("MASTERDOWN This node doesn't know the primary"),
                 Some(address) => error(&format!("MOVED {slot} {address}")),
                 None => error("CLUSTERDOWN Hash slot not served"),
             };
         };
         if lead.is_stalled {
-            return error("CLUSTERDOWN The replicas of this slot do not answer");
+            return error(if is_unsharded {
+                "MASTERDOWN The replicas don't respond"
+            } else {
+                "CLUSTERDOWN The replicas of this slot do not answer"
+            });
         }
-        if lead.is_paused() || writes && lead.joining.as_ref().is_some_and(Joining::throttles_writes) {
+        let is_throttled =
+            self.memory.throttles_writes || lead.joining.as_ref().is_some_and(Joining::throttles_writes);
+        if lead.is_paused() || writes && is_throttled {
             return Some(Refusal::Later);
         }
         if writes && known.members.len() < self.map.min_in_sync {

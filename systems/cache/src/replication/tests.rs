@@ -12,6 +12,7 @@ use crate::map::Proposal;
 mod copy;
 mod early;
 mod memory;
+mod unsharded;
 
 /// The sender and the receiver of a message.
 type Way = (u16, u16);
@@ -33,7 +34,11 @@ impl TestCluster {
 
     /// The same in async mode, if there is a window.
     fn with_window(window: Option<Duration>) -> TestCluster {
-        let mut map = Map::new(1);
+        TestCluster::from_map(Map::new(1), 1, window)
+    }
+
+    /// Registers three processes, which expect this many shards until they read the map.
+    fn from_map(mut map: Map, shards: usize, window: Option<Duration>) -> TestCluster {
         let mut nodes = BTreeMap::new();
         for node in (1..=3).map(NodeId) {
             map.apply(Index(0), &Proposal::WantAsync { node, window });
@@ -45,7 +50,7 @@ impl TestCluster {
             let register =
                 Proposal::Register { node: NodeId(node), incarnation, replaces, address, founders };
             assert!(map.apply(Index(node.into()), &register));
-            nodes.insert(node, Node::new(NodeId(node), incarnation, 1, Bugs::none()).with_pieces_of(8));
+            nodes.insert(node, Node::new(NodeId(node), incarnation, shards, Bugs::none()).with_pieces_of(8));
         }
         let mut cluster =
             TestCluster { map, nodes, on_the_way: BTreeMap::new(), now: Duration::ZERO, time: Millis(0) };

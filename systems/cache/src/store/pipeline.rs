@@ -9,7 +9,7 @@ use std::array;
 use super::table::Table;
 use super::{Context, Millis, Store};
 use crate::command::table;
-use crate::mutation::Mutation;
+use crate::mutation::{DatabaseEffect, DatabaseOp, Mutation};
 use crate::reply::Sink;
 
 /// How many requests are parsed before they are executed.
@@ -25,16 +25,42 @@ struct Request<'a> {
 }
 
 impl Store {
-    /// Applies changes that commands have made in another store.
+    /// Applies changes that commands have made in another store. The mutations of a command outside database 0 must be
+    /// passed in one call.
     pub fn apply_mutations(&mut self, mutations: &[Mutation]) {
+        let mut database = 0;
         for next in mutations.chunks(AHEAD) {
             if next.len() > 1 {
-                Table::read_ahead(&array::from_fn(|place| Some((&self.keys, &next.get(place)?.key()?[..]))));
+                let mut table = self.tables().nth(database);
+                Table::read_ahead(&array::from_fn(|place| {
+                    let mutation = next.get(place)?;
+                    if let Some(selected) = mutation.selected() {
+                        table = self.tables().nth(selected);
+                    }
+                    Some((table?, &mutation.key()?[..]))
+                }));
             }
             for mutation in next {
                 match mutation {
-                    Mutation::Key(effect) => self.keys.apply(effect),
-                    Mutation::Collection(effect) => self.keys.apply_edit(&effect.key, &effect.edit),
+                    Mutation::Key(effect) => self.table_mut(database).apply(effect),
+                    Mutation::Collection(effect) => {
+                        self.table_mut(database).apply_edit(&effect.key, &effect.edit)
+                    }
+                    Mutation::Database(DatabaseEffect(op)) => self.apply_database_op(op, &mut database),
+                }
+            }
+        }
+    }
+
+    fn apply_database_op(&mut self, op: &DatabaseOp, selected: &mut usize) {
+        match op {
+            DatabaseOp::Select(database) => *selected = usize::from(*database),
+            DatabaseOp::Swap(one, other) => self.swap_databases(usize::from(*one), usize::from(*other)),
+            DatabaseOp::Import { source, from, key, moves } => {
+                let source = self.table_mut(usize::from(*source));
+                if let Some(place) = source.find(from) {
+                    let content = source.content(place, *moves);
+                    self.table_mut(*selected).insert(key, content);
                 }
             }
         }

@@ -6,7 +6,7 @@
 //!
 //! Large values are split into several mutations, so that no single message keeps a link or its receiver busy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,9 +24,42 @@ fn part_size(key: &[u8]) -> usize {
     key.len().max(64 << 10)
 }
 
-/// An iterator over the mutations that rebuild a table as it was when the snapshot was taken.
+/// An iterator over the mutations that rebuild a store as it was when the snapshot was taken.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Snapshot {
+    /// The remaining databases, with their numbers.
+    tables: VecDeque<(usize, TableSnapshot)>,
+}
+
+impl Snapshot {
+    pub(super) fn new<'a>(tables: impl Iterator<Item = &'a mut Table>) -> Snapshot {
+        Snapshot { tables: tables.map(TableSnapshot::new).enumerate().collect() }
+    }
+
+    /// Returns the mutation that selects the current database, unless that is database 0. Each piece of a copy must
+    /// start with it, because the pieces are applied separately.
+    pub(crate) fn selection(&self) -> Option<Mutation> {
+        let &(database, _) = self.tables.front()?;
+        (database != 0).then(|| Mutation::select(database))
+    }
+}
+
+impl Iterator for Snapshot {
+    type Item = Mutation;
+
+    fn next(&mut self) -> Option<Mutation> {
+        let (_, table) = self.tables.front_mut()?;
+        if let Some(mutation) = table.next() {
+            return Some(mutation);
+        }
+        self.tables.pop_front();
+        self.selection()
+    }
+}
+
+/// An iterator over the mutations that rebuild one database.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct TableSnapshot {
     /// The remaining work. The last element comes first.
     stack: Vec<Source>,
     /// The fields of the large hashes whose entries haven't been reached yet, by key.
@@ -51,9 +84,9 @@ enum Source {
     },
 }
 
-impl Snapshot {
-    pub(super) fn new(table: &mut Table) -> Snapshot {
-        Snapshot {
+impl TableSnapshot {
+    fn new(table: &mut Table) -> TableSnapshot {
+        TableSnapshot {
             stack: table.share_entries().into_iter().map(Source::Entries).collect(),
             hashes: table.large.iter_mut().map(|(key, hash)| (key.clone(), hash.share())).collect(),
             collections: table.collections.snapshot(),
@@ -120,7 +153,7 @@ impl Snapshot {
     }
 }
 
-impl Iterator for Snapshot {
+impl Iterator for TableSnapshot {
     type Item = Mutation;
 
     fn next(&mut self) -> Option<Mutation> {

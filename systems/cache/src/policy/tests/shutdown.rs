@@ -32,7 +32,7 @@ impl TestCluster {
     }
 
     /// Stops a node gracefully. Returns the duration of the shutdown in whole seconds, and its final status.
-    fn stop(&mut self, node: u16) -> (u64, ShutdownStatus) {
+    pub(super) fn stop(&mut self, node: u16) -> (u64, ShutdownStatus) {
         self.signal(node);
         let millis = self.wait_for_exit(node, HOUR).expect("the node exits");
         let status = self.status(node);
@@ -41,12 +41,12 @@ impl TestCluster {
     }
 
     /// Adds keys to shard 0. From now on, a copy advances by 20 keys per second.
-    fn fill_slow_shard(&mut self, keys: usize) {
+    pub(super) fn fill_slow_shard(&mut self, keys: usize) {
         self.fill_shard(keys, 1);
         self.step_millis = 50;
     }
 
-    fn keys_in_shard(&self) -> usize {
+    pub(super) fn keys_in_shard(&self) -> usize {
         self.processes[&NodeId(self.leader(0))].node.keys_in(0)
     }
 }

@@ -2,20 +2,33 @@
 //!
 //! `SCAN` returns whole parts of the hash table, and its cursor is the number of the next part. A key never changes its
 //! part, so one that exists from the first call to the last is returned exactly once.
+//!
+//! Each process has its own hash seed, so a cursor is meaningless after a failover. In an unsharded cluster, the cursor
+//! therefore identifies the seed too, and a new primary restarts the scan. Keys may then repeat, but none is missed.
 
-use std::mem;
+use std::hash::BuildHasher as _;
 
 use super::{Call, Done};
 use crate::command::options::{self, Scan};
 use crate::command::{Refused, integer};
 use crate::effect::{Effect, Journal as _};
-use crate::store::DATABASES;
+use crate::mutation::Mutation;
+use crate::store::entries::Entry;
+use crate::store::{DATABASES, Millis, UNSHARDED_PARTS};
 use crate::{pattern, reply, request};
+
+pub(crate) const ONLY_DATABASE_0: &str = "ERR a database other than 0 is not allowed in cluster mode";
+
+/// Returns how many expired keys `DBSIZE` or `RANDOMKEY` may remove. Any others still count as keys, because removing
+/// millions in one step would make the primary of an unsharded cluster look silent.
+fn max_removals(call: &Call<'_, '_>) -> usize {
+    if call.store.is_unsharded { 10_000 } else { usize::MAX }
+}
 
 /// The database with this number.
 pub(super) fn database(call: &Call<'_, '_>, number: i64) -> Result<usize, Refused> {
-    if number != 0 && call.longest == request::LONGEST_IN_CLUSTER {
-        return Err(Refused::Other("ERR a database other than 0 is not allowed in cluster mode"));
+    if number != 0 && call.longest == request::LONGEST_IN_CLUSTER && !call.store.is_unsharded {
+        return Err(Refused::Other(ONLY_DATABASE_0));
     }
     usize::try_from(number)
         .ok()
@@ -39,7 +52,11 @@ pub(crate) fn time(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn dbsize(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
-    call.store.expire_noting(call.context.now, usize::MAX, &mut call.effects);
+    let max_keys = max_removals(call);
+    // The expired keys can be in any database.
+    call.effects.leave(call.context.database);
+    call.store.expire_noting(call.context.now, max_keys, &mut call.effects);
+    call.effects.enter(call.context.database);
     let keys = call.table().len();
     call.integer(keys)
 }
@@ -57,7 +74,13 @@ pub(crate) fn flushdb(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 pub(crate) fn flushall(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     flushdb(call, arguments)?;
-    call.store.keys.clear();
+    let own = call.context.database;
+    for database in (0..=call.store.others.len()).filter(|database| *database != own) {
+        call.select(database);
+        call.table().clear();
+        call.effects.note(|| Effect::Cleared);
+    }
+    call.select(own);
     call.store.others.clear();
     Ok(())
 }
@@ -67,73 +90,100 @@ pub(crate) fn swapdb(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let other = integer(arguments[1]).ok_or(Refused::Other("ERR invalid second DB index"))?;
     let both @ [one, other] = [database(call, one)?, database(call, other)?];
     if one != other {
-        let (now, empty) = (call.context.now, call.store.keys.empty());
-        let [first, second] =
-            both.map(|database| mem::replace(call.store.table_mut(database), empty.clone()));
+        call.store.swap_databases(one, other);
+        call.effects.push(|| Mutation::swap(one, other));
+        let now = call.context.now;
+        let store = &*call.store;
         let exists = |key: &[u8]| {
-            [&first, &second]
-                .iter()
+            both.iter()
+                .filter_map(|database| store.tables().nth(*database))
                 .any(|table| table.find(key).is_some_and(|place| !table.get(place).has_expired(now)))
         };
         call.context.watches.touch_where(|database, key| both.contains(&database) && exists(key));
-        *call.store.table_mut(one) = second;
-        *call.store.table_mut(other) = first;
-        // There are no replicas, and for clients that keep values it is the same.
-        call.effects.note(|| Effect::Cleared);
     }
     call.status("OK")
 }
 
 pub(crate) fn randomkey(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
+    let mut removals_left = max_removals(call);
     loop {
         let number = call.store.eviction.number();
         let key = call.table().random(number, false).map(|place| call.entry(place).key().to_vec());
-        if key.as_ref().is_none_or(|key| call.peek(key).is_some()) {
+        if removals_left == 0 || key.as_ref().is_none_or(|key| call.peek(key).is_some()) {
             return call.text(key.as_deref());
         }
+        removals_left -= 1;
     }
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "all commands have this type")]
 pub(crate) fn keys(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let keys = of_parts(call, &mut 0, usize::MAX, |key, _| pattern::matches(arguments[0], key));
-    reply::list(call.out().out, keys.len());
-    keys.iter().try_for_each(|key| call.text(Some(key)))
-}
-
-pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let (mut cursor, Scan { pattern, count, kind }) =
-        (options::cursor(arguments[0])?, options::of_scan(&arguments[1..], true)?);
-    let keys = of_parts(call, &mut cursor, count, |key, type_name| {
-        kind.is_none_or(|kind| kind.eq_ignore_ascii_case(type_name.as_bytes()))
-            && pattern::matches(pattern, key)
-    });
-    reply::cursor(call.out().out, cursor);
-    reply::texts(call.out().out, &keys);
+    let now = call.context.now;
+    let mut found = KeyList::default();
+    let entries = call.table().iter().filter(|entry| pattern::matches(arguments[0], entry.key()));
+    entries.for_each(|entry| found.add(entry, now));
+    found.reply(call);
     Ok(())
 }
 
-/// The wanted keys of the parts from `cursor` on, until at least `count` keys were looked at. After the last part, the
-/// cursor is 0.
-fn of_parts(
-    call: &mut Call<'_, '_>,
-    cursor: &mut usize,
+pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
+    let mut part = options::cursor(arguments[0])?;
+    let Scan { pattern, count, kind } = options::of_scan(&arguments[1..], true)?;
+    let mut base = 0;
+    if call.store.is_unsharded {
+        // The cursor stays below 2^31, because some clients store it in a small integer.
+        let seed_id = usize::try_from(call.store.hasher().hash_one(1) >> 43).unwrap_or(0);
+        base = seed_id * UNSHARDED_PARTS;
+        part = if part / UNSHARDED_PARTS == seed_id { part - base } else { 0 };
+    }
+
+    let now = call.context.now;
+    let table = &*call.table();
+    let mut found = KeyList::default();
+    let mut seen = 0;
+    while seen < count
+        && let Some(entries) = table.entries_of(part)
+    {
+        for entry in entries {
+            seen += 1;
+            let has_type =
+                kind.is_none_or(|kind| kind.eq_ignore_ascii_case(table.type_name(entry).as_bytes()));
+            if has_type && pattern::matches(pattern, entry.key()) {
+                found.add(entry, now);
+            }
+        }
+        part += 1;
+    }
+    let cursor = if table.entries_of(part).is_some() { base + part } else { 0 };
+    reply::cursor(call.out().out, cursor);
+    found.reply(call);
+    Ok(())
+}
+
+/// The keys that `KEYS` or `SCAN` has found. There may be millions, so they are encoded without an allocation each.
+#[derive(Default)]
+struct KeyList {
     count: usize,
-    is_wanted: impl Fn(&[u8], &str) -> bool,
-) -> Vec<Vec<u8>> {
-    let (table, mut keys, mut seen) = (&*call.table(), Vec::new(), 0);
-    while let Some(entries) = table.entries_of(*cursor).filter(|_| seen < count) {
-        keys.extend(
-            entries
-                .inspect(|_| seen += 1)
-                .filter(|entry| is_wanted(entry.key(), table.type_name(*entry)))
-                .map(|entry| entry.key().to_vec()),
-        );
-        *cursor += 1;
+    encoded: Vec<u8>,
+    expired: Vec<Vec<u8>>,
+}
+
+impl KeyList {
+    fn add(&mut self, entry: Entry<'_>, now: Millis) {
+        if entry.has_expired(now) {
+            self.expired.push(entry.key().to_vec());
+        } else {
+            self.count += 1;
+            reply::text(&mut self.encoded, entry.key());
+        }
     }
-    if table.entries_of(*cursor).is_none() {
-        *cursor = 0;
+
+    fn reply(self, call: &mut Call<'_, '_>) {
+        // An expired key is removed, or it could return on a replica whose clock is behind.
+        for key in &self.expired {
+            call.peek(key);
+        }
+        reply::list(call.out().out, self.count);
+        call.out().out.extend_from_slice(&self.encoded);
     }
-    // An expired key is removed, or it could return on a replica whose clock is behind.
-    keys.retain(|key| call.peek(key).is_some());
-    keys
 }

@@ -5,6 +5,7 @@ use super::{Call, Done};
 use crate::command::{Refused, integer, number, shown, table};
 use crate::effect::Effect;
 use crate::events::Classes;
+use crate::mutation::Mutation;
 use crate::reply::Sink as _;
 use crate::store::collections::Type;
 use crate::store::entries::{Kind, Place, Use};
@@ -69,7 +70,12 @@ fn copy_to(
         }
         call.select(database);
         call.table().insert(to, content);
-        call.changed(to, || Effect::Copied { key: super::copy(to), from: super::copy(from), moves });
+        if is_rename {
+            call.changed(to, || Effect::Copied { key: super::copy(to), from: super::copy(from), moves });
+        } else {
+            call.context.watches.touch(database, to);
+            call.effects.push(|| Mutation::import(own, super::copy(from), super::copy(to), moves));
+        }
         let event = match (moves, is_rename) {
             (true, true) => "rename_to",
             (true, false) => "move_to",

@@ -107,12 +107,13 @@ impl Store {
         let has_room =
             context.has_room.unwrap_or_else(|| !self.is_over() || self.make_room(context.now, &mut effects));
         let mut call = Call { store: self, context, effects, spec, longest };
-        call.select(call.context.database);
+        call.enter(call.context.database);
         let done = match spec.runner {
             _ if !has_room && spec.has(table::GROWS) => Err(Refused::Other(FULL)),
             Runner::Store(function) => function.0(&mut call, &words[1..]),
             _ => Err(Refused::Other("ERR this command needs a server")),
         };
+        call.effects.leave(call.context.database);
         if let Err(refused) = done {
             reply::error(context.out.out, &refused.to_string());
         }
@@ -122,6 +123,12 @@ impl Store {
 impl<'b> Call<'_, 'b> {
     /// Continues in this database.
     fn select(&mut self, database: usize) {
+        self.effects.leave(self.context.database);
+        self.enter(database);
+    }
+
+    fn enter(&mut self, database: usize) {
+        self.effects.enter(database);
         self.context.database = database;
         self.store.table_mut(database).now = self.store.eviction.note(self.context.now);
     }
