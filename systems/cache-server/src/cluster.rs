@@ -1,6 +1,6 @@
 //! A process of a cluster: its replicated data, and the streams to and from the other processes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::mem;
 use std::net::SocketAddr;
@@ -15,7 +15,9 @@ use cache::replication::{Fault, Frame, Hello, Node, Refusal, Refused};
 use cache::reply::Counts;
 use cache::timers::Timers;
 use cache::{Bugs, Millis, Store};
+use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+use node::tls::Stream;
 use node::{Clock, Security};
 use raft::{Mono, NodeId};
 
@@ -27,6 +29,7 @@ use crate::map_log::{self, MapLog};
 use crate::members::Members;
 use crate::outgoing::{Address, Outgoing};
 use crate::pubsub::Publication;
+use crate::relay;
 use crate::shutdown::{self, ProgressLog};
 use crate::status::{self, Observer};
 use crate::strategy::{self, PlacementError};
@@ -56,7 +59,7 @@ pub(crate) struct Cluster {
     policy: Policy,
     /// The name of the cluster.
     name: String,
-    security: Security,
+    pub(crate) security: Security,
     /// Whether the port to which clients are sent has TLS.
     pub(crate) announces_tls: bool,
     /// Whether the log already says that a stream had a wrong password. Its sender tries again ten times a second.
@@ -64,7 +67,7 @@ pub(crate) struct Cluster {
     clock: Clock,
     started: Mono,
     outgoing: BTreeMap<NodeId, Outgoing>,
-    addresses: BTreeMap<NodeId, Address>,
+    pub(crate) addresses: BTreeMap<NodeId, Address>,
     incoming: Vec<Option<Incoming>>,
     /// The buffer into which the streams are read.
     piece: Box<[u8]>,
@@ -76,6 +79,8 @@ pub(crate) struct Cluster {
     window: Option<Duration>,
     /// The placement that the flags require.
     strategy: Option<Strategy>,
+    /// True if the flags require an unsharded cluster.
+    pub(crate) requires_unsharded: bool,
     pub(crate) members: Members,
     map_log: MapLog,
     /// The log of a shutdown, once it has begun.
@@ -110,6 +115,9 @@ pub(crate) struct News {
     pub(crate) answers: Vec<(Asker, Result<String, String>)>,
     /// The shards that this process no longer serves, or that it serves anew.
     pub(crate) moved: Vec<usize>,
+    pub(crate) has_new_map: bool,
+    /// The clients that other nodes want to relay to this node.
+    pub(crate) links: Vec<(Stream<TcpStream>, relay::Header)>,
 }
 
 impl Cluster {
@@ -138,7 +146,8 @@ impl Cluster {
             policy: Policy::new(address, founders)
                 .with_traits(plan.traits.clone())
                 .with_window(plan.window)
-                .with_strategy(plan.strategy),
+                .with_strategy(plan.strategy)
+                .with_unsharded(plan.unsharded),
             name: plan.place.members.token().to_owned(),
             security: plan.security.clone(),
             announces_tls,
@@ -154,6 +163,7 @@ impl Cluster {
             timers: Timers::default(),
             window: plan.window,
             strategy: plan.strategy,
+            requires_unsharded: plan.unsharded,
             members,
             map_log: MapLog::default(),
             shutdown_log: None,
@@ -235,6 +245,11 @@ impl Cluster {
     /// Whether this process hears another node.
     pub(crate) fn hears(&self, node: NodeId) -> bool {
         self.policy.hears(node, self.now())
+    }
+
+    /// Returns the nodes that have been silent for so long that commands no longer wait for them.
+    pub(crate) fn stalled(&self) -> BTreeSet<NodeId> {
+        self.policy.stalled(self.now())
     }
 
     /// The running nodes that have handed over everything a moment ago, by the last shard that each of them served.
@@ -346,6 +361,7 @@ impl Cluster {
         }
         if let Some(map) = newest {
             news.may_go_on = true;
+            news.has_new_map = true;
             let led: Vec<_> = (0..map.shards.len()).map(|shard| self.node.term(shard)).collect();
             self.learn(&map)?;
             let has_moved = |shard: &usize| led[*shard].is_some() && led[*shard] != self.node.term(*shard);
@@ -358,6 +374,10 @@ impl Cluster {
                 Heard::All => {}
                 Heard::Some => is_left = true,
                 Heard::End => self.incoming[place] = None,
+                // This releases the permit, so that clients can't use up the descriptors for peers.
+                Heard::Link(header) => {
+                    news.links.extend(self.incoming[place].take().map(|link| (link.stream, header)))
+                }
             }
             self.tidy(place);
         }
@@ -388,7 +408,7 @@ impl Cluster {
     }
 
     fn learn(&mut self, map: &Arc<Map>) -> Result<(), Stop> {
-        strategy::check(self.strategy, map)?;
+        strategy::check(self.strategy, self.requires_unsharded, map)?;
         // Before it has registered, a process replays old changes from its log.
         if self.node.is_registered() {
             let down = self.observer().down;
@@ -471,6 +491,7 @@ impl Cluster {
                 Some(message) => message,
                 None => match incoming.next(&self.security.password) {
                     Ok(Some(Said::Message(message))) => message,
+                    Ok(Some(Said::Link(header))) => return Ok(Heard::Link(header)),
                     Ok(Some(Said::Hello(hello))) => {
                         let own = (self.node.id(), self.node.incarnation());
                         if hello.cluster != self.name || hello.to != own {
@@ -621,6 +642,8 @@ enum Heard {
     Some,
     /// The stream has to be closed.
     End,
+    /// The stream has to become a client connection.
+    Link(relay::Header),
 }
 
 fn new_node(id: NodeId, bugs: Bugs) -> Node {

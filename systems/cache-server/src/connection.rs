@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 use std::mem;
+use std::net::{Shutdown, SocketAddr};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use crate::acl::Login;
 use crate::backlog::Backlog;
 use crate::blocking::Ticket;
 use crate::commands::Transaction;
+use crate::relay::{Origin, Route};
 use crate::replicas::Waiting;
 
 /// How many bytes are read at once. The rest waits until the other clients had their turn.
@@ -31,6 +33,11 @@ const UNTAKEN: usize = 1 << 20;
 #[expect(clippy::struct_excessive_bools, reason = "each is true at another time")]
 pub(crate) struct Connection {
     pub(crate) stream: Stream<TcpStream>,
+    pub(crate) route: Route,
+    /// Set if another node relays this connection.
+    pub(crate) origin: Option<Box<Origin>>,
+    /// True if the client has connected to the Sentinel port.
+    pub(crate) is_sentinel: bool,
     /// The number of the connection, which is unique in this process.
     pub(crate) number: u64,
     /// The name that the client gave the connection.
@@ -94,7 +101,8 @@ pub(crate) struct Connection {
 /// Why a request is not executed yet.
 #[derive(Debug)]
 pub(crate) enum Blocked {
-    /// The shard of this command is being handed over. The time is when the command began to wait.
+    /// The shard of this command is being handed over, or its primary can't be reached yet. The time is when the
+    /// command began to wait.
     Handover(Duration),
     /// Other nodes have yet to acknowledge what the client was answered.
     Replicas(Waiting),
@@ -134,6 +142,9 @@ impl Connection {
     ) -> Connection {
         Connection {
             stream,
+            route: Route::Undecided,
+            origin: None,
+            is_sentinel: false,
             number,
             name: Bytes::new(),
             speaks_resp3: false,
@@ -169,6 +180,11 @@ impl Connection {
         }
     }
 
+    /// Returns the client's address, even if the connection is relayed.
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
+        self.origin.as_ref().map_or_else(|| self.stream.socket().peer_addr(), |origin| Ok(origin.address))
+    }
+
     /// Whether too many replies are not sent yet.
     pub(crate) fn is_behind(&self) -> bool {
         self.unsent() > UNTAKEN + self.backlog.len()
@@ -182,7 +198,8 @@ impl Connection {
     /// Whether the client may be unable to send the rest of its requests, which it may do before it reads.
     pub(crate) fn needs_backlog(&self) -> bool {
         // A client that has closed its side has sent everything.
-        self.is_behind() && self.readable && !self.closing && !self.hung_up && !self.stream.has_ended()
+        let is_sending = self.readable && !self.closing && !self.hung_up && !self.stream.has_ended();
+        self.is_behind() && is_sending && self.route.parses_requests()
     }
 
     /// Whether there may be requests that are not in `input` yet.
@@ -235,6 +252,14 @@ impl Connection {
     /// Stops executing requests, and closes the connection when all replies are sent.
     pub(crate) fn quit(&mut self) {
         (self.closing, self.has_quit) = (true, true);
+    }
+
+    /// Stops executing requests, but keeps reading so that all replies reach a client that is still sending.
+    pub(crate) fn drain(&mut self) {
+        self.route = Route::Draining;
+        self.has_quit = true;
+        // The Raft thread is already executing its request, and will respond.
+        self.blocked.take_if(|blocked| !matches!(blocked, Blocked::Status));
     }
 
     /// Writes a reply that differs between the versions of the protocol.
@@ -335,6 +360,13 @@ impl Connection {
         let can_read_ahead = self.needs_backlog() && self.backlog.has_room();
         if self.has_overflowed {
             Next::Close
+        } else if !self.route.parses_requests() {
+            match &self.route {
+                Route::Relayed(link) if link.has_work(self) => Next::Again,
+                Route::Draining | Route::Drained(_) if self.has_more() => Next::Again,
+                Route::Drained(_) if self.closing => Next::Close,
+                _ => Next::Wait,
+            }
         } else if self.blocked.is_some() {
             Next::Wait
         } else if self.closing && !self.left && self.replies.is_empty() && self.stream.is_flushed() {
@@ -376,6 +408,11 @@ impl Connection {
             self.replies.clear();
             // One long reply must not keep its memory for ever.
             self.replies.shrink_to(PIECE);
+            if matches!(self.route, Route::Draining) && self.blocked.is_none() && self.stream.is_flushed() {
+                self.route = Route::Drained(Instant::now());
+                self.stream.announce_end();
+                self.stream.socket().shutdown(Shutdown::Write)?;
+            }
         } else if self.taken > PIECE && self.taken > self.replies.len() / 2 {
             self.replies.drain(..self.taken);
             for held in &mut self.held {

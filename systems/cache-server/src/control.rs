@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cache::map::{Machine, Map, Proposal, Reply};
-use cache::placement::Strategy;
 use mio::Waker;
 use node::cluster::{JoinError, join_secured};
 use node::place::Misplaced;
@@ -171,9 +170,7 @@ async fn run(
     if has_users && plan.peer_password.is_none() {
         tokio::spawn(housekeeping::warn_of_open_peer_ports(handle.clone()));
     }
-    if plan.strategy == Some(Strategy::Ring) {
-        tokio::spawn(strategy::select_ring(handle.clone()));
-    }
+    tokio::spawn(strategy::select(handle.clone(), plan.strategy, plan.unsharded));
     loop {
         let request = tokio::select! {
             request = asked.recv() => request,

@@ -19,8 +19,13 @@ impl Engine {
         if let Engine::Cluster(cluster) = self { Some(cluster) } else { None }
     }
 
+    /// True if clients see a Redis Cluster, and not a standalone Redis.
+    pub(crate) fn is_sharded(&self) -> bool {
+        matches!(self, Engine::Cluster(cluster) if !cluster.node.map().is_unsharded())
+    }
+
     pub(crate) fn databases(&self) -> usize {
-        if let Engine::Alone(_) = self { DATABASES } else { 1 }
+        if self.is_sharded() { 1 } else { DATABASES }
     }
 
     /// The longest key or value.

@@ -9,8 +9,10 @@ use cache::request::LONGEST_IN_CLUSTER;
 use mio::net::TcpStream;
 use node::Password;
 use node::tls::Stream;
+use prost::Message as _;
 
 use crate::outgoing::{GREETING, GREETING_WITH_PASSWORD};
+use crate::relay;
 
 /// How many bytes are read at once.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -23,7 +25,8 @@ pub(crate) struct Incoming {
     pub(crate) stream: Stream<TcpStream>,
     _permit: node::Permit,
     bytes: BytesMut,
-    has_greeted: bool,
+    /// The protocol, once the greeting has arrived.
+    protocol: Option<Protocol>,
     /// When the connection was accepted.
     pub(crate) since: Duration,
     /// The handshake, which names the sender.
@@ -36,6 +39,12 @@ pub(crate) struct Incoming {
     pub(crate) is_readable: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Protocol {
+    Replication,
+    Relay,
+}
+
 impl Incoming {
     pub(crate) fn new(other: node::Other, since: Duration) -> io::Result<Incoming> {
         let (stream, permit) = other.into_parts();
@@ -44,7 +53,7 @@ impl Incoming {
             stream: stream.map(TcpStream::from_std),
             _permit: permit,
             bytes: BytesMut::new(),
-            has_greeted: false,
+            protocol: None,
             since,
             hello: None,
             is_new: false,
@@ -73,18 +82,23 @@ impl Incoming {
     /// The next handshake or message, if it has arrived completely. A wrong password is `PermissionDenied`.
     pub(crate) fn next(&mut self, password: &Password) -> io::Result<Option<Said>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
-        if !self.has_greeted {
+        if self.protocol.is_none() {
             let Some((greeting, rest)) = self.bytes.split_first_chunk() else { return Ok(None) };
-            let digest = match greeting {
-                GREETING => None,
-                GREETING_WITH_PASSWORD if rest.len() < Password::DIGEST => return Ok(None),
-                GREETING_WITH_PASSWORD => Some(&rest[..Password::DIGEST]),
+            let (protocol, has_password) = match greeting {
+                GREETING => (Protocol::Replication, false),
+                GREETING_WITH_PASSWORD => (Protocol::Replication, true),
+                relay::GREETING => (Protocol::Relay, false),
+                relay::GREETING_WITH_PASSWORD => (Protocol::Relay, true),
                 _ => return Err(invalid("it speaks a different protocol, such as TLS")),
             };
+            if has_password && rest.len() < Password::DIGEST {
+                return Ok(None);
+            }
+            let digest = has_password.then(|| &rest[..Password::DIGEST]);
             password.check(digest).map_err(|why| io::Error::new(io::ErrorKind::PermissionDenied, why))?;
             let length = GREETING.len() + digest.map_or(0, <[u8]>::len);
             self.bytes.advance(length);
-            self.has_greeted = true;
+            self.protocol = Some(protocol);
         }
         let Some(length) = self.bytes.first_chunk().map(|length| u32::from_le_bytes(*length) as usize) else {
             return Ok(None);
@@ -98,6 +112,10 @@ impl Incoming {
             return Ok(None);
         }
         let frame: Bytes = self.bytes.split_to(4 + length).freeze().slice(4..);
+        if self.protocol == Some(Protocol::Relay) {
+            let header = relay::Header::decode(frame).map_err(|why| invalid(&why.to_string()))?;
+            return Ok(Some(Said::Link(header)));
+        }
         let said = if self.hello.is_none() {
             Hello::decode(&frame).map(Said::Hello)
         } else {
@@ -112,4 +130,6 @@ impl Incoming {
 pub(crate) enum Said {
     Hello(Hello),
     Message(Frame),
+    /// The stream relays a client. Nothing follows until this node has accepted it.
+    Link(relay::Header),
 }

@@ -87,6 +87,10 @@ impl Server {
         }
         for place in 0..self.connections.len() {
             let Some(connection) = self.connection(place) else { continue };
+            // The login of a relayed connection belongs to the primary.
+            if !connection.route.parses_requests() {
+                continue;
+            }
             let Some(login) = self.renewed_login(connection) else {
                 self.close(place);
                 continue;

@@ -42,6 +42,21 @@ impl Address {
         let host = host_and_port.rsplit_once(':').map_or(host_and_port, |(host, _)| host);
         Address { socket, host: host.to_owned() }
     }
+
+    /// Starts to connect, and registers the socket with the event loop.
+    pub(crate) fn connect(
+        &self,
+        registry: &Registry,
+        token: Token,
+        security: &Security,
+    ) -> io::Result<Stream<TcpStream>> {
+        let mut socket = TcpStream::connect(self.socket)?;
+        registry.register(&mut socket, token, Interest::READABLE | Interest::WRITABLE)?;
+        match &security.peers {
+            Some(tls) => tls.connect(socket, &self.host),
+            None => Ok(Stream::plain(socket)),
+        }
+    }
 }
 
 /// The stream to one process.
@@ -151,13 +166,7 @@ impl Outgoing {
     pub(crate) fn dial(&mut self, registry: &Registry, security: &Security, hello: &[u8], now: Duration) {
         self.dialled = now.max(Duration::from_nanos(1));
         let Some(address) = &self.address else { return };
-        let stream = TcpStream::connect(address.socket).and_then(|socket| match &security.peers {
-            Some(tls) => tls.connect(socket, &address.host),
-            None => Ok(Stream::plain(socket)),
-        });
-        let Ok(mut stream) = stream else { return };
-        let both = Interest::READABLE | Interest::WRITABLE;
-        if registry.register(stream.socket_mut(), self.token, both).is_ok() {
+        if let Ok(stream) = address.connect(registry, self.token, security) {
             let first = match security.password.digest() {
                 Some(digest) => [GREETING_WITH_PASSWORD, digest, hello].concat(),
                 None => [GREETING, hello].concat(),

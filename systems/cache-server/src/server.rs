@@ -28,6 +28,7 @@ use cache::tracking::{ClientId, Tracking};
 use cache::watches::Watches;
 use cache::{Millis, Store, reply};
 use cache_scripts::Scripts;
+use mio::event::Event;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Clock;
@@ -44,9 +45,11 @@ use crate::engine::Engine;
 use crate::expiry::Expiry;
 use crate::figures::Figures;
 use crate::invalidation;
+use crate::listener::Listener;
 use crate::logins::Pause;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
-use crate::tls::{self, Admitted};
+use crate::relay::{self, LINKS, Protection, Route, View};
+use crate::tls;
 use crate::turn;
 
 const LISTENER: Token = Token(usize::MAX);
@@ -68,15 +71,21 @@ const MAX_HANDSHAKES: usize = 2048;
 /// The server: its connections, and the data.
 #[derive(Debug)]
 pub struct Server {
-    poll: Poll,
+    pub(crate) poll: Poll,
     waker: Arc<Waker>,
-    /// The port for clients without TLS, and the clients that the port with TLS has admitted.
-    listener: Option<TcpListener>,
-    admitted: Option<Admitted>,
+    /// The ports for clients, each with whether it is the Sentinel port.
+    listeners: Vec<(Listener, bool)>,
     pub(crate) connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// The maximum number of open connections.
     most: usize,
+    /// The number of file descriptors for connections and their links to the primary.
+    descriptors: usize,
+    /// The state of the cluster, if it is unsharded.
+    pub(crate) view: Option<View>,
+    /// When the connections were last checked against `view`.
+    pub(crate) routes_checked: Instant,
+    pub(crate) protection: Protection,
     /// How many connections were accepted so far.
     count: u64,
     /// Connections that have something left to do.
@@ -148,21 +157,17 @@ impl Server {
     /// A server that may use this many descriptors, and listens at `plain` for clients without TLS.
     pub(crate) fn new(plain: Option<SocketAddr>, descriptors: usize) -> io::Result<Server> {
         let poll = Poll::new()?;
-        let listen = |address| {
-            let listener = node::listen(address)?;
-            listener.set_nonblocking(true)?;
-            let mut listener = TcpListener::from_std(listener);
-            poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
-            io::Result::Ok(listener)
-        };
-        Ok(Server {
-            listener: plain.map(listen).transpose()?,
-            admitted: None,
+        let mut server = Server {
+            listeners: Vec::new(),
             waker: Arc::new(Waker::new(poll.registry(), WAKER)?),
             poll,
             connections: Vec::new(),
             free: Vec::new(),
-            most: node::clients_of(descriptors),
+            most: usize::MAX,
+            descriptors: node::clients_of(descriptors),
+            view: None,
+            routes_checked: Instant::now(),
+            protection: Protection::default(),
             count: 0,
             busy: Vec::new(),
             deferred: Vec::new(),
@@ -198,15 +203,37 @@ impl Server {
             spare: Vec::new(),
             piece: None,
             words: Vec::new(),
-        })
+        };
+        if let Some(address) = plain {
+            server.open_port(address, None, false)?;
+        }
+        Ok(server)
     }
 
     /// Also listens at `address`, for clients with TLS.
     pub(crate) fn listen_with_tls(&mut self, address: SocketAddr, tls: &Tls) -> io::Result<()> {
-        // Unfinished handshakes have descriptors of their own, so they never take the place of a client.
-        let handshakes = MAX_HANDSHAKES.min(self.most / 4);
-        self.most -= handshakes;
-        self.admitted = Some(tls::admit(node::listen(address)?, tls, handshakes, self.waker())?);
+        self.open_port(address, Some(tls), false)
+    }
+
+    /// Also listens at `address`, for Sentinel clients.
+    pub(crate) fn listen_for_sentinel(&mut self, address: SocketAddr, tls: Option<&Tls>) -> io::Result<()> {
+        self.open_port(address, tls, true)
+    }
+
+    fn open_port(&mut self, address: SocketAddr, tls: Option<&Tls>, is_sentinel: bool) -> io::Result<()> {
+        let socket = node::listen(address)?;
+        let listener = if let Some(tls) = tls {
+            // Unfinished handshakes have descriptors of their own, so they never take the place of a client.
+            let handshakes = MAX_HANDSHAKES.min(self.descriptors / 4);
+            self.descriptors -= handshakes;
+            Listener::Tls(tls::admit(socket, tls, handshakes, self.waker())?)
+        } else {
+            socket.set_nonblocking(true)?;
+            let mut socket = TcpListener::from_std(socket);
+            self.poll.registry().register(&mut socket, LISTENER, Interest::READABLE)?;
+            Listener::Plain(socket)
+        };
+        self.listeners.push((listener, is_sentinel));
         Ok(())
     }
 
@@ -227,10 +254,10 @@ impl Server {
     pub(crate) fn limit_clients(&mut self, clients: Option<NonZero<usize>>, backlog: Option<usize>) {
         self.backlogs = Budget::new(backlog);
         match clients.map(NonZero::get) {
-            Some(wanted) if wanted > self.most => {
+            Some(wanted) if wanted > self.descriptors => {
                 tracing::warn!(
                     wanted,
-                    possible = self.most,
+                    possible = self.descriptors,
                     "`ulimit -n` allows fewer clients than --maxclients"
                 );
             }
@@ -298,22 +325,7 @@ impl Server {
             let started = Instant::now();
             let mut turns = mem::take(&mut self.busy);
             for event in &events {
-                let Token(place) = event.token();
-                if event.token() == LISTENER {
-                    self.waiting = true;
-                } else if event.token() == WAKER {
-                    // Every pass handles the events of the Raft thread.
-                    self.waiting |= self.admitted.is_some();
-                    self.load_users_if_requested();
-                } else if place >= STREAMS {
-                    if let Engine::Cluster(cluster) = &mut self.engine {
-                        cluster.event(place);
-                    }
-                } else if let Some(connection) = &mut self.connections[place] {
-                    connection.hung_up |= event.is_read_closed() || event.is_error();
-                    connection.readable |= event.is_readable() || connection.hung_up;
-                    turns.push(place);
-                }
+                self.handle_event(event, &mut turns);
             }
             is_left = self.hear(&mut turns)?;
             self.time_out_waiters();
@@ -371,6 +383,31 @@ impl Server {
             for place in self.invalidate() {
                 self.write(place);
             }
+        }
+    }
+
+    /// Records an event of the kernel. If it concerns a connection, adds that connection to `turns`.
+    fn handle_event(&mut self, event: &Event, turns: &mut Vec<usize>) {
+        let Token(place) = event.token();
+        if event.token() == LISTENER {
+            self.waiting = true;
+        } else if event.token() == WAKER {
+            // Every pass handles the events of the Raft thread.
+            self.waiting |= self.listeners.iter().any(|(listener, _)| matches!(listener, Listener::Tls(_)));
+            self.load_users_if_requested();
+        } else if place >= STREAMS {
+            if let Engine::Cluster(cluster) = &mut self.engine {
+                cluster.event(place);
+            }
+        } else if let Some(place) = place.checked_sub(LINKS) {
+            if let Some(Connection { route: Route::Relayed(link), .. }) = &mut self.connections[place] {
+                link.is_readable = true;
+            }
+            turns.push(place);
+        } else if let Some(connection) = &mut self.connections[place] {
+            connection.hung_up |= event.is_read_closed() || event.is_error();
+            connection.readable |= event.is_readable() || connection.hung_up;
+            turns.push(place);
         }
     }
 
@@ -448,6 +485,15 @@ impl Server {
         // In async mode, clients may wait for acknowledgements, which come in any pass.
         let may_go_on = news.may_go_on || cluster.is_async();
         let is_doubtful = cluster.begins_to_doubt();
+        if news.may_go_on {
+            self.check_routes(turns);
+        }
+        if news.has_new_map {
+            self.announce_primary();
+        }
+        for (stream, header) in news.links {
+            self.accept_link(stream, header);
+        }
         if self.tracking.is_on() {
             if is_doubtful {
                 self.tracking.clear();
@@ -535,28 +581,30 @@ impl Server {
         Ok(())
     }
 
-    /// Takes the new connections of both ports.
+    /// Takes the new connections of all ports.
     fn accept(&mut self) {
-        while let Some(stream) = self.admitted.as_mut().and_then(|admitted| admitted.try_recv().ok()) {
-            self.add(stream.map(TcpStream::from_std));
-        }
-        while let Some(listener) = &self.listener {
-            match listener.accept() {
-                Ok((stream, _)) => self.add(Stream::plain(stream)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // The client has closed the connection, or no descriptors are left: the next pass tries again.
-                Err(_) => return,
-            }
-        }
         self.waiting = false;
+        for index in 0..self.listeners.len() {
+            let is_sentinel = self.listeners[index].1;
+            let error = loop {
+                match self.listeners[index].0.accept() {
+                    Ok(stream) => self.add(stream, is_sentinel),
+                    Err(error) => break error,
+                };
+            };
+            // If the client has closed the connection, or no descriptors are left, the next pass tries again.
+            self.waiting |= error.kind() != io::ErrorKind::WouldBlock;
+        }
     }
 
-    /// Adds a connection. Beyond the limit it is closed with an error.
-    fn add(&mut self, mut stream: Stream<TcpStream>) {
-        if self.connections.len() - self.free.len() >= self.most {
+    /// Adds a connection, and returns its place. Beyond the limit it is closed with an error.
+    pub(crate) fn add(&mut self, mut stream: Stream<TcpStream>, is_sentinel: bool) -> Option<usize> {
+        // In an unsharded cluster, each client may need a second descriptor for its link.
+        let possible = if self.view.is_some() { self.descriptors / 2 } else { self.descriptors };
+        if self.connections.len() - self.free.len() >= self.most.min(possible) {
             // The connection is closed, whether or not the client receives the reason.
             let _ = stream.write(b"-ERR max number of clients reached\r\n");
-            return;
+            return None;
         }
         let place = self.free.pop().unwrap_or(self.connections.len());
         let registry = self.poll.registry();
@@ -572,12 +620,17 @@ impl Server {
             let backlog = Backlog::new(Arc::clone(&self.backlogs));
             let mut connection = Connection::new(stream, self.count, self.now(), backlog);
             connection.login = Login::anonymous(self.acl.users());
+            if is_sentinel {
+                connection.is_sentinel = true;
+                connection.route = Route::Direct(None);
+            }
             self.connections[place] = Some(connection);
             self.places.insert(self.count, place);
             self.busy.push(place);
         } else {
             self.free.push(place);
         }
+        is_registered.then_some(place)
     }
 
     /// Reads and executes requests. Returns whether the connection is still open.
@@ -588,7 +641,12 @@ impl Server {
         }
         // The turn of a busy script has the buffer while others have theirs.
         let mut piece = self.piece.take().unwrap_or_else(|| vec![0; PIECE].into());
-        let is_open = turn::serve(&mut Turn::new(self, &mut connection, place, now), &mut piece);
+        let mut turn = Turn::new(self, &mut connection, place, now);
+        let mut is_open = !turn.connection.route.parses_requests() || turn::serve(&mut turn, &mut piece);
+        // A request of this turn may have changed the route.
+        if is_open && !turn.connection.route.parses_requests() {
+            is_open = relay::serve(&mut turn, &mut piece);
+        }
         if connection.waits_since().is_some() {
             self.holding.insert(place);
         }

@@ -14,6 +14,7 @@ use crate::commands::Turn;
 use crate::connection::{Blocked, Connection};
 use crate::engine::Engine;
 use crate::invalidation;
+use crate::relay::Route;
 
 /// How long a command waits for the handover of its shard.
 const PARKED: Duration = Duration::from_secs(5);
@@ -159,8 +160,9 @@ fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> 
     };
     let now =
         |turn: &mut Turn<'_>| turn.server.engine.cluster().map_or(Duration::ZERO, |cluster| cluster.now());
-    let may_wait = parked.is_none_or(|since| now(turn).saturating_sub(since) <= PARKED);
-    if turn.request(&words, may_wait) {
+    let waited = parked.map_or(Duration::ZERO, |since| now(turn).saturating_sub(since));
+    let is_local = matches!(turn.connection.route, Route::Direct(_)) || turn.choose_route(&words, waited);
+    if is_local && turn.request(&words, waited <= PARKED) {
         return Ok(found);
     }
     turn.connection.blocked = Some(Blocked::Handover(parked.unwrap_or(now(turn))));

@@ -48,7 +48,7 @@ impl Filter {
         let socket = connection.stream.socket();
         match self {
             Filter::Ids(ids) => ids.contains(&connection.number),
-            Filter::Address(wanted) => address(socket.peer_addr()) == *wanted,
+            Filter::Address(wanted) => address(connection.peer_addr()) == *wanted,
             Filter::LocalAddress(wanted) => address(socket.local_addr()) == *wanted,
             Filter::Kind(kind) => *kind == if connection.is_subscribed { "pubsub" } else { "normal" },
             Filter::OlderThan(age) => seconds(connection.opened, now) >= *age,
@@ -88,7 +88,7 @@ impl Turn<'_> {
         format!(
             "id={} addr={} laddr={} name={} age={} idle={} flags={} db={} sub={} psub={} ssub={} qbuf={} omem={} cmd={} user={} resp={}\n",
             connection.number,
-            address(socket.peer_addr()),
+            address(connection.peer_addr()),
             address(socket.local_addr()),
             String::from_utf8_lossy(&connection.name),
             seconds(connection.opened, self.now),

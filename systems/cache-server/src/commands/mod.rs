@@ -27,13 +27,14 @@ use std::time::{Duration, Instant};
 use cache::Millis;
 use cache::command::table::{self, Runner, Spec};
 use cache::effect::Changes;
-use cache::replication::{Refusal, Wait, common_slot};
+use cache::replication::{Refusal, Wait};
 use cache::reply::{self, Counted};
 use cache::store::Context;
 
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::features;
+use crate::relay;
 use crate::server::Server;
 
 pub(crate) use permissions::denied_request;
@@ -53,7 +54,7 @@ fn error(text: impl std::fmt::Display) -> Refusal {
     Refusal::Error(format!("{text}"))
 }
 
-fn is(word: &[u8], name: &str) -> bool {
+pub(crate) fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
@@ -92,9 +93,16 @@ impl<'a> Turn<'a> {
     pub(crate) fn request(&mut self, words: &[&[u8]], may_wait: bool) -> bool {
         let Some(name) = words.first() else { return true };
         self.server.counts.commands += 1;
+        if self.connection.is_sentinel && self.sentinel_command(words) {
+            return true;
+        }
         let done = match self.admit(words) {
             Ok(spec) if self.connection.transaction.is_open() && !spec.has(table::AT_ONCE) => {
                 self.enqueue(spec, words)
+            }
+            Ok(spec) if self.connection.origin.is_some() && relay::is_node_command(spec, words) => {
+                self.connection.return_to_relay(words);
+                Ok(())
             }
             Ok(spec) => self.execute_and_time(spec, words),
             Err(Refusal::Later) => Err(Refusal::Later),
@@ -107,8 +115,12 @@ impl<'a> Turn<'a> {
                 return false;
             }
             Err(Refusal::Later) => {
-                let refusal =
-                    self.spoil_transaction(name, error("CLUSTERDOWN No node could take over this slot"));
+                let reason = if self.server.engine.is_sharded() {
+                    "CLUSTERDOWN No node could take over this slot"
+                } else {
+                    relay::NO_PRIMARY
+                };
+                let refusal = self.spoil_transaction(name, error(reason));
                 self.refuse(&refusal);
             }
             Err(refusal) => self.refuse(&refusal),
@@ -207,8 +219,8 @@ impl<'a> Turn<'a> {
                         rejected @ Refusal::Error(_) => rejected,
                     })?;
                 }
-                unit.slot = common_slot(unit.slot, spec.keys(words))?;
-                if spec.writes() && spec.keys(words).next().is_none() {
+                unit.slot = cluster.node.slot_of(unit.slot, spec.keys(words))?;
+                if spec.writes() && spec.keys(words).next().is_none() && !cluster.node.map().is_unsharded() {
                     return Err(error(
                         "ERR in a cluster, a transaction or a script can change only one slot",
                     ));
@@ -245,9 +257,6 @@ impl<'a> Turn<'a> {
             Engine::Alone(store) => {
                 let mut mutations = is_tracking.then(Vec::new);
                 store.run(spec, words, context, mutations.as_mut());
-                if server.needs_dispatch && spec.name == "swapdb" {
-                    server.has_swapped_databases = true;
-                }
                 mutations.map(|mutations| {
                     let mut changes = Changes::default();
                     changes.add_all(&mutations);
@@ -265,6 +274,9 @@ impl<'a> Turn<'a> {
                 is_tracking.then(|| cluster.node.take_changes())
             }
         };
+        if server.needs_dispatch && spec.name == "swapdb" {
+            server.has_swapped_databases = true;
+        }
         if let Some(changes) = changes {
             server.tracking.changed_all(&changes, Some(client));
             if spec.has(table::READS) {
@@ -296,7 +308,7 @@ impl<'a> Turn<'a> {
             }
             Engine::Cluster(cluster) if cluster.is_starting() => Err(Refusal::Later),
             Engine::Cluster(cluster) => {
-                let slot = common_slot(None, keys)?;
+                let slot = cluster.node.slot_of(None, keys)?;
                 slot.map_or(Ok(()), |slot| cluster.node.admit(slot, writes))?;
                 cluster.node.recheck_memory(self.now);
                 Ok(Unit { slot, has_room: slot.map(|slot| cluster.node.has_room(slot)) })

@@ -1,0 +1,180 @@
+//! The protocol between a relay and the primary.
+//!
+//! The relay sends a greeting, the digest of the peer password if there is one, and a length-prefixed [`Header`]. The
+//! primary responds with `+OK`, or with an error for the client. After that, the link carries RESP with one additional
+//! type: a [`NodeCommand`], which is framed like a bulk string but starts with `@`.
+
+use std::io::{self, ErrorKind};
+
+use cache::reply;
+use prost::Message;
+
+use crate::acl::{Login, Password, Users};
+use crate::connection::Connection;
+
+/// The first bytes of a link, which distinguish it from the other protocols on the peer port.
+pub(crate) const GREETING: &[u8; 8] = b"relay/1\n";
+pub(crate) const GREETING_WITH_PASSWORD: &[u8; 8] = b"relay/1+";
+const NODE_COMMAND: u8 = b'@';
+
+/// The description of a client that a relay sends to the primary.
+#[derive(Message)]
+pub(crate) struct Header {
+    /// The incarnation of the relay.
+    #[prost(fixed64, tag = "1")]
+    pub(super) relay: u64,
+    /// The client's address.
+    #[prost(string, tag = "2")]
+    pub(super) address: String,
+    /// A random number that the client doesn't know, so that no response can imitate a [`NodeCommand`].
+    #[prost(fixed64, tag = "3")]
+    pub(super) nonce: u64,
+    /// True if other hosts can connect to the relay without a certificate.
+    #[prost(bool, tag = "4")]
+    pub(super) is_exposed: bool,
+    /// True if the relay's own users don't admit anonymous clients.
+    #[prost(bool, tag = "5")]
+    pub(super) requires_login: bool,
+    #[prost(message, required, tag = "6")]
+    pub(super) session: Session,
+}
+
+impl Header {
+    /// Encodes the beginning of a link.
+    pub(super) fn with_greeting(&self, password: &node::Password) -> Vec<u8> {
+        let mut bytes = match password.digest() {
+            Some(digest) => [GREETING_WITH_PASSWORD, digest].concat(),
+            None => GREETING.to_vec(),
+        };
+        let length = u32::try_from(self.encoded_len()).expect("names are shorter than a request");
+        bytes.extend(length.to_le_bytes());
+        bytes.extend(self.encode_to_vec());
+        bytes
+    }
+}
+
+/// The state of a connection that both nodes need. It has credentials, because each node applies its own users.
+#[derive(Message)]
+pub(super) struct Session {
+    #[prost(string, tag = "1")]
+    user: String,
+    /// Empty if the client gave no password.
+    #[prost(bytes = "vec", tag = "2")]
+    password_hash: Vec<u8>,
+    #[prost(bool, tag = "3")]
+    speaks_resp3: bool,
+    #[prost(bytes = "vec", tag = "4")]
+    name: Vec<u8>,
+}
+
+impl Session {
+    pub(super) fn from_connection(connection: &Connection) -> Session {
+        Session {
+            user: connection.login.name().to_owned(),
+            password_hash: connection.login.password.map(|hash| hash.0.to_vec()).unwrap_or_default(),
+            speaks_resp3: connection.speaks_resp3,
+            name: connection.name.to_vec(),
+        }
+    }
+
+    /// Continues the session on this node. If `users` reject the credentials, the connection is logged out.
+    pub(super) fn apply(self, connection: &mut Connection, users: &Users) {
+        let password = self.password_hash.try_into().ok().map(Password);
+        connection.login = Login::authenticate(users, self.user.as_bytes(), password).unwrap_or_default();
+        connection.speaks_resp3 = self.speaks_resp3;
+        connection.name = self.name.into();
+    }
+}
+
+/// A command that the primary has permitted, and that the relay executes.
+#[derive(Message)]
+pub(super) struct NodeCommand {
+    #[prost(fixed64, tag = "1")]
+    pub(super) nonce: u64,
+    #[prost(message, required, tag = "2")]
+    pub(super) session: Session,
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub(super) words: Vec<Vec<u8>>,
+}
+
+impl NodeCommand {
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        reply::text(out, &self.encode_to_vec());
+        out[start] = NODE_COMMAND;
+    }
+}
+
+/// Finds the node commands among the primary's responses, without buffering a whole response.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scanner {
+    /// The next byte is the type of a value.
+    Start,
+    /// The current value ends with the next newline.
+    Line,
+    /// The current string has this many bytes left.
+    Bulk(usize),
+}
+
+impl Scanner {
+    /// Copies responses from `input` to `out` up to the next node command, and advances `input`. Returns `None` if it
+    /// needs more input.
+    pub(super) fn copy(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> io::Result<Option<NodeCommand>> {
+        let line_length = |bytes: &[u8]| bytes.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
+        while let Some(&kind) = input.first() {
+            let (length, next) = match *self {
+                Scanner::Bulk(left) if left > input.len() => (input.len(), Scanner::Bulk(left - input.len())),
+                Scanner::Bulk(left) => (left, Scanner::Line),
+                Scanner::Start if matches!(kind, b'$' | b'=' | NODE_COMMAND) => {
+                    let Some(start) = line_length(input) else { break };
+                    // The null string has the length -1, and no content.
+                    let digits = str::from_utf8(input[1..start].trim_ascii_end()).ok();
+                    let size = digits.and_then(|digits| digits.parse::<u32>().ok()).map(|size| size as usize);
+                    if kind == NODE_COMMAND {
+                        let end = start + size.ok_or(ErrorKind::InvalidData)?;
+                        let Some((frame, rest)) = input.split_at_checked(end + 2) else { break };
+                        *input = rest;
+                        return NodeCommand::decode(&frame[start..end]).map(Some).map_err(io::Error::other);
+                    }
+                    (start, size.map_or(Scanner::Start, Scanner::Bulk))
+                }
+                Scanner::Start | Scanner::Line => match line_length(input) {
+                    Some(length) => (length, Scanner::Start),
+                    None => (input.len(), Scanner::Line),
+                },
+            };
+            out.extend_from_slice(&input[..length]);
+            *input = &input[length..];
+            *self = next;
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_command_is_found_however_the_stream_is_split() {
+        let responses: &[u8] = b"*3\r\n$-1\r\n$0\r\n\r\n$8\r\n\r\n@0\r\n\r\n\r\n-ERR @1 $5\r\n";
+        let mut stream = responses.to_vec();
+        NodeCommand { words: vec![b"ROLE".to_vec()], ..NodeCommand::default() }.write(&mut stream);
+        stream.extend_from_slice(responses);
+
+        for size in 1..=stream.len() {
+            let mut scanner = Scanner::Start;
+            let mut buffer = Vec::new();
+            let mut out = Vec::new();
+            for chunk in stream.chunks(size) {
+                buffer.extend_from_slice(chunk);
+                let mut rest = &buffer[..];
+                while let Some(command) = scanner.copy(&mut rest, &mut out).unwrap() {
+                    out.extend(command.words.concat());
+                }
+                buffer = rest.to_vec();
+            }
+            assert_eq!(out, [responses, b"ROLE", responses].concat(), "chunks of {size} bytes");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Tests of clients that connect to a replica of an unsharded cluster.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::Shutdown;
+use std::panic::{self, AssertUnwindSafe};
+use std::thread;
+
+use crate::client::Client;
+use crate::cluster::Cluster;
+use crate::fixtures::wait::{TIMEOUT, until};
+use crate::running::Running;
+
+/// Runs a scenario with the primary and a replica. On a busy machine, a stall can cause a failover, which closes all
+/// connections. A failed scenario is repeated only if the cluster map has changed meanwhile.
+fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running)) {
+    until("the scenario runs without a failover", || {
+        let version = cluster.status(0, "version");
+        cluster.until_whole();
+        let primary = cluster.unsharded_primary();
+        let run = || scenario(&cluster.nodes[primary], &cluster.nodes[(primary + 1) % 3]);
+        match panic::catch_unwind(AssertUnwindSafe(run)) {
+            Err(failure) if cluster.status(0, "version") == version => panic::resume_unwind(failure),
+            result => result.ok(),
+        }
+    });
+}
+
+/// Returns a client of `node` that waits for an element of the list `jobs`.
+fn blocked_client(node: &Running) -> Client {
+    until("the client is blocked", || {
+        let mut client = Client::of(node.address);
+        let id = client.ask("CLIENT ID");
+        client.send("BLPOP jobs 0");
+        let request = format!("CLIENT LIST ID {}\r\n", id.strip_prefix(':')?);
+        node.try_ask(request.as_bytes()).ok()?.contains("flags=b").then_some(client)
+    })
+}
+
+#[test]
+fn relayed_connection_behaves_like_a_direct_connection() {
+    with_stable_primary(&Cluster::start_unsharded(&[]), |primary, replica| {
+        // Node commands keep their position in a pipeline, and the client half-closes before it reads.
+        let responses = replica.ask(b"SET a @1\r\nROLE\r\nCACHE STATUS\r\nGET a\r\n");
+        assert!(responses.starts_with("+OK\r\n*5\r\n$5\r\nslave\r\n"), "{responses}");
+        assert!(responses.contains("smallest_set:") && responses.ends_with("$2\r\n@1\r\n"), "{responses}");
+
+        let mut client = Client::of(replica.address);
+        assert!(client.ask("MULTI; GET a; INFO replication; EXEC").contains("role:master"));
+        assert!(client.ask("HELLO 3; CONFIG GET maxmemory").starts_with("%1 "));
+        assert_eq!(client.ask("SUBSCRIBE news"), ">3 subscribe news :1");
+
+        let mut worker = blocked_client(replica);
+        primary.ask(b"PUBLISH news hello\r\nRPUSH jobs first\r\n");
+        assert_eq!(client.receive().line(), ">3 message news hello");
+        assert_eq!(worker.receive().line(), "*2 jobs first");
+
+        // The primary knows the client's own address.
+        let mut stream = replica.connect();
+        stream.write_all(b"CLIENT INFO\r\nQUIT\r\n").unwrap();
+        let mut info = String::new();
+        stream.read_to_string(&mut info).unwrap();
+        assert!(info.contains(&format!(" addr={} ", stream.local_addr().unwrap())), "{info}");
+
+        // This pipeline and its responses are larger than all socket buffers.
+        let value = format!("$65536\r\n{}\r\n", "x".repeat(65_536));
+        let pipeline = format!("*2\r\n$4\r\nECHO\r\n{value}").repeat(768);
+        assert_eq!(replica.ask(pipeline.as_bytes()).matches(&value).count(), 768);
+    });
+}
+
+#[test]
+fn primary_denies_a_user_whom_the_relay_would_allow() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("users.acl");
+    let write_rules = |rules: &str| {
+        let users = format!("user default on nopass ~* &* +@all\nuser app on >sesame ~* +@all {rules}\n");
+        fs::write(&file, users).unwrap();
+    };
+    write_rules("");
+    let password = directory.path().join("peer-password");
+    fs::write(&password, "only-the-nodes-know-this").unwrap();
+    let flags = ["--aclfile", file.to_str().unwrap(), "--peer-password-file", password.to_str().unwrap()];
+
+    with_stable_primary(&Cluster::start_unsharded(&flags), |primary, replica| {
+        write_rules("-set -config");
+        assert_eq!(primary.ask(b"ACL LOAD\r\n"), "+OK\r\n");
+        write_rules("-role");
+        assert_eq!(replica.ask(b"ACL LOAD\r\n"), "+OK\r\n");
+
+        let mut client = Client::of(replica.address);
+        assert!(client.ask("AUTH app wrong").starts_with("-WRONGPASS"));
+        assert_eq!(client.ask("AUTH app sesame; GET a"), "$-1");
+        for command in ["SET a 1", "CONFIG GET maxmemory", "ROLE"] {
+            assert!(client.ask(command).starts_with("-NOPERM"), "{command}");
+        }
+        assert!(client.ask("INFO replication").contains("role:slave"));
+    });
+}
+
+#[test]
+fn isolated_node_closes_its_clients_but_still_executes_node_commands() {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let primary = cluster.unsharded_primary();
+    let replica = (primary + 1) % 3;
+    let mut direct = blocked_client(&cluster.nodes[primary]);
+    let mut relayed = blocked_client(&cluster.nodes[replica]);
+
+    cluster.nodes[(primary + 2) % 3].process.kill().unwrap();
+    cluster.nodes[primary].process.pause().unwrap();
+    assert!(relayed.is_closed());
+    let mut client = Client::of(cluster.nodes[replica].address);
+    assert_eq!(client.ask("PING"), "+PONG");
+    assert!(client.ask("CACHE STATUS LOCAL").contains("smallest_set:"));
+    assert!(client.ask("GET a").starts_with("-MASTERDOWN"));
+    assert!(client.is_closed());
+
+    cluster.nodes[replica].process.kill().unwrap();
+    cluster.nodes[primary].process.resume().unwrap();
+    assert!(direct.is_closed());
+}
+
+#[test]
+fn client_of_a_silent_relay_takes_no_job() {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let primary = cluster.unsharded_primary();
+    let replica = (primary + 1) % 3;
+    let _worker = blocked_client(&cluster.nodes[replica]);
+
+    cluster.nodes[replica].process.pause().unwrap();
+    until("a pushed job stays in its list", || {
+        let clients = cluster.served_by(primary, b"CLIENT LIST\r\n")?;
+        if clients.contains("flags=b") {
+            return None;
+        }
+        cluster.served_by(primary, b"RPUSH jobs first\r\nEXISTS jobs\r\n")?.ends_with(":1\r\n").then_some(())
+    });
+}
+
+#[test]
+#[ignore = "night: needs an idle machine"]
+fn handover_delivers_the_response_of_every_executed_command() {
+    let mut cluster = Cluster::start_unsharded(&[]);
+    let primary = cluster.unsharded_primary();
+    let mut reader = cluster.nodes[(primary + 1) % 3].connect();
+    let mut writer = reader.try_clone().unwrap();
+    let mut responses = vec![0];
+
+    // The client is still sending when its connection is closed.
+    let sender = thread::spawn(move || while writer.write_all(b"INCR count\r\n").is_ok() {});
+    reader.read_exact(&mut responses).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| reader.read_to_end(&mut responses).unwrap());
+        cluster.nodes[primary].process.stop(TIMEOUT).unwrap();
+    });
+    // This only stops the sender early. It fails if the node has already closed the socket.
+    let _ = reader.shutdown(Shutdown::Write);
+    sender.join().unwrap();
+
+    let last = String::from_utf8(responses).unwrap().lines().last().unwrap().to_owned();
+    assert_eq!(cluster.ask(b"INCRBY count 0\r\n").trim_end(), last);
+}
