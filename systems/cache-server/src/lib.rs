@@ -185,6 +185,12 @@ fn listen(plan: &Plan) -> Result<Server, String> {
             .listen_with_tls(plan.clients, tls)
             .map_err(|error| explain("tls-port", plan.clients, error))?;
     }
+    if let Some(address) = plan.sentinel {
+        server
+            .listen_for_sentinel(address, plan.tls.as_ref())
+            .map_err(|error| format!("--sentinel {address}: {error}"))?;
+        server.sentinel.name.clone_from(&plan.sentinel_name);
+    }
     server.limit_clients(plan.max_clients, plan.backlog);
     if let Some((address, tls)) = &plan.metrics {
         monitor::start(*address, tls.as_ref(), server.publish_figures())

@@ -34,7 +34,7 @@ pub(super) struct Node {
     pub(super) state: State,
     pub(super) shards_served: Option<u64>,
     pub(super) copies_held: Option<u64>,
-    /// The keys in the shards that the node serves.
+    /// The keys in the shards that the node serves. In an unsharded cluster, a replica reports its copy.
     pub(super) keys: Option<u64>,
     /// The bytes in all copies that the node holds.
     pub(super) used_memory: Option<u64>,

@@ -56,8 +56,10 @@ pub(super) fn split(command: &Command, arguments: Vec<OsString>) -> CommandLine 
             files.extend(attached.map(PathBuf::from).or_else(|| rest.next().map(PathBuf::from)));
         } else {
             own.push(argument);
-            // The value of a flag may look like a directive.
-            own.extend(rest.next_if(|_| attached.is_none() && flag_named(command, &name).is_some()));
+            // The value of a flag may look like a directive, unless the value is optional.
+            let needs_value = flag_named(command, &name)
+                .is_some_and(|flag| flag.get_num_args().is_none_or(|count| count.min_values() > 0));
+            own.extend(rest.next_if(|_| attached.is_none() && needs_value));
         }
     }
     CommandLine { arguments: own, files, directives }

@@ -105,7 +105,6 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
     }
     configuration.resolve_password(command, default_user, &mut directives)?;
     configuration.check_port(command, &directives)?;
-    configuration.resolve_unsharded(&mut directives);
 
     // A file gets Redis's defaults. Flags alone don't, so `cache-server --bind 0.0.0.0` starts.
     if let Some(main_file) = files.first() {
@@ -143,10 +142,7 @@ impl Configuration {
         let name = &directive.name[..];
         // A file names other files with `include`.
         let flag = flag_named(command, name).filter(|_| name != "config-file");
-        if name == "unsharded" {
-            // The flag takes no value, but a directive needs one.
-            Syntax::Boolean.check(&directive.arguments).map_err(|problem| directive.error(problem))?;
-        } else if Syntax::from_name(name).is_none() {
+        if Syntax::from_name(name).is_none() {
             if flag.is_none() && !Settings::has(name) {
                 self.skip_unknown(directive)?;
                 return Ok(false);
@@ -220,19 +216,6 @@ impl Configuration {
         Ok(())
     }
 
-    /// Applies `unsharded` before the directives that depend on it, such as `databases`.
-    fn resolve_unsharded(&mut self, directives: &mut Directives) {
-        let wanted =
-            directives.remove("unsharded").and_then(|directive| syntax::parse_boolean(&directive.value()));
-        if wanted == Some(true) && !self.is_unsharded() {
-            self.arguments.push("--unsharded".into());
-        }
-    }
-
-    fn is_unsharded(&self) -> bool {
-        self.arguments.iter().any(|argument| argument == "--unsharded")
-    }
-
     /// Rejects `port 0` without a TLS port. To Redis it means "no TCP port", but the flag would pick a free port.
     fn check_port(&self, command: &Command, directives: &Directives) -> Result<(), ConfigError> {
         let is_zero = |directive: &Directive| directive.value().parse::<u16>() == Ok(0);
@@ -251,7 +234,6 @@ impl Configuration {
         let name = &directive.name[..];
         let value = directive.value();
         let is_alone = !self.has_flag(command, "initial-cluster");
-        let looks_standalone = is_alone || self.is_unsharded();
         match (name, &value.to_ascii_lowercase()[..]) {
             ("save", "" | "\"\"")
             | ("aclfile", "")
@@ -268,8 +250,8 @@ impl Configuration {
             ("aclfile", _) if self.users.iter().len() > 0 => return Err(Problem::TwoUserSources),
             ("rename-command", _) => return Err(Problem::RenamedCommand),
             ("protected-mode", _) => self.set_protected_mode(directive),
-            ("databases", count) => return Ok(count == if looks_standalone { "16" } else { "1" }),
-            ("cluster-enabled", is_on) => return Ok(looks_standalone == (is_on == "no")),
+            ("databases", count) => return Ok(count == if is_alone { "16" } else { "1" }),
+            ("cluster-enabled", is_on) => return Ok(is_alone == (is_on == "no")),
             ("bind", _) => self.bind(&value)?,
             _ if name.starts_with("cluster-") && is_alone => return Ok(false),
             _ if Settings::has(name) => self.settings.set(name, &value).map_err(Problem::InvalidValue)?,

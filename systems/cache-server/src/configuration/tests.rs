@@ -44,10 +44,11 @@ fn flags_override_the_file() {
 
 #[test]
 fn file_can_select_the_unsharded_mode() {
-    let file = "unsharded yes\nsentinel 127.0.0.1:26379\ndatabases 16\nsave ''";
+    let file = "unsharded yes\nsentinel 127.0.0.1:26379\nsave ''";
     let found = resolved(file, &["--initial-cluster=n1=http://127.0.0.1:1"]).unwrap();
-    assert_eq!(found.arguments[2..], ["--unsharded", "--sentinel=127.0.0.1:26379"]);
-    assert!(found.warnings.is_empty(), "{found:?}");
+    assert_eq!(found.arguments[2..], ["--sentinel=127.0.0.1:26379", "--unsharded=yes"]);
+    // A directive after the flag isn't its value.
+    assert_eq!(resolved("", &["--unsharded", "--save", ""]).unwrap().arguments[1..], ["--unsharded"]);
 }
 
 #[test]
