@@ -23,6 +23,7 @@ NEED_IDLE_MACHINE = (
     "auth::lifecycle::token_that_is_used_only_for_reads_stays_valid",
     "cluster_collections::million_members_are_copied_without_a_failover",
     "large_data::rolling_restart_",
+    "relay::handover_",
     "runs::recorded_faults_show_the_same_bug_again",
 )
 

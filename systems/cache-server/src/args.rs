@@ -114,8 +114,9 @@ pub(crate) struct Flags {
 
     /// Create a cluster that keeps all keys in one shard, for clients that don't support Redis Cluster. It can't be
     /// changed later [default: the cluster's mode; sharded for a new cluster]
-    #[arg(long, requires = "initial_cluster")]
-    unsharded: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", hide_possible_values = true)]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), requires = "initial_cluster")]
+    unsharded: Option<bool>,
 
     /// Address to listen on for Redis Sentinel clients, such as 127.0.0.1:26379; implies --unsharded
     #[arg(long, value_name = "ADDR", requires = "initial_cluster")]
@@ -380,7 +381,7 @@ impl Flags {
         if !place.is_new && place.members.iter().count() == 1 {
             return Err(BadFlags::NoOther);
         }
-        let unsharded = self.unsharded || self.sentinel.is_some();
+        let unsharded = self.unsharded == Some(true) || self.sentinel.is_some();
         if unsharded && self.placement == Some(Strategy::Ring) {
             return Err(BadFlags::UnshardedRing);
         }

@@ -23,7 +23,7 @@ use raft::{Mono, NodeId};
 
 use crate::args::ClusterPlan;
 use crate::control::{Asker, Control, Event, Request};
-use crate::features::Activation;
+use crate::features::{Activation, Feature};
 use crate::incoming::{self, Incoming, Said};
 use crate::map_log::{self, MapLog};
 use crate::members::Members;
@@ -85,7 +85,7 @@ pub(crate) struct Cluster {
     map_log: MapLog,
     /// The log of a shutdown, once it has begun.
     shutdown_log: Option<ProgressLog>,
-    activation: Activation,
+    activations: [Activation; Feature::ALL.len()],
     /// The nodes that have handed over everything, each with the last shard that it served, and when that was.
     drained: BTreeMap<NodeId, (usize, Duration)>,
 }
@@ -167,7 +167,7 @@ impl Cluster {
             members,
             map_log: MapLog::default(),
             shutdown_log: None,
-            activation: Activation::default(),
+            activations: Feature::ALL.map(|_| Activation::default()),
             drained: BTreeMap::new(),
         })
     }
@@ -217,18 +217,17 @@ impl Cluster {
         self.control.requests.try_send(Request::Decide(asker, proposal)).is_ok()
     }
 
-    /// Checks that lists, sets, sorted sets and pub/sub are enabled. If they aren't, this starts to enable them.
-    pub(crate) fn require_collections(&mut self) -> Result<(), Refusal> {
-        if self.node.map().has_collections() {
+    /// Checks that a feature is enabled. If it isn't, this starts to enable it.
+    pub(crate) fn require(&mut self, feature: Feature) -> Result<(), Refusal> {
+        if feature.is_enabled(self.node.map()) {
             return Ok(());
         }
         if self.is_starting() {
             return Err(Refusal::Later);
         }
         let now = self.now();
-        Err(self
-            .activation
-            .refusal(now, || self.control.requests.try_send(Request::EnableCollections).is_ok()))
+        Err(self.activations[feature as usize]
+            .refusal(now, || self.control.requests.try_send(Request::Enable(feature)).is_ok()))
     }
 
     /// Sends a published message to the other nodes.
@@ -339,9 +338,9 @@ impl Cluster {
                 Event::Map(map) => newest = Some(map),
                 Event::Connected(other) => self.accept(registry, other),
                 Event::Status(asker, answer) => news.answers.push((asker, answer)),
-                Event::Enabled(Ok(())) => self.activation = Activation::Idle,
-                Event::Enabled(Err(error)) => {
-                    self.activation = Activation::Failed { error, at: self.now() };
+                Event::Enabled(feature, Ok(())) => self.activations[feature as usize] = Activation::Idle,
+                Event::Enabled(feature, Err(error)) => {
+                    self.activations[feature as usize] = Activation::Failed { error, at: self.now() };
                     news.may_go_on = true;
                 }
                 Event::Found(node, address) => {

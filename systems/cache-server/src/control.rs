@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -22,11 +21,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::args::{ClusterPlan, Plan};
+use crate::features::Feature;
 use crate::figures::Figures;
 use crate::members::Members;
 use crate::outgoing::Address;
 use crate::status::{self, Observer};
-use crate::{features, housekeeping, readiness, strategy, topology};
+use crate::{features, housekeeping, readiness, sentinel, strategy, topology};
 
 /// The capacity of the request queue. Proposals that do not fit are repeated anyway.
 const QUEUE: usize = 1024;
@@ -56,8 +56,8 @@ pub(crate) enum Event {
     Connected(node::Other),
     /// The answer to [`Request::Status`]: an error if there is no leader.
     Status(Asker, Result<String, String>),
-    /// The outcome of [`Request::EnableCollections`].
-    Enabled(Result<(), String>),
+    /// The outcome of [`Request::Enable`].
+    Enabled(Feature, Result<(), String>),
     /// The address for streams to another node.
     Found(NodeId, Address),
     /// This process was asked to stop.
@@ -81,8 +81,8 @@ pub(crate) enum Request {
     Decide(Asker, Proposal),
     /// Remove the node with this id or name, and report the outcome. The nodes are down, as far as this process can tell.
     Forget(Asker, Bytes, Arc<Map>, BTreeSet<NodeId>),
-    /// Enable lists, sets, sorted sets and pub/sub, and report the outcome.
-    EnableCollections,
+    /// Enable a feature, and report the outcome.
+    Enable(Feature),
     /// Look up the address of this node.
     Find(NodeId),
     /// Shut the Raft node down.
@@ -124,11 +124,14 @@ pub(crate) fn start(
     let (requests, asked) = queue::channel(QUEUE);
     let notify = Notify { events: sender, waker };
     let figures = Arc::new(Figures::default());
-    let (told, clients, cluster) = (notify.clone(), plan.clients, cluster.clone());
+    let told = notify.clone();
+    let cluster = cluster.clone();
+    let mut urls = vec![format!("redis://{}", plan.clients)];
+    urls.extend(plan.sentinel.map(sentinel::url));
     let read = Arc::clone(&figures);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     thread::Builder::new().name("raft".to_owned()).spawn(move || {
-        let (why, code) = match runtime.block_on(run(&cluster, clients, has_users, asked, &told, read)) {
+        let (why, code) = match runtime.block_on(run(&cluster, urls, has_users, asked, &told, read)) {
             Ok(end @ End::Halted(Halt::Removed)) => {
                 let advice = "to add it again, as a new node, delete its --data-dir and start it with \
                               --initial-cluster-state existing";
@@ -144,14 +147,13 @@ pub(crate) fn start(
 
 async fn run(
     plan: &ClusterPlan,
-    clients: SocketAddr,
+    client_urls: Vec<String>,
     has_users: bool,
     mut asked: queue::Receiver<Request>,
     notify: &Notify,
     figures: Arc<Figures>,
 ) -> Result<End, (String, u8)> {
     let machine = Machine::new(cache::slots::SHARDS.into(), plan.bugs);
-    let client_urls = vec![format!("redis://{clients}")];
     let (maps, map) = watch::channel(Arc::clone(machine.map()));
     let hooks = hooks(notify, Arc::clone(&figures), maps);
     let has_run_before = plan.data_dir.join("identity").exists();
@@ -202,8 +204,10 @@ async fn run(
                     notify.send(Event::Status(asker, forget(&handle, own, &id, &map, &gone).await));
                 });
             }
-            Some(Request::EnableCollections) => {
-                tokio::spawn(async move { notify.send(Event::Enabled(features::enable(&handle).await)) });
+            Some(Request::Enable(feature)) => {
+                tokio::spawn(async move {
+                    notify.send(Event::Enabled(feature, features::enable(&handle, feature).await));
+                });
             }
             Some(Request::Find(node)) => {
                 // The list of the first start has no nodes that came later.

@@ -21,7 +21,7 @@ impl Engine {
 
     /// True if clients see a Redis Cluster, and not a standalone Redis.
     pub(crate) fn is_sharded(&self) -> bool {
-        matches!(self, Engine::Cluster(cluster) if !cluster.node.map().is_unsharded())
+        matches!(self, Engine::Cluster(cluster) if !cluster.requires_unsharded && !cluster.node.map().is_unsharded())
     }
 
     pub(crate) fn databases(&self) -> usize {
@@ -44,7 +44,10 @@ impl Engine {
     pub(crate) fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
         match self {
             Engine::Alone(store) => store.read_ahead(database, bytes),
-            Engine::Cluster(cluster) => cluster.node.read_ahead(bytes),
+            Engine::Cluster(cluster) if self.is_sharded() => cluster.node.read_ahead(bytes),
+            Engine::Cluster(cluster) => {
+                cluster.node.store(0).map_or(0, |store| store.read_ahead(database, bytes))
+            }
         }
     }
 }

@@ -28,6 +28,7 @@ mod housekeeping;
 mod incoming;
 mod invalidation;
 mod keyspace;
+mod listener;
 mod logins;
 mod map_log;
 mod members;
@@ -116,6 +117,10 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
         return complain(&format!("signals: {error}"), ELSE);
     }
     node::logs::start("info", node::logs::Format::Text);
+    let protection = relay::Protection {
+        is_enabled: configuration.protected_mode.is_some(),
+        is_exposed: plan.is_exposed(),
+    };
     let acl = match load_users(&plan, configuration.users, configuration.protected_mode) {
         Ok(acl) => acl,
         Err(why) => return complain(&why.to_string(), WRONG),
@@ -130,6 +135,7 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     server.limit(plan.limit);
     server.settings = configuration.settings;
     server.acl = acl;
+    server.protection = protection;
     if plan.acl_file.is_some() {
         server.load_users_on_hangup();
     }

@@ -49,6 +49,7 @@ use crate::listener::Listener;
 use crate::logins::Pause;
 use crate::pubsub::{Outbox, Publication, Subscriptions};
 use crate::relay::{self, LINKS, Protection, Route, View};
+use crate::sentinel::Sentinel;
 use crate::tls;
 use crate::turn;
 
@@ -127,6 +128,7 @@ pub struct Server {
     pub(crate) scripts: Option<Box<Scripts>>,
     /// Set while other clients have their turns during a script.
     pub(crate) busy_script: Option<Busy>,
+    pub(crate) sentinel: Sentinel,
     pub(crate) acl: Acl,
     /// True if SIGHUP has asked to load the ACL file.
     pub(crate) is_load_requested: Arc<AtomicBool>,
@@ -192,6 +194,7 @@ impl Server {
             has_swapped_databases: false,
             scripts: None,
             busy_script: None,
+            sentinel: Sentinel::default(),
             acl: Acl::default(),
             is_load_requested: Arc::default(),
             pauses: VecDeque::new(),
@@ -309,6 +312,7 @@ impl Server {
     pub(crate) fn serve(&mut self) -> Result<Infallible, End> {
         let mut events = Events::with_capacity(1024);
         let mut is_left = false;
+        let mut first_skipped = None;
         self.select_events();
         loop {
             let rest = match &self.engine {
@@ -342,8 +346,14 @@ impl Server {
             } else if !self.deferred.is_empty() {
                 self.busy.append(&mut self.deferred);
             }
+            // Continue where a full pass stopped, so that a series of full passes can't starve the last connections.
+            if let Some(first) = first_skipped.take() {
+                let start = turns.partition_point(|place| *place < first);
+                turns.rotate_left(start);
+            }
             turns.retain(|place| {
                 if self.is_full() {
+                    first_skipped.get_or_insert(*place);
                     self.busy.push(*place);
                 }
                 !self.is_full() && self.turn(*place, self.now())

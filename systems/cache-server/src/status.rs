@@ -47,6 +47,11 @@ pub(crate) fn lines(map: &Map, members: &Members, observer: &Observer) -> String
         let _ = write!(out, "unregistered:{},{}\r\n", node.0, members.name(node));
     }
     let _ = write!(out, "placement:{}\r\n", map.strategy().name());
+    if map.is_unsharded() {
+        let shard = &map.shards[0];
+        let primary = shard.primary.map_or(0, |primary| primary.0);
+        let _ = write!(out, "primary:{primary}\r\nprimary_term:{}\r\n", shard.since.0);
+    }
     if let Some(moved) = map.last_rebalance() {
         let _ = write!(
             out,

@@ -37,13 +37,13 @@ const ELEMENT_COST: usize = 16;
 pub enum Mutation {
     /// A change to a string, to a hash, or to a key as a whole.
     Key(Effect),
-    /// A change to the members of a list, a set or a sorted set.
+    /// A change to the members of a list, a set, a sorted set or a stream.
     Collection(CollectionEffect),
     /// A change that involves two databases, or the choice of a database for the rest of a list of mutations.
     Database(DatabaseEffect),
 }
 
-/// A change to the members of a list, a set or a sorted set.
+/// A change to the members of a list, a set, a sorted set or a stream.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct CollectionEffect {
     pub(crate) key: Bytes,
@@ -67,6 +67,10 @@ pub(crate) enum Edit {
     Splice(Range<usize>, Strings),
     /// Removes every occurrence of an element from a range of a list.
     RemoveEqual(Range<usize>, Bytes),
+    /// Replaces a range of a stream's items, which are its entries followed by its last ID.
+    SpliceStream(Range<usize>, Strings),
+    /// Removes the entries with these IDs from a stream.
+    RemoveEntries(Strings),
 }
 
 /// Byte strings in one allocation, each preceded by its length as four bytes.
@@ -139,6 +143,8 @@ impl Mutation {
                 | Edit::SetScores(Strings(bytes))
                 | Edit::RemoveScored(Strings(bytes))
                 | Edit::Splice(_, Strings(bytes))
+                | Edit::SpliceStream(_, Strings(bytes))
+                | Edit::RemoveEntries(Strings(bytes))
                 | Edit::RemoveEqual(_, bytes) => key.len() + bytes.len(),
                 Edit::RemoveRanks(_) => key.len(),
             },
@@ -156,8 +162,11 @@ impl Mutation {
                 Edit::AddMembers(members)
                 | Edit::RemoveMembers(members)
                 | Edit::SetScores(members)
-                | Edit::RemoveScored(members) => members.iter().count() * MEMBER_COST,
-                Edit::Splice(_, elements) => elements.iter().count() * ELEMENT_COST,
+                | Edit::RemoveScored(members)
+                | Edit::RemoveEntries(members) => members.iter().count() * MEMBER_COST,
+                Edit::Splice(_, elements) | Edit::SpliceStream(_, elements) => {
+                    elements.iter().count() * ELEMENT_COST
+                }
                 Edit::RemoveRanks(_) | Edit::RemoveEqual(..) => MEMBER_COST,
             },
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::command::table::{COLLECTION, READS, Spec, TABLE, WRITES};
+use crate::command::table::{COLLECTION, READS, STREAM, Spec, TABLE, WRITES};
 use crate::effect::{Effect, Journal};
 use crate::map::{Incarnation, Proposal};
 use crate::mutation::Mutation;
@@ -221,10 +221,10 @@ impl Store {
         context: &mut Context<'_>,
         journal: &mut J,
     ) {
-        if spec.has(COLLECTION | WRITES) {
+        if spec.has(COLLECTION | WRITES) || spec.has(STREAM | WRITES) {
             return reply::error(
                 context.out.out,
-                "ERR a journal can't record changes to lists, sets or sorted sets",
+                "ERR a journal can't record changes to lists, sets, sorted sets or streams",
             );
         }
         let mut mutations = Vec::new();

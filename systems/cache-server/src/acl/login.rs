@@ -11,7 +11,7 @@ use super::{DEFAULT_USER, Denied, Password, User, Users};
 pub(crate) struct Login {
     user: Option<Arc<User>>,
     /// The password that the client gave, if any. `ACL LOAD` checks it again.
-    password: Option<Password>,
+    pub(crate) password: Option<Password>,
     /// A copy of [`User::is_unrestricted`], so that a server without users only tests one flag per command.
     is_unrestricted: bool,
 }

@@ -19,7 +19,7 @@ pub(super) const MAX_SELECTORS: usize = 32;
 /// The SHA-256 hash of a password, as in Redis. The time that it takes to compare two hashes doesn't help to guess the
 /// password.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Password([u8; HASH_DIGITS / 2]);
+pub(crate) struct Password(pub(crate) [u8; HASH_DIGITS / 2]);
 
 impl Password {
     pub(crate) fn new(plaintext: impl AsRef<[u8]>) -> Password {

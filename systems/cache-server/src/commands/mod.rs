@@ -33,7 +33,7 @@ use cache::store::Context;
 
 use crate::connection::Connection;
 use crate::engine::Engine;
-use crate::features;
+use crate::features::Feature;
 use crate::relay;
 use crate::server::Server;
 
@@ -144,16 +144,19 @@ impl<'a> Turn<'a> {
         {
             return Err(Refusal::Error(why));
         }
-        if let Engine::Cluster(cluster) = &mut self.server.engine
-            && !cluster.node.map().has_collections()
-        {
-            if features::are_needed(spec, words) {
-                cluster.require_collections()?;
-            } else if features::are_named_in_script(spec, words)
-                && cluster.require_collections() == Err(Refusal::Later)
-            {
-                // If the features can't be enabled, the script still runs, because it may never call that command.
-                return Err(Refusal::Later);
+        if let Engine::Cluster(cluster) = &mut self.server.engine {
+            for feature in Feature::ALL {
+                if feature.is_enabled(cluster.node.map()) {
+                    continue;
+                }
+                if feature.is_needed(spec, words) {
+                    cluster.require(feature)?;
+                } else if feature.is_named_in_script(spec, words)
+                    && cluster.require(feature) == Err(Refusal::Later)
+                {
+                    // If the feature can't be enabled, the script still runs, because it may never call that command.
+                    return Err(Refusal::Later);
+                }
             }
         }
         Ok(spec)
@@ -211,10 +214,11 @@ impl<'a> Turn<'a> {
     fn execute_within(&mut self, spec: &'static Spec, words: &[&[u8]]) {
         let mut execute = || {
             if let (Some(unit), Engine::Cluster(cluster)) = (&mut self.unit, &mut self.server.engine) {
-                if features::are_needed(spec, words) {
-                    cluster.require_collections().map_err(|refusal| match refusal {
+                if let Some(feature) = Feature::ALL.into_iter().find(|feature| feature.is_needed(spec, words))
+                {
+                    cluster.require(feature).map_err(|refusal| match refusal {
                         Refusal::Later => {
-                            error("ERR lists, sets, sorted sets and pub/sub are not enabled yet; try again")
+                            error(format!("ERR {} are not enabled yet; try again", feature.name()))
                         }
                         rejected @ Refusal::Error(_) => rejected,
                     })?;

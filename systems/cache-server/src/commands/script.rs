@@ -206,6 +206,13 @@ impl Host for Running<'_, '_> {
             Ok(spec) if spec.writes() && !self.may_write => {
                 return reply::error(out, "ERR Write commands are not allowed from read-only scripts.");
             }
+            Ok(spec) if spec.has(table::STREAM) && spec.may_block(words) => {
+                let name = words[0].escape_ascii();
+                return reply::error(
+                    out,
+                    &format!("ERR {name} command is not allowed with BLOCK option from scripts"),
+                );
+            }
             Ok(spec) => spec,
             Err(Refused::Count(_)) => {
                 return reply::error(out, "ERR Wrong number of args calling Redis command from script");

@@ -1,4 +1,4 @@
-//! Lists, sets, sorted sets and pub/sub in a cluster of three processes.
+//! Lists, sets, sorted sets, streams and pub/sub in a cluster of three processes.
 //!
 //! A busy machine can cause a failover at any time, which may drop a message or end a wait. The tests repeat such steps.
 
@@ -78,9 +78,11 @@ fn collections_and_messages_work_across_the_cluster() {
         "DEL {{jobs}}s {{jobs}}l\r\nSADD {{jobs}}s{members}\r\nSPOP {{jobs}}s 100\r\nRPUSH {{jobs}}l{members}\r\n\
          ZADD {{jobs}}z{members}\r\n"
     ));
-    let read = b"SMEMBERS {jobs}s\r\nLRANGE {jobs}l 0 -1\r\nZRANGE {jobs}z 0 -1 WITHSCORES\r\n";
+    cluster.write_to_all("XADD {jobs}x * field entry\r\n");
+    let read = b"SMEMBERS {jobs}s\r\nLRANGE {jobs}l 0 -1\r\nZRANGE {jobs}z 0 -1 WITHSCORES\r\n\
+        XREAD STREAMS {jobs}x 0\r\n";
     let before = cluster.ask(read);
-    assert!(before.starts_with("*200\r\n"), "{before}");
+    assert!(before.starts_with("*200\r\n") && before.contains("entry"), "{before}");
     until("the waiter is redirected", || {
         let (node, mut waiter) = block(&cluster, "jobs");
         assert_eq!(cluster.nodes[node].process.stop(TIMEOUT).unwrap().status.code(), Some(0));

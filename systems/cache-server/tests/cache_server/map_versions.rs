@@ -16,7 +16,7 @@ fn proposal_of_a_later_version_fails_the_check() {
 #[test]
 fn collections_need_level_2_and_survive_a_snapshot() {
     let (mut machine, enable) = (Machine::new(1, cache::bug::Bugs::default()), Machine::enable_collections());
-    assert_eq!((machine.level_of(&enable), machine.level()), (2, 2));
+    assert_eq!((machine.level_of(&enable), machine.level()), (2, 3));
     let earlier_snapshot = machine.freeze().next().unwrap();
     let entry = Entry { id: EntryId::new(1, 1), stamp: Wall(0), request: None, payload: Payload::Noop };
     machine.apply(&entry, &enable);

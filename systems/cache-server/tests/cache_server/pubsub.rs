@@ -3,7 +3,7 @@
 use crate::against_redis::{Random, Server, start};
 use crate::client::Client;
 use crate::fixtures::wait::until;
-use crate::random_commands::{OF_COLLECTIONS, OF_KEYS, command};
+use crate::random_commands::{OF_COLLECTIONS, OF_KEYS, OF_STREAMS, command};
 use crate::running::Running;
 
 #[test]
@@ -79,7 +79,7 @@ fn keyspace_notifications_match_redis() {
     let ours = start(env!("CARGO_BIN_EXE_cache-server"), folder.path(), &[]).unwrap();
     let mut random = Random::seeded();
     let commands: Vec<String> =
-        (0..4000).map(|step| command(&mut random, [OF_KEYS, OF_COLLECTIONS][step % 2])).collect();
+        (0..6000).map(|step| command(&mut random, [OF_KEYS, OF_COLLECTIONS, OF_STREAMS][step % 3])).collect();
     let both = notifications(&ours, &commands).into_iter().zip(notifications(&redis, &commands));
     let differences: Vec<_> =
         commands.iter().zip(both).filter(|(_, (ours, theirs))| ours != theirs).take(10).collect();

@@ -419,6 +419,20 @@ impl Entries {
         }
     }
 
+    /// Iterates over all entries in memory order, which avoids a cache miss for each entry.
+    pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+        let small = self.classes.iter().enumerate().flat_map(|(number, class)| {
+            let entries = class.chunks.iter().flat_map(move |chunk| chunk.chunks_exact(class.size));
+            entries.map(move |bytes| Entry::new(bytes, number % 2 == 1))
+        });
+        let large = self
+            .large
+            .iter()
+            .zip([false, true])
+            .flat_map(|(entries, expires)| entries.iter().map(move |bytes| Entry::new(bytes, expires)));
+        small.chain(large)
+    }
+
     /// Returns all entries, for a snapshot.
     pub(super) fn share(&mut self) -> Vec<SharedChunk> {
         let mut shared = Vec::new();

@@ -107,7 +107,7 @@ impl Table {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.parts.iter().flatten().map(|place| self.entries.get(*place))
+        self.entries.iter()
     }
 
     /// Returns all entries, for a snapshot.

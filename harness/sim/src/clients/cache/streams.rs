@@ -62,6 +62,9 @@ fn part_of(update: &Update, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 
 fn effect_of(mutation: &Mutation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if let Mutation::Database(effect) = mutation {
+        return write!(f, " {effect:?}");
+    }
     let Mutation::Key(effect) = mutation else {
         return write!(f, " members of {} changed", text(mutation.key().map_or(&[], |key| key)));
     };

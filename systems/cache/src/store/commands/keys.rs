@@ -144,6 +144,7 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
             Some((Type::Set, true)) => "hashtable",
             Some((Type::SortedSet, true)) => "skiplist",
             Some((Type::List, _)) => "quicklist",
+            Some((Type::Stream, _)) => "stream",
             _ => "listpack",
         },
         Kind::PackedHash => "listpack",
