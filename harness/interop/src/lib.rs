@@ -306,9 +306,9 @@ impl Script {
         Script { interpreter, environment, path, _folder: folder }
     }
 
-    fn command(&self, argument: &str) -> Command {
+    fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.interpreter);
-        command.args([&self.path, argument]).envs(self.environment.clone());
+        command.arg(&self.path).args(arguments).envs(self.environment.clone());
         command
     }
 
@@ -317,9 +317,18 @@ impl Script {
     /// # Panics
     /// If it fails.
     pub fn run(&self, argument: &str) {
-        let output = self.command(argument).output().expect("it was just installed");
+        self.run_with_arguments(&[argument]);
+    }
+
+    /// Runs the script with several arguments, and prints its output.
+    ///
+    /// # Panics
+    /// If it fails.
+    pub fn run_with_arguments(&self, arguments: &[&str]) {
+        let output = self.command(arguments).output().expect("it was just installed");
+        print!("{}", String::from_utf8_lossy(&output.stdout));
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{argument}: {said}");
+        assert!(output.status.success(), "{arguments:?}: {said}");
     }
 
     /// Runs the script. When it has printed a line, calls `then`, and sends it a line.
@@ -327,7 +336,7 @@ impl Script {
     /// # Panics
     /// If it fails.
     pub fn run_with(&self, argument: &str, then: impl FnOnce()) {
-        let mut command = self.command(argument);
+        let mut command = self.command(&[argument]);
         let mut running =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it was installed");
         let mut printed = BufReader::new(running.stdout.take().expect("it is piped"));
