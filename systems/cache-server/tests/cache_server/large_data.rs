@@ -1,6 +1,7 @@
 //! Tests with enough data to expose fixed limits per tick, per round trip or per shutdown.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
@@ -80,6 +81,43 @@ fn rolling_restart_keeps_a_sorted_set_of_three_million_members() {
     );
     restart_under_load(&mut cluster);
     assert_eq!(cluster.ask(b"ZCARD {large}\r\n"), ":3000000\r\n");
+}
+
+#[test]
+#[ignore = "night: takes minutes"]
+fn rolling_restart_keeps_five_million_unsharded_keys_without_a_failover() {
+    const KEYS: usize = 5_000_000;
+    let mut cluster = Cluster::start_unsharded(&[]);
+    load(&cluster, KEYS, |_| "key:".to_owned(), "redis.call('SET', KEYS[1] .. i, i)");
+    let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();
+
+    // Overwrite keys all over the shard while it is copied. With `XX`, a lost key isn't created again.
+    let script =
+        format!("for i = ARGV[1], {KEYS}, 10000 do redis.call('SET', 'key:' .. i, 'x', 'XX') end return 1");
+    let (running, stopped) = mpsc::channel::<()>();
+    let writer = thread::spawn(move || {
+        let mut acknowledged = 0;
+        for address in addresses.into_iter().cycle() {
+            if stopped.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Disconnected) {
+                break;
+            }
+            let request = format!("EVAL \"{script}\" 0 {acknowledged}\r\n");
+            if try_ask(address, request.as_bytes()).is_ok_and(|reply| reply == ":1\r\n") {
+                acknowledged += 1;
+            }
+        }
+        acknowledged
+    });
+    restart_under_load(&mut cluster);
+    cluster.until_whole();
+    drop(running);
+
+    assert!(writer.join().unwrap() > 0);
+    assert_eq!(cluster.ask(b"DBSIZE\r\n"), format!(":{}\r\n", KEYS + 1));
+    for node in &cluster.nodes {
+        let log = node.log();
+        assert!(!log.contains("failover:"), "{log}");
+    }
 }
 
 /// At a fixed 20 keys per tick, this would take longer than the tests' timeout.
