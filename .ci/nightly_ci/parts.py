@@ -291,7 +291,7 @@ def historical(context: Context) -> Iterator[Check]:
 def interop(context: Context) -> Iterator[Check]:
     """third-party clients against our servers; the examples for Slurm and Kubernetes; ext4 and XFS (as root)"""
     installs.debian(context, "e2fsprogs xfsprogs binutils libnss-myhostname")
-    installs.debian(context, "protobuf-compiler libprotobuf-dev slurmctld slurmd slurm-client munge")
+    installs.debian(context, "protobuf-compiler libprotobuf-dev slurmctld slurmd slurm-client munge ruby-sidekiq")
     # Upstream's Node.js contains npm, and conflicts with Debian's npm package.
     if not shutil.which("npm"):
         installs.debian(context, "nodejs npm")
