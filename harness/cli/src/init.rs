@@ -17,6 +17,7 @@ use frontend::render;
 use runner::system::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
+use crate::run::log_warnings;
 
 /// Copy the files of a system or an example into a directory, or draft a system file for a Compose file.
 #[derive(Args, Debug)]
@@ -89,6 +90,7 @@ fn template_named(name: &str) -> Result<Template, Refusal> {
 
 /// Writes `system.toml` next to a Compose file, and returns what to tell the user.
 fn draft(compose_file: &Path) -> Result<String, Refusal> {
+    log_warnings();
     let (content, is_complete) = runner::system::draft_system_file(compose_file).map_err(Refusal::wrong)?;
     let path = compose_file.with_file_name("system.toml");
     let written = fs::File::create_new(&path).and_then(|mut file| file.write_all(content.as_bytes()));

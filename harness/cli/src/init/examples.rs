@@ -69,6 +69,7 @@ pub(super) static EXAMPLES: &[Example] = &[
         commands: &[
             "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
             "{harness} search --system system.toml --fail-fast",
+            "{harness} search --system containers.toml --fail-fast    # or only this, with Docker Compose",
         ],
     },
     Example {

@@ -6,7 +6,10 @@ use std::path::PathBuf;
 /// Unlike a profile, this also works for a service that others depend on.
 const LEAVE_OUT: &str = "to leave a service out, give it `deploy: { replicas: 0 }`, even if others depend on it\n  hint: to \
     change only the test, put the change in a second file, and set `compose = [\"compose.yaml\", \"test.yaml\"]` in the \
-    system file";
+    system file that `init` drafts";
+
+/// Handles an unsupported part of a project. A run passes `Err` to stop there. A draft warns and continues.
+pub(super) type Reject = fn(ContainerError) -> Result<(), ContainerError>;
 
 /// A problem with a Compose project, or with this machine's container engine.
 #[derive(Debug, thiserror::Error)]

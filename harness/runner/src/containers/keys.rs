@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::error::ContainerError;
+use super::error::{ContainerError, Reject};
 use super::yaml::{entries, texts};
 
 /// These keys only affect the inside of a container, and are passed on unchanged.
@@ -42,20 +42,21 @@ pub(super) fn kept(
     name: &str,
     service: &Value,
     dropped: &mut Vec<String>,
+    reject: Reject,
 ) -> Result<Map<String, Value>, ContainerError> {
     let mut kept = Map::new();
     for (key, value) in entries(service).filter(|(key, value)| !key.starts_with("x-") && !value.is_null()) {
         if lists(KEPT, key) {
             kept.insert(key.clone(), value.clone());
         } else if !lists(REPLACED, key) && !lists(IGNORED, key) {
-            return Err(ContainerError::key(name, key, reason_against(key)));
+            reject(ContainerError::key(name, key, reason_against(key)))?;
         }
     }
     if let Some(mode) =
         service["network_mode"].as_str().filter(|mode| !["none", "bridge", "default"].contains(mode))
     {
         let why = "is not supported, because each service needs its own address in the test's network";
-        return Err(ContainerError::key(name, &format!("network_mode: {mode}"), why));
+        reject(ContainerError::key(name, &format!("network_mode: {mode}"), why))?;
     }
 
     // A container with these privileges could change the machine.
@@ -76,7 +77,8 @@ pub(super) fn kept(
     // Network settings belong to the holder.
     let sysctls = entries(&service["sysctls"]).filter(|(name, _)| !name.starts_with("net."));
     kept.insert("sysctls".to_owned(), sysctls.map(|(name, value)| (name.clone(), value.clone())).collect());
-    kept.extend(resource_limits(name, &service["deploy"])?.map(|limits| ("deploy".to_owned(), limits)));
+    let limits = resource_limits(name, &service["deploy"]).or_else(|error| reject(error).map(|()| None))?;
+    kept.extend(limits.map(|limits| ("deploy".to_owned(), limits)));
     Ok(kept)
 }
 
@@ -117,7 +119,7 @@ fn resource_limits(name: &str, deploy: &Value) -> Result<Option<Value>, Containe
 }
 
 /// Returns the `build` section of the generated service.
-pub(super) fn build(name: &str, build: &Value) -> Result<Option<Value>, ContainerError> {
+pub(super) fn build(name: &str, build: &Value, reject: Reject) -> Result<Option<Value>, ContainerError> {
     if !build.is_object() {
         return Ok(build.as_str().map(|context| json!({ "context": context })));
     }
@@ -126,7 +128,7 @@ pub(super) fn build(name: &str, build: &Value) -> Result<Option<Value>, Containe
         entries(build).filter(|(key, _)| !key.starts_with("x-") && !lists(IGNORED_IN_BUILD, key))
     {
         if !lists(KEPT_IN_BUILD, key) {
-            return Err(ContainerError::key(name, &format!("build.{key}"), "is not supported"));
+            reject(ContainerError::key(name, &format!("build.{key}"), "is not supported"))?;
         }
         kept.insert(key.clone(), value.clone());
     }

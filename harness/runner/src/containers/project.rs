@@ -12,7 +12,7 @@ use system_file::{ComposeSource, MAX_NODES};
 use super::compose::Compose;
 use super::copies::Copies;
 use super::engine::Engine;
-use super::error::ContainerError;
+use super::error::{ContainerError, Reject};
 use super::images::{self, Image};
 use super::mounts::{self, Source};
 use super::secrets;
@@ -63,6 +63,23 @@ pub(crate) struct Prepared {
 impl Project {
     /// Reads a project through Compose.
     pub(crate) fn load(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
+        Project::read(source, Err, &mut PROJECTS.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Reads a project, and only warns about its unsupported parts. The result must never run, so it isn't cached.
+    pub(crate) fn load_for_draft(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
+        let warn: Reject = |error| {
+            tracing::warn!("{error}");
+            Ok(())
+        };
+        Project::read(source, warn, &mut Vec::new())
+    }
+
+    fn read(
+        source: &ComposeSource,
+        reject: Reject,
+        cache: &mut Vec<LoadedProject>,
+    ) -> Result<Arc<Project>, ContainerError> {
         let mut files = source.files.clone();
         if source.includes_override {
             files.extend(override_file(&files[0]));
@@ -71,9 +88,8 @@ impl Project {
             fs::read(path).map_err(|source| ContainerError::File { path: path.clone(), source })
         };
         let contents = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
-        let mut projects = PROJECTS.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, _, project)) =
-            projects.iter().find(|(known, old, _)| known == source && *old == contents)
+            cache.iter().find(|(known, old, _)| known == source && *old == contents)
         {
             return Ok(Arc::clone(project));
         }
@@ -81,7 +97,7 @@ impl Project {
         let directory = files[0].parent().unwrap_or(Path::new("/"));
         let compose = Compose::find(secrets::of_variables(directory))?;
         let config = compose.config(&files, &source.profiles)?;
-        let mut project = Project { files, ..Project::from_config(&config, source, compose)? };
+        let mut project = Project { files, ..Project::from_config(&config, source, compose, reject)? };
         let is_used = |profile: &str| {
             entries(&config["services"])
                 .any(|(_, service)| texts(&service["profiles"]).iter().any(|own| own == profile))
@@ -90,7 +106,7 @@ impl Project {
             project.warnings.push(format!("no service has the profile `{profile}`"));
         }
         let project = Arc::new(project);
-        projects.push((source.clone(), contents, Arc::clone(&project)));
+        cache.push((source.clone(), contents, Arc::clone(&project)));
         Ok(project)
     }
 
@@ -99,6 +115,7 @@ impl Project {
         config: &Value,
         source: &ComposeSource,
         mut compose: Compose,
+        reject: Reject,
     ) -> Result<Project, ContainerError> {
         let is_known = |key: &str| TOP_LEVEL_KEYS.contains(&key) || key.starts_with("x-");
         if let Some((key, _)) = entries(config).find(|(key, _)| !is_known(key)) {
@@ -111,7 +128,7 @@ impl Project {
             // A service that is left out isn't read, so it may have keys that we reject.
             let replicas = service["deploy"]["replicas"].as_u64().or(service["scale"].as_u64());
             if replicas != Some(0) && is_enabled(service, config, &profiles) {
-                services.insert(name.clone(), Service::read(name, config, directory)?);
+                services.insert(name.clone(), Service::read(name, config, directory, reject)?);
             }
         }
         let keyed = services
@@ -119,7 +136,7 @@ impl Project {
             .flat_map(|(name, service)| service.mounts.iter_mut().map(move |mount| (mount.key(name), mount)));
         mounts::apply_choices(keyed.collect(), &source.mounts)?;
         connect(&mut services, &source.one_shot)?;
-        check_size(&services)?;
+        check_size(&services, reject)?;
 
         let mut warnings = Vec::new();
         for service in services.values().filter(|service| !service.dropped.is_empty()) {
@@ -282,15 +299,17 @@ fn connect(services: &mut BTreeMap<String, Service>, one_shots: &[String]) -> Re
     Ok(())
 }
 
-fn check_size(services: &BTreeMap<String, Service>) -> Result<(), ContainerError> {
+fn check_size(services: &BTreeMap<String, Service>, reject: Reject) -> Result<(), ContainerError> {
     let containers = |is_one_shot| -> usize {
         let chosen = services.values().filter(|service| service.is_one_shot == is_one_shot);
         chosen.map(|service| usize::from(service.replicas)).sum()
     };
     match containers(false) {
         0 => Err(ContainerError::NoServices),
-        count if count > MAX_NODES.into() => Err(ContainerError::TooManyContainers { count }),
-        _ if containers(true) > MAX_ONE_SHOTS => Err(ContainerError::TooManyOneShots { max: MAX_ONE_SHOTS }),
+        count if count > MAX_NODES.into() => reject(ContainerError::TooManyContainers { count }),
+        _ if containers(true) > MAX_ONE_SHOTS => {
+            reject(ContainerError::TooManyOneShots { max: MAX_ONE_SHOTS })
+        }
         _ => Ok(()),
     }
 }

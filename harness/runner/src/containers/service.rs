@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::{Map, Value};
 
 use super::engine::Exec;
-use super::error::ContainerError;
+use super::error::{ContainerError, Reject};
 use super::health::HealthTiming;
 use super::keys;
 use super::mounts::{self, Mount, Source};
@@ -84,11 +84,17 @@ enum RestartPolicy {
 
 impl Service {
     /// Reads a service of a project, whose files are in `directory`.
-    pub(super) fn read(name: &str, project: &Value, directory: &Path) -> Result<Service, ContainerError> {
+    pub(super) fn read(
+        name: &str,
+        project: &Value,
+        directory: &Path,
+        reject: Reject,
+    ) -> Result<Service, ContainerError> {
         let service = &project["services"][name];
         let mut dropped = Vec::new();
-        let kept = keys::kept(name, service, &mut dropped)?;
-        let mounts = mounts::of_service(name, project, directory)?;
+        let kept = keys::kept(name, service, &mut dropped, reject)?;
+        let mounts = mounts::of_service(name, project, directory)
+            .or_else(|error| reject(error).map(|()| Vec::new()))?;
 
         let networks = || entries(&service["networks"]).map(|(_, network)| network);
         let mut aliases: Vec<String> = networks().flat_map(|network| texts(&network["aliases"])).collect();
@@ -97,7 +103,7 @@ impl Service {
             networks().filter_map(|network| network["ipv4_address"].as_str()?.parse().ok()).collect();
         let replicas = service["deploy"]["replicas"].as_u64().or(service["scale"].as_u64()).unwrap_or(1);
         if replicas > 1 && !static_addresses.is_empty() {
-            return Err(ContainerError::key(name, "ipv4_address", "can't be shared by several replicas"));
+            reject(ContainerError::key(name, "ipv4_address", "can't be shared by several replicas"))?;
         }
 
         let links: Vec<(String, String)> = texts(&service["links"])
@@ -115,7 +121,7 @@ impl Service {
         Ok(Service {
             name: name.to_owned(),
             image: text(&service["image"]).filter(|image| !image.is_empty()),
-            build: keys::build(name, &service["build"])?,
+            build: keys::build(name, &service["build"], reject)?,
             platform: text(&service["platform"]),
             may_pull: service["pull_policy"] != "never",
             kept,

@@ -17,7 +17,7 @@ use super::*;
 pub(crate) fn project_in(directory: &Path, config: &str) -> Result<Project, String> {
     let config = yaml::parse(config).unwrap();
     let source = ComposeSource::from_file(directory.join("compose.yaml"));
-    Project::from_config(&config, &source, Compose::default()).map_err(|error| error.to_string())
+    Project::from_config(&config, &source, Compose::default(), Err).map_err(|error| error.to_string())
 }
 
 pub(crate) fn project(config: &str) -> Project {
@@ -130,6 +130,12 @@ fn keys_that_reach_outside_are_rejected_by_name() {
         let config = format!("services: {{ app: {{ image: app, {key} }} }}");
         let error = project_in(directory.path(), &config).unwrap_err();
         assert!(error.starts_with("service `app`: ") && error.contains(expected), "{error}");
+
+        // A draft still needs the service.
+        let source = ComposeSource::from_file(directory.path().join("compose.yaml"));
+        let config = yaml::parse(&config).unwrap();
+        let project = Project::from_config(&config, &source, Compose::default(), |_| Ok(())).unwrap();
+        assert!(project.services.contains_key("app"), "{key}");
     }
 }
 
@@ -200,7 +206,7 @@ fn data_is_left_out_unless_the_system_file_asks_for_it() {
         let config = json!({ "services": { "db": { "command": [program, "/data/redis.conf"], "volumes": ["./db:/data"] } } });
         let mut source = ComposeSource::from_file(root.join("compose.yaml"));
         source.mounts.extend(choice.map(|(key, is_copied)| (key.to_owned(), is_copied)));
-        Project::from_config(&config, &source, Compose::default())
+        Project::from_config(&config, &source, Compose::default(), Err)
     };
     for (program, choice, expected, guesses) in [
         ("redis-server", None, [true, true, false], 0),

@@ -234,7 +234,12 @@ fn application_gets_a_draft_instead_of_a_verdict() {
         "{error}"
     );
 
-    assert!(without_engine(&directory, "init compose.yaml").status.success());
+    // An unsupported key doesn't prevent the draft.
+    fs::write(directory.path().join("compose.yaml"), compose.replace("postgres", "postgres, pid: host"))
+        .unwrap();
+    let init = without_engine(&directory, "init compose.yaml");
+    let stderr = String::from_utf8_lossy(&init.stderr);
+    assert!(init.status.success() && stderr.contains("warning: service `db`: `pid`"), "{stderr}");
     let path = directory.path().join("system.toml");
     let draft: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
     assert_eq!(

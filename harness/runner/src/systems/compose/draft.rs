@@ -155,9 +155,14 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
 
 const EXAMPLES: &str = r#"
 # The requests that clients send. A run needs at least one, so uncomment and adapt these examples.
-# [op]
-# create = { request = "POST /orders", arguments = { order = "unique" }, fail = [409] }
-# list = { request = "GET /orders", final = true }
+# [op.create]
+# request = "POST /orders"
+# arguments = { order = "unique" }
+# fail = [409]
+
+# [op.list]
+# request = "GET /orders"
+# final = true
 
 # What must be true, whichever faults occur.
 # [[invariant]]

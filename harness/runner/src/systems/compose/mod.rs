@@ -17,12 +17,12 @@ use std::sync::Arc;
 use engine::words::{program, quote};
 use system_file::ComposeSource;
 
-use crate::containers::Project;
+use crate::containers::{ContainerError, Project};
 use crate::error::Error;
 
 /// Returns the system file for a Compose file that needs no hints.
 pub(super) fn inferred_system_file(path: &Path) -> Result<String, Error> {
-    let (project, file_name) = load(path)?;
+    let (project, file_name) = load(path, Project::load)?;
     draft::for_database(&project, &file_name).map_err(|why| {
         Error::Plan(format!(
             "{}: cannot tell what to test in this Compose file, because {why}\n  hint: `{} init {}` drafts a system file \
@@ -35,18 +35,21 @@ pub(super) fn inferred_system_file(path: &Path) -> Result<String, Error> {
 }
 
 /// Returns a system file for a Compose file, to be saved in the same directory. Also returns true if it is complete, and
-/// false if the user has to add operations.
+/// false if the user has to add operations. Logs a warning if a service has an unsupported key.
 pub fn draft_system_file(compose_file: &Path) -> Result<(String, bool), Error> {
-    let (project, file_name) = load(compose_file)?;
+    let (project, file_name) = load(compose_file, Project::load_for_draft)?;
     Ok(match draft::for_database(&project, &file_name) {
         Ok(text) => (text, true),
         Err(_) => (draft::for_application(&project, &file_name), false),
     })
 }
 
-fn load(path: &Path) -> Result<(Arc<Project>, String), Error> {
+fn load(
+    path: &Path,
+    read: impl FnOnce(&ComposeSource) -> Result<Arc<Project>, ContainerError>,
+) -> Result<(Arc<Project>, String), Error> {
     let absolute = std::path::absolute(path).map_err(Error::file(path))?;
-    let project = Project::load(&ComposeSource::from_file(absolute));
+    let project = read(&ComposeSource::from_file(absolute));
     let project = project.map_err(|why| Error::Plan(format!("{}: {why}", path.display())))?;
     Ok((project, path.file_name().unwrap_or_default().to_string_lossy().into_owned()))
 }

@@ -94,7 +94,7 @@ fn draft_for_an_application_works_once_it_has_an_operation() {
     let text = draft::for_application(&project, "my stack.yaml");
     assert!(!text.contains("hush"), "{text}");
 
-    let (file, _) = described(project, &text.replace("# [op]\n# create", "[op]\ncreate"));
+    let (file, _) = described(project, &text.replace("# [op.create]\n# request", "[op.create]\nrequest"));
     assert_eq!(roles(&file), "db: db; web: web1 web2; worker: Worker");
     assert_eq!(
         (file.default_client_role().name.as_str(), file.default_client_role().port),

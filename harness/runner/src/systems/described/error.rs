@@ -58,8 +58,10 @@ pub(super) enum Unfit {
     RoleIsOff { placeholder: String, role: String },
     #[error("`sql` needs a role whose `protocol` or `system` is PostgreSQL or MySQL")]
     NoDatabase,
-    #[error("`on` must name the role that runs the query: {roles}")]
-    WhichDatabase { roles: String },
+    #[error(
+        "`on` must name the role that runs the query: {roles}\n  hint: for example, set `on = \"{example}\"` in the invariant"
+    )]
+    WhichDatabase { roles: String, example: String },
 
     // Programs.
     #[error("{name} is not installed: {install}")]

@@ -133,10 +133,8 @@ pub(super) fn database<'a>(
         let login = system.running.login(&role.spec.name).cloned().unwrap_or_else(of_file);
         databases.push((role, sql, login));
     }
-    let names = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
+    let example = databases.first().map(|(role, ..)| role.spec.name.clone()).ok_or(Unfit::NoDatabase)?;
+    let roles = databases.iter().map(|(role, ..)| &role.spec.name).join(", ");
     databases.retain(|(role, ..)| on.is_none_or(|on| on == role.spec.name));
-    databases
-        .into_iter()
-        .exactly_one()
-        .map_err(|_| if names.is_empty() { Unfit::NoDatabase } else { Unfit::WhichDatabase { roles: names } })
+    databases.into_iter().exactly_one().map_err(|_| Unfit::WhichDatabase { roles, example })
 }
