@@ -375,7 +375,7 @@ impl Cluster {
                 Heard::End => self.incoming[place] = None,
                 // This releases the permit, so that clients can't use up the descriptors for peers.
                 Heard::Link(header) => {
-                    news.links.extend(self.incoming[place].take().map(|link| (link.stream, header)))
+                    news.links.extend(self.incoming[place].take().map(|link| (link.stream, header)));
                 }
             }
             self.tidy(place);

@@ -9,7 +9,7 @@ use cache::{pattern, reply};
 
 use super::{Done, Turn, error};
 
-const NOTIFICATIONS: &str = "notify-keyspace-events";
+pub(crate) const NOTIFICATIONS: &str = "notify-keyspace-events";
 const PUBSUB_BUFFER_LIMIT: &str = "pubsub-buffer-limit";
 
 /// The settings that tune Redis's encodings of collections, with their aliases and defaults. Clients can read and change

@@ -115,9 +115,16 @@ pub(crate) fn resolve(command: &Command, arguments: Vec<OsString>) -> Result<Con
         }
     }
 
+    let is_unsharded = ["unsharded", "sentinel"].into_iter().any(|name| {
+        let is_on = |directive: &Directive| syntax::parse_boolean(&directive.value()) != Some(false);
+        configuration.has_flag(command, name) || directives.get(name).is_some_and(is_on)
+    });
     let mut ignored = Vec::new();
     for (name, directive) in &directives {
-        if !configuration.apply(command, directive).map_err(|problem| directive.error(problem))? {
+        if !configuration
+            .apply(command, directive, is_unsharded)
+            .map_err(|problem| directive.error(problem))?
+        {
             ignored.push(&name[..]);
         }
     }
@@ -140,8 +147,13 @@ impl Configuration {
     /// directive that is safe to skip.
     fn check(&mut self, command: &Command, directive: &mut Directive) -> Result<bool, ConfigError> {
         let name = &directive.name[..];
-        // A file names other files with `include`.
-        let flag = flag_named(command, name).filter(|_| name != "config-file");
+        let flag = match name {
+            // A file names other files with `include`.
+            "config-file" => None,
+            // A line such as `sentinel monitor …` is meant for Redis Sentinel. The flag takes `IP:PORT`.
+            "sentinel" if directive.arguments.first().is_none_or(|word| !word.contains(':')) => None,
+            _ => flag_named(command, name),
+        };
         if Syntax::from_name(name).is_none() {
             if flag.is_none() && !Settings::has(name) {
                 self.skip_unknown(directive)?;
@@ -230,10 +242,16 @@ impl Configuration {
     }
 
     /// Applies a directive. Returns false if it has no effect on this server.
-    fn apply(&mut self, command: &Command, directive: &Directive) -> Result<bool, Problem> {
+    fn apply(
+        &mut self,
+        command: &Command,
+        directive: &Directive,
+        is_unsharded: bool,
+    ) -> Result<bool, Problem> {
         let name = &directive.name[..];
         let value = directive.value();
         let is_alone = !self.has_flag(command, "initial-cluster");
+        let looks_standalone = is_alone || is_unsharded;
         match (name, &value.to_ascii_lowercase()[..]) {
             ("save", "" | "\"\"")
             | ("aclfile", "")
@@ -250,8 +268,8 @@ impl Configuration {
             ("aclfile", _) if self.users.iter().len() > 0 => return Err(Problem::TwoUserSources),
             ("rename-command", _) => return Err(Problem::RenamedCommand),
             ("protected-mode", _) => self.set_protected_mode(directive),
-            ("databases", count) => return Ok(count == if is_alone { "16" } else { "1" }),
-            ("cluster-enabled", is_on) => return Ok(is_alone == (is_on == "no")),
+            ("databases", count) => return Ok(count == if looks_standalone { "16" } else { "1" }),
+            ("cluster-enabled", is_on) => return Ok(looks_standalone == (is_on == "no")),
             ("bind", _) => self.bind(&value)?,
             _ if name.starts_with("cluster-") && is_alone => return Ok(false),
             _ if Settings::has(name) => self.settings.set(name, &value).map_err(Problem::InvalidValue)?,

@@ -44,11 +44,19 @@ fn flags_override_the_file() {
 
 #[test]
 fn file_can_select_the_unsharded_mode() {
-    let file = "unsharded yes\nsentinel 127.0.0.1:26379\nsave ''";
+    let file = "unsharded yes\nsentinel 127.0.0.1:26379\nsave ''\ndatabases 16\ncluster-enabled no";
     let found = resolved(file, &["--initial-cluster=n1=http://127.0.0.1:1"]).unwrap();
     assert_eq!(found.arguments[2..], ["--sentinel=127.0.0.1:26379", "--unsharded=yes"]);
+    assert!(found.warnings.is_empty(), "{found:?}");
     // A directive after the flag isn't its value.
     assert_eq!(resolved("", &["--unsharded", "--save", ""]).unwrap().arguments[1..], ["--unsharded"]);
+}
+
+#[test]
+fn directive_for_redis_sentinel_is_ignored_with_a_warning() {
+    let found = resolved("sentinel monitor mymaster ::1 6379 2", &[]).unwrap();
+    assert_eq!(found.arguments, ["cache-server"]);
+    assert!(found.warnings[0].contains("it is ignored"), "{found:?}");
 }
 
 #[test]

@@ -5,10 +5,9 @@
 //! subscriptions therefore exist only at the primary. A connection never changes its primary, so nothing is ever resent:
 //! [`failover`] closes it instead. Only a primary accepts links, so there are no chains.
 //!
-//! *Node commands* apply to the node that the client connected to: `INFO`, `ROLE`, `CONFIG`, `SLOWLOG`, `CACHE`,
-//! `CLUSTER`, and `ACL` except for `WHOAMI`. The primary checks the permissions, and then returns the command in place
-//! of its response. The relay executes it at that position, if its own users allow that too. In a transaction or a
-//! script, node commands apply to the primary.
+//! [Node commands](is_node_command), such as `INFO`, apply to the node that the client connected to. The primary checks
+//! the permissions, and then returns the command in place of its response. The relay executes it at that position, if
+//! its own users allow that too. In a transaction or a script, node commands apply to the primary.
 //!
 //! Without a primary, a node executes node commands and connection setup under its own users, so that operators can
 //! still reach it. If that connection is relayed later, the primary checks the login again.
@@ -30,12 +29,13 @@ pub(crate) use self::failover::View;
 use self::link::Handshake;
 pub(crate) use self::link::{LINKS, Link, serve};
 pub(crate) use self::wire::{GREETING, GREETING_WITH_PASSWORD, Header};
-use crate::commands::{Turn, is};
+use crate::commands::{NOTIFICATIONS, Turn, is};
 use crate::engine::Engine;
 
 /// How long a request waits for a primary.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
-pub(crate) const NO_PRIMARY: &str = "MASTERDOWN no primary is available, so the command was not executed";
+/// The error after that wait. redis-py retries `LOADING` like a connection error, but never retries `MASTERDOWN`.
+pub(crate) const NO_PRIMARY: &str = "LOADING no primary is available, so the command was not executed";
 
 /// The destination of a connection's requests.
 #[derive(Debug)]
@@ -65,7 +65,9 @@ impl Route {
 /// True if the command inspects or administers a single node.
 pub(crate) fn is_node_command(spec: &Spec, words: &[&[u8]]) -> bool {
     match spec.name {
-        "info" | "role" | "config" | "slowlog" | "cache" | "cluster" => true,
+        "info" | "role" | "slowlog" | "cache" | "cluster" => true,
+        // Libraries such as Spring Session check and enable keyspace notifications, which only the primary publishes.
+        "config" => !words.iter().any(|word| is(word, NOTIFICATIONS)),
         "acl" => !is(words[1], "whoami"),
         _ => false,
     }

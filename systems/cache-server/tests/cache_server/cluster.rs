@@ -159,7 +159,7 @@ impl Cluster {
 /// Whether one of these replies says that the node does not serve the slot at present.
 fn is_refused(replies: &str) -> bool {
     replies.lines().any(|line| {
-        ["-MOVED ", "-ASK ", "-CLUSTERDOWN ", "-READONLY ", "-MASTERDOWN "]
+        ["-MOVED ", "-ASK ", "-CLUSTERDOWN ", "-READONLY ", "-MASTERDOWN ", "-LOADING "]
             .iter()
             .any(|code| line.starts_with(code))
     })

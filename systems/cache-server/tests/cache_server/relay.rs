@@ -55,6 +55,12 @@ fn relayed_connection_behaves_like_a_direct_connection() {
         assert_eq!(client.receive().line(), ">3 message news hello");
         assert_eq!(worker.receive().line(), "*2 jobs first");
 
+        // Notifications are configured at the primary, even if that is the connection's first request.
+        assert_eq!(replica.ask(b"CONFIG SET notify-keyspace-events El\r\n"), "+OK\r\n");
+        client.ask("SUBSCRIBE __keyevent@0__:lpush");
+        primary.ask(b"LPUSH list first\r\n");
+        assert_eq!(client.receive().line(), ">3 message __keyevent@0__:lpush list");
+
         // The primary knows the client's own address.
         let mut stream = replica.connect();
         stream.write_all(b"CLIENT INFO\r\nQUIT\r\n").unwrap();
@@ -112,7 +118,7 @@ fn isolated_node_closes_its_clients_but_still_executes_node_commands() {
     let mut client = Client::of(cluster.nodes[replica].address);
     assert_eq!(client.ask("PING"), "+PONG");
     assert!(client.ask("CACHE STATUS LOCAL").contains("smallest_set:"));
-    assert!(client.ask("GET a").starts_with("-MASTERDOWN"));
+    assert!(client.ask("GET a").starts_with("-LOADING"));
     assert!(client.is_closed());
 
     cluster.nodes[replica].process.kill().unwrap();

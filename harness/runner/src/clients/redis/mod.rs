@@ -286,7 +286,7 @@ impl Client {
 
 /// True if a node rejected the command because the connection doesn't lead to a working primary.
 fn is_failover(error: &str) -> bool {
-    matches!(error.split(' ').next(), Some("READONLY" | "MASTERDOWN"))
+    matches!(error.split(' ').next(), Some("READONLY" | "MASTERDOWN" | "LOADING"))
 }
 
 fn late(limit: Duration) -> String {

@@ -160,13 +160,12 @@ async fn client_of_an_unsharded_cache_reconnects_after_a_failover_and_rejects_re
     let _clock = stop_clock();
     let other = server(vec!["+OK\r\n"]).await;
     let redirect: &'static str = format!("-MOVED 0 {other}\r\n").leak();
-    let address =
-        server(vec!["-READONLY deposed\r\n", "-MASTERDOWN no primary\r\n", "+OK\r\n", redirect]).await;
+    let address = server(vec!["-READONLY deposed\r\n", "-LOADING no primary\r\n", "+OK\r\n", redirect]).await;
     let plan = Plan { settings: [("unsharded".to_owned(), "true".to_owned())].into(), ..Plan::default() };
     let protocol = cache::Cache.client_protocol(&plan);
     let mut client = protocol.client(NodeId(1), &Endpoints::at(address), Reads::Linearizable);
 
-    for error in ["READONLY deposed", "MASTERDOWN no primary"] {
+    for error in ["READONLY deposed", "LOADING no primary"] {
         assert_eq!(ask(&mut *client, WRITE).await.unwrap(), Outcome::Fail(error.to_owned()));
     }
     assert!(matches!(ask(&mut *client, WRITE).await, Ok(Outcome::Ok(_))));
