@@ -330,6 +330,8 @@ pub(crate) enum BadFlags {
          remove --unsharded and --sentinel"
     )]
     UnshardedRing,
+    #[error("--unsharded no: --sentinel requires an unsharded cluster\n  hint: remove one of the two flags")]
+    ShardedSentinel,
     #[error("--peer-password-file: {0}")]
     PeerPassword(#[from] PasswordFileError),
     #[error(
@@ -380,6 +382,9 @@ impl Flags {
         place.adds_itself = true;
         if !place.is_new && place.members.iter().count() == 1 {
             return Err(BadFlags::NoOther);
+        }
+        if self.unsharded == Some(false) && self.sentinel.is_some() {
+            return Err(BadFlags::ShardedSentinel);
         }
         let unsharded = self.unsharded == Some(true) || self.sentinel.is_some();
         if unsharded && self.placement == Some(Strategy::Ring) {
@@ -570,6 +575,7 @@ mod tests {
         assert!(said(&["--listen-peer-urls", "127.0.0.1:1"]).contains("http://host:port"));
         assert!(said(&["--bug", "off-by-one"]).contains("off-by-one"));
         assert!(said(&["--unsharded", "--placement", "ring"]).starts_with("--placement ring: "));
+        assert!(said(&["--unsharded", "no", "--sentinel", "127.0.0.1:1"]).starts_with("--unsharded no: "));
         let other = plan(&["--initial-cluster", THREE]).unwrap_err().to_string();
         assert_eq!(other, "--name default: not in --initial-cluster, which lists n1, n2, n3");
         let alone = Flags::try_parse_from(["cache-server", "--bug", "keep-tail"]).unwrap_err().to_string();

@@ -98,6 +98,14 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     };
     match &flags.action {
         Some(Action::Cluster { unsharded, command }) => {
+            if std::env::var_os(args::PASSWORD).is_some_and(|password| !password.is_empty()) {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "cache-server cluster: warning: {} is ignored, so these nodes have no password\n  hint: to use \
+                     a password, start the nodes yourself",
+                    args::PASSWORD
+                );
+            }
             return command.clone().run(&admin::CacheServer { unsharded: *unsharded });
         }
         Some(Action::Admin(command)) => return admin::run(command),

@@ -83,12 +83,12 @@ fn summary(cluster: &Cluster) -> Vec<String> {
     ));
     lines.push(match (cluster.unplaced_shards, cluster.shards) {
         (0, 1) => "shards:      the only shard is on its assigned nodes".to_owned(),
-        (_, 1) => "shards:      the only shard is not on its assigned nodes".to_owned(),
+        (_, 1) => "shards:      the only shard is moving, or one of its nodes is down".to_owned(),
         (0, shards) => format!("shards:      all {shards} are on their assigned nodes"),
         (unplaced, shards) => format!("shards:      {unplaced} of {shards} are not on their assigned nodes"),
     });
     if cluster.lost_shards > 0 {
-        lines.push(format!("lost shards: {} lost their last copy and restarted empty", cluster.lost_shards));
+        lines.push(format!("lost shards: {} restarted empty after losing all copies", cluster.lost_shards));
     }
     if cluster.lost_writes > 0 {
         lines

@@ -82,7 +82,7 @@ pub(super) fn warnings(nodes: &[(String, Users)]) -> Vec<String> {
     }
 
     if !differences.is_empty() {
-        let advice = "Give every node the same ACL file, and run ACL LOAD on each.";
+        let advice = "Give every node the same --requirepass or ACL file. After editing the file, run ACL LOAD on each.";
         warnings.push(format!("the nodes have different users: {}. {advice}", differences.join("; ")));
     } else if forbidden.len() > 1 {
         warnings.push(
@@ -127,7 +127,8 @@ mod tests {
         assert_eq!(
             compare([listed(&[("admin", "on #1"), ("shop", "on #4")]), old(), old()]),
             "the nodes have different users: \"intern\" exists only on n2, n3; \"shop\" has different rules on n1 \
-             than on n2, n3. Give every node the same ACL file, and run ACL LOAD on each."
+             than on n2, n3. Give every node the same --requirepass or ACL file. After editing the file, run ACL \
+             LOAD on each."
         );
         assert!(compare([old(), old(), Users::Forbidden]).contains("fewer permissions on n3"));
     }

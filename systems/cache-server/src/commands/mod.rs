@@ -133,7 +133,12 @@ impl<'a> Turn<'a> {
 
     /// The command of a request, if this client may send it now.
     fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
-        let spec = table::find(words).map_err(error)?;
+        let spec = table::find(words).map_err(|reason| match words.first() {
+            Some(name) if name.eq_ignore_ascii_case(b"sentinel") => {
+                error("ERR unknown command 'sentinel' on the client port; send it to the --sentinel port")
+            }
+            _ => error(reason),
+        })?;
         self.connection.last_command = (spec.name, self.now);
         self.connection.login.check(spec, words).map_err(|denied| denied_request(denied, words))?;
         if self.server.busy_script.is_some() && !script::is_allowed_meanwhile(spec, words) {

@@ -38,11 +38,13 @@ fn ask(entry: SocketAddr, command: &str) -> String {
 #[test]
 fn value_survives_the_replacement_of_its_primary() {
     let scratch = TempDir::new().unwrap();
+    let stderr = scratch.path().join("stderr");
     let mut command = Command::new(env!("CARGO_BIN_EXE_cache-server"));
     command
         .args(["cluster", "--port", "0"])
         .env("TMPDIR", scratch.path())
-        .env("CACHE_REQUIREPASS", "not for these nodes");
+        .env("CACHE_REQUIREPASS", "not for these nodes")
+        .stderr(std::fs::File::create(&stderr).unwrap());
     let mut cluster = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut actions = cluster.stdin.take().unwrap();
     let lines = &mut BufReader::new(cluster.stdout.take().unwrap()).lines();
@@ -50,6 +52,7 @@ fn value_survives_the_replacement_of_its_primary() {
     let first = address_in(&until(lines, "n1 started"));
     until(lines, "the cluster is ready");
     assert_eq!(ask(first, "SET greeting hello"), "+OK");
+    assert!(std::fs::read_to_string(&stderr).unwrap().contains("CACHE_REQUIREPASS is ignored"));
 
     writeln!(actions, "wait\nkill\nwait").unwrap();
     let killed = until(lines, "was killed");

@@ -19,6 +19,7 @@ fn replies_are_those_of_a_standalone_server() {
         let requests = format!("FLUSHALL; {commands}; ").replace("; ", "\r\n");
         assert_eq!(cluster.ask(requests.as_bytes()), standalone.ask(requests.as_bytes()), "{commands}");
     }
+    assert!(cluster.ask(b"SENTINEL masters\r\n").contains("--sentinel"));
     assert!(cluster.ask(b"HELLO 2\r\n").contains("\r\nstandalone\r\n"));
 
     cluster.ask(b"SELECT 5\r\nSET a 1 EX 1000\r\n");
