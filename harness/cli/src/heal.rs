@@ -6,7 +6,8 @@ use clap::Args;
 use frontend::exit::{Exit, Refusal};
 use frontend::render;
 
-use crate::run::{log_warnings, refusal};
+use crate::logging::log_warnings;
+use crate::run::refusal;
 
 /// Heal the custom faults and remove the test data that a killed run left behind.
 ///

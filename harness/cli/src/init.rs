@@ -17,7 +17,7 @@ use frontend::render;
 use runner::system::catalogue::{self, Entry};
 
 use self::examples::{EXAMPLES, Example};
-use crate::run::log_warnings;
+use crate::logging::log_warnings;
 
 /// Copy the files of a system or an example into a directory, or draft a system file for a Compose file.
 #[derive(Args, Debug)]

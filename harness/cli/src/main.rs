@@ -25,6 +25,7 @@ mod fault_sentences;
 mod heal;
 mod init;
 mod list;
+mod logging;
 mod long_faults;
 #[cfg(feature = "full")]
 mod model;

@@ -7,7 +7,6 @@ pub(crate) mod series;
 mod trial;
 pub(crate) mod virtual_time;
 
-use std::io;
 use std::path::Path;
 
 use frontend::exit::{Exit, Refusal};
@@ -17,8 +16,6 @@ use frontend::render;
 use frontend::series::seeds;
 use frontend::{Board, Output};
 use runner::{Password, Plan, RealRun};
-use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::format::debug_fn;
 
 pub(crate) use self::executor::{Executor, Job};
 pub(crate) use self::finished::{Failure, Finished};
@@ -114,20 +111,4 @@ fn test_case_of_error(seed: u64, error: &Refusal) -> TestCase {
 
 pub(crate) fn refusal(error: &runner::Error) -> Refusal {
     if error.is_users() { Refusal::wrong(error) } else { Refusal::broken(error) }
-}
-
-/// Prints the warnings of the lower crates on standard error, in the format of the harness's other warnings.
-pub(crate) fn log_warnings() {
-    let fields = debug_fn(|out, field, value| {
-        let value = format!("{value:?}");
-        match field.name() {
-            "message" => write!(out, "warning: {}", history::printable_lines(&value)),
-            name => write!(out, " ({name}: {})", history::printable(&value)),
-        }
-    });
-    let lines = tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).fmt_fields(fields);
-    let lines = lines.without_time().with_level(false).with_target(false).with_ansi(false);
-    let lines = lines.with_writer(io::stderr).log_internal_errors(false);
-    // Fails only if a logger is set already.
-    let _ = lines.try_init();
 }

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use toxiproxy::Server;
 
-use crate::run::log_warnings;
+use crate::logging::log_warnings;
 
 /// Run a Toxiproxy-compatible server, which delays, throttles and cuts connections.
 ///

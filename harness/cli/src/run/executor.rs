@@ -14,9 +14,10 @@ use terminal::live::Screen;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use super::{Failure, Finished, log_warnings, refusal, trial, virtual_time};
+use super::{Failure, Finished, refusal, trial, virtual_time};
 use crate::args::KeepArg;
 use crate::case::Case;
+use crate::logging::log_warnings;
 use crate::plan::{self, Settings};
 
 /// A case, and what to do with its results. A parent process sends this to its child.
