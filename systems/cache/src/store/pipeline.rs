@@ -44,7 +44,7 @@ impl Store {
                 match mutation {
                     Mutation::Key(effect) => self.table_mut(database).apply(effect),
                     Mutation::Collection(effect) => {
-                        self.table_mut(database).apply_edit(&effect.key, &effect.edit)
+                        self.table_mut(database).apply_edit(&effect.key, &effect.edit);
                     }
                     Mutation::Database(DatabaseEffect(op)) => self.apply_database_op(op, &mut database),
                 }

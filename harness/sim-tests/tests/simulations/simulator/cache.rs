@@ -115,6 +115,7 @@ fn reduced_failure_keeps_its_options() {
 }
 
 /// Reduces a failure of the cache with this option, and returns the trace of its replay.
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 fn reduced_trace(name: &str, value: &str) -> String {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();
     let plan = with_option(
