@@ -1,6 +1,8 @@
 //! Linearizability checks for ordinary tests.
 //!
-//! Describe the expected behavior with a [`Model`], record concurrent calls with a [`Recorder`], and end the test
+//! Describe the expected behavior with a [`Model`]. To look for races in a concurrent type, pass it to a [`Stress`] test.
+//!
+//! To control the threads or tasks yourself, record their calls with a [`Recorder`], and end the test
 //! with [`assert_linearizable`]. The guide in `docs/guides/library.md` also covers async code and timeouts.
 //!
 //! ```
@@ -33,11 +35,13 @@ mod recorder;
 mod reduce;
 mod search;
 mod steps;
+mod stress;
 
 pub use assertion::assert_linearizable;
 pub use error::{CheckError, Violation};
 pub use model::Model;
 pub use recorder::{PendingOp, Recorder};
+pub use stress::Stress;
 
 /// The operations that a [`Recorder`] has seen, in the order of their invocations.
 pub type History<Op, Ret> = history::History<Op, Ret>;

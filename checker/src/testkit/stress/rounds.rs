@@ -1,0 +1,132 @@
+//! Checks the rounds of a batch, and counts their overlaps.
+//!
+//! Overlapping intervals are weak evidence of a race. They also occur on a single core, when a thread is preempted
+//! between its timestamp and its call. So a round counts only if two such calls also started closer together than a
+//! context switch allows. The real clock affects only this count, and never the order of a history.
+
+use std::hash::Hash;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use history::{Attempt, History, Moment, Outcome, Process};
+use rustc_hash::FxHashMap;
+
+use super::failure::Cause;
+use super::scenario::Scenario;
+use crate::testkit::{CheckError, Model};
+
+/// This is about the cost of a cache miss, so even a race between two adjacent instructions hits in many such rounds.
+const MAX_START_GAP: Duration = Duration::from_nanos(100);
+
+/// One worker's record of a batch.
+pub(super) struct Log<Ret> {
+    /// The calls of all rounds. Each round has the same number.
+    pub calls: Vec<Call<Ret>>,
+    /// The first concurrent call of each round, if the thread has one.
+    pub starts: Vec<Option<Start>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Call<Ret> {
+    /// The position of the operation in the scenario.
+    pub index: usize,
+    pub invoked: u64,
+    pub completed: u64,
+    pub result: Ret,
+}
+
+pub(super) struct Start {
+    pub time: Instant,
+    pub interval: Range<u64>,
+}
+
+impl Start {
+    fn overlaps(&self, other: &Start) -> bool {
+        let gap = self.time.max(other.time) - self.time.min(other.time);
+        gap <= MAX_START_GAP
+            && self.interval.start < other.interval.end
+            && other.interval.start < self.interval.end
+    }
+}
+
+/// Checks every round, and returns the number of rounds that had an overlap.
+pub(super) fn check<Op: Clone, Ret: Clone + Eq + Hash>(
+    scenario: &Scenario<Op>,
+    logs: &[Log<Ret>],
+    model: &Model<Op, Ret>,
+) -> Result<u64, Cause<Ret>> {
+    let rounds = logs[0].starts.len();
+    let mut overlaps = 0;
+    // Checking a round costs much more than running it, and most rounds repeat an earlier history.
+    let mut conclusive = FxHashMap::default();
+    for round in 0..rounds {
+        let by_thread = logs.iter().map(|log| {
+            let length = log.calls.len() / rounds;
+            &log.calls[round * length..][..length]
+        });
+        let by_thread: Vec<_> = by_thread.collect();
+        let is_conclusive = if let Some(&known) = conclusive.get(&by_thread) {
+            known
+        } else {
+            let calls = by_thread.concat();
+            let is_conclusive = match model.is_linearizable(&history(scenario, &calls)) {
+                Ok(true) => true,
+                Ok(false) => return Err(Cause::NotLinearizable(calls)),
+                // For example, a built-in checker learns nothing from a scenario without reads.
+                Err(CheckError::Inconclusive(_) | CheckError::NothingSucceeded) => false,
+                Err(error) => return Err(Cause::Unchecked(error)),
+            };
+            conclusive.insert(by_thread, is_conclusive);
+            is_conclusive
+        };
+
+        let starts: Vec<_> = logs.iter().filter_map(|log| log.starts[round].as_ref()).collect();
+        let has_overlap =
+            (1..starts.len()).any(|i| starts[..i].iter().any(|other| other.overlaps(starts[i])));
+        overlaps += u64::from(is_conclusive && has_overlap);
+    }
+    Ok(overlaps)
+}
+
+pub(super) fn history<Op: Clone, Ret: Clone>(
+    scenario: &Scenario<Op>,
+    calls: &[Call<Ret>],
+) -> History<Op, Ret> {
+    // Timestamps have gaps, but the indexes of a history are consecutive.
+    let mut timestamps: Vec<u64> = calls.iter().flat_map(|call| [call.invoked, call.completed]).collect();
+    timestamps.sort_unstable();
+    let moment = |timestamp| Moment { index: timestamps.partition_point(|&t| t < timestamp) as u64, time: 0 };
+
+    let attempts = calls.iter().map(|call| {
+        let (part, op) = &scenario.ops[call.index];
+        Attempt {
+            process: Process(part.thread() as u64),
+            node: None,
+            key: None,
+            op: op.clone(),
+            invoked: moment(call.invoked),
+            completed: Some(moment(call.completed)),
+            outcome: Outcome::Ok(call.result.clone()),
+        }
+    });
+    let mut attempts: Vec<_> = attempts.collect();
+    attempts.sort_by_key(|attempt| attempt.invoked.index);
+    History { attempts, lines: timestamps.len() as u64, ..History::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overlap_needs_close_starts_and_overlapping_intervals() {
+        let now = Instant::now();
+        let start = |nanos, interval| Start { time: now + Duration::from_nanos(nanos), interval };
+        assert!(start(0, 0..4).overlaps(&start(50, 2..6)));
+        // The first thread was preempted.
+        assert!(!start(0, 0..6).overlaps(&start(2000, 2..4)));
+        assert!(!start(2000, 2..4).overlaps(&start(0, 0..6)));
+        // The calls were sequential, but the clock is coarse.
+        assert!(!start(0, 0..2).overlaps(&start(0, 4..6)));
+    }
+}
