@@ -30,14 +30,20 @@ pub enum CheckError {
     #[error("the checker doesn't support this history: {0}")]
     Unsupported(String),
     /// The search reached its time limit.
-    #[error("the check ran out of time\n  hint: {SIMPLIFY}, or raise `Model::time_limit`")]
+    #[error(
+        "the check ran out of time\n  hint: {SIMPLIFY}, or raise `Model::time_limit`\n  hint: {USE_RUNNER}"
+    )]
     OutOfTime,
     /// The search reached its memory limit.
-    #[error("the check ran out of memory\n  hint: {SIMPLIFY}, or raise `Model::memory_limit`")]
+    #[error(
+        "the check ran out of memory\n  hint: {SIMPLIFY}, or raise `Model::memory_limit`\n  hint: {USE_RUNNER}"
+    )]
     OutOfMemory,
 }
 
 const SIMPLIFY: &str = "check several short histories with fewer clients and timeouts";
+const USE_RUNNER: &str =
+    "for a queue or a stack, use `checker::testkit::Stress`, which runs many short scenarios";
 
 impl CheckError {
     pub(super) fn gave_up(why: Why) -> CheckError {

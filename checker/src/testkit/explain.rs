@@ -6,11 +6,12 @@ use history::{Answered, Asked, Attempt, History, Moment, Plain};
 use serde_json::Value;
 
 use super::Violation;
-use super::reduce::{Blame, Contradiction};
+use super::reduce::{Blame, Contradiction, Correction};
 use crate::assessment::Assessment;
 use crate::evidence::draw::text::{UNNAMED, label, shortened};
 use crate::evidence::explain::witness_op;
 use crate::evidence::shrink::MOST_NEEDED;
+use crate::shared_sort::SharedSort as _;
 use crate::span::span_at;
 use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 
@@ -18,6 +19,8 @@ use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 pub(super) const MAX_LABEL: usize = 120;
 /// The number of operations to show if the contradiction couldn't be reduced.
 const UNREDUCED_OPS: usize = 12;
+/// The number of operations that are shown only because they overlap the impossible result.
+const MAX_OVERLAPPING: usize = 5;
 
 /// Replaces each operation and result with its `Debug` string.
 pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> History<Plain, Answered> {
@@ -45,17 +48,37 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
     let last = history.attempts.iter().find(|op| op.completed.is_some_and(|moment| moment.index == end));
     let last = last.expect("the prefix ends with a result");
     let prefix = history.attempts.iter().filter(|op| op.key == last.key && op.invoked.index < end);
-    let mut ops: Vec<WitnessOp> = prefix.map(|op| witness_op(&span_at(op, end), false, false)).collect();
+    let mut ops: Vec<WitnessOp> =
+        prefix.clone().map(|op| witness_op(&span_at(op, end), false, false)).collect();
 
     let last_failed = ops.iter().rfind(|op| op.standing == Standing::Failed).map(describe);
     let reduced = contradiction.blame.as_ref().filter(|blame| blame.conflicting.len() < MOST_NEEDED);
     let mut sentences = if let Some(blame) = reduced {
+        let changes = blame.correction.as_ref().map_or(&[][..], |correction| &correction.changes);
         for op in &mut ops {
             op.needed = op.completed == Some(end) || blame.conflicting.contains(&op.invoked);
-            op.named = op.needed || blame.related.contains(&op.invoked);
+            op.named = op.needed || blame.related.contains(&op.invoked) || changes.contains(&op.invoked);
+        }
+        let mut sentences = sentences(&ops, end, blame);
+
+        // A preempted call can overlap thousands of others. Prefer those that were still running when it returned.
+        let overlaps =
+            |op: &WitnessOp| op.standing == Standing::Open || op.completed > Some(last.invoked.index);
+        let mut overlapping: Vec<_> =
+            ops.iter_mut().zip(prefix).filter(|(op, _)| !op.named && overlaps(op)).collect();
+        overlapping
+            .shared_sort_by_key(|(_, attempt)| attempt.completed.map_or(u64::MAX, |moment| moment.index));
+        let hidden = overlapping.len().saturating_sub(MAX_OVERLAPPING);
+        for (op, _) in &mut overlapping[hidden..] {
+            op.named = true;
+        }
+        if hidden > 0 {
+            sentences.push(format!(
+                "The timeline omits {hidden} of the operations that overlap the impossible result."
+            ));
         }
         ops.retain(|op| op.named);
-        sentences(&ops, end, blame)
+        sentences
     } else {
         let first_shown = ops[ops.len().saturating_sub(UNREDUCED_OPS)].invoked;
         ops.retain(|op| op.invoked >= first_shown || op.completed == Some(end));
@@ -85,7 +108,31 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
 }
 
 fn describe(op: &WitnessOp) -> String {
-    format!("{} (index {})", label(op, MAX_LABEL), op.completed.unwrap_or(op.invoked))
+    // The timeline doesn't show where an open operation ends.
+    let completed = if op.standing == Standing::Open { None } else { op.completed };
+    format!("{} (index {})", label(op, MAX_LABEL), completed.unwrap_or(op.invoked))
+}
+
+/// Says how the model reaches the state in which it returns the correct result.
+fn derivation(ops: &[WitnessOp], correction: &Correction) -> Vec<String> {
+    if correction.changes.is_empty() {
+        return vec!["The model returns that in its initial state.".to_owned()];
+    }
+    // Results are left out, because the operations of a summary may return different ones.
+    let list = |invocations: &[u64]| {
+        let listed = invocations.iter().filter_map(|&invoked| ops.iter().find(|op| op.invoked == invoked));
+        listed.map(|op| describe(&WitnessOp { result: None, ..op.clone() })).collect::<Vec<_>>().join(", ")
+    };
+    let mut sentences = vec![format!("The model returns that after {}.", list(&correction.changes))];
+    if correction.omitted > 0 {
+        let effect = match correction.summary.as_deref() {
+            Some([]) => "cancel out".to_owned(),
+            Some(summary) => format!("have the same effect as {}", list(summary)),
+            None => "aren't shown, and may also affect the result".to_owned(),
+        };
+        sentences.push(format!("Earlier state changes ({} in all) {effect}.", correction.omitted));
+    }
+    sentences
 }
 
 /// Formats a correct result so that the reader can tell it from the actual result.
@@ -115,13 +162,14 @@ fn sentences(ops: &[WitnessOp], end: u64, blame: &Blame) -> Vec<String> {
     };
     let mut sentences =
         vec![format!("No order explains {culprit}{together}, whatever the other operations returned.")];
-    if let Some(result) = &blame.correct_result {
+    if let Some(correction) = &blame.correction {
         let actual = ops.iter().find(|op| op.completed == Some(end)).and_then(|op| op.result.as_ref());
-        let result = contrast(result, actual.and_then(Value::as_str).unwrap_or_default());
+        let result = contrast(&correction.result, actual.and_then(Value::as_str).unwrap_or_default());
         sentences.push(format!("A correct result at index {end} would have been {result}."));
+        sentences.extend(derivation(ops, correction));
     }
     if !blame.related.is_empty() {
-        let related = list(&|op| !op.needed, " or ");
+        let related = list(&|op| blame.related.contains(&op.invoked), " or ");
         sentences.push(format!("This contradiction would disappear if {related} had timed out."));
     }
     if !blame.is_minimal {

@@ -64,8 +64,8 @@ pub(super) trait StateTable: States {
 }
 
 pub(super) enum Decision {
-    /// There is an order. In that order, the last operation to succeed returns `last_result`.
-    Order { last_result: Option<String> },
+    /// There is an order. Each of its operations is in a class of its own.
+    Order(Vec<Class>),
     /// There is no order, but every prefix that ends before the index `stuck` has one.
     NoOrder { stuck: u64 },
 }
@@ -119,12 +119,10 @@ pub(super) fn solve(
 
     // A bug in an engine must not let a test pass.
     assert!(respects_real_time(calls, &order), "the order found by the checker contradicts the history");
-    let mut table = partition.begin(&data_type.classes, meter)?;
-    let states = replay(&mut *table, &ops, &order)?;
-    let steps = (0..order.len()).filter(|&step| calls[order[step]].expect != Expect::MaybeNoEffect);
-    let last = steps.max_by_key(|&step| calls[order[step]].deadline);
-    let last_result = last.and_then(|step| table.result(states[step], order[step], states[step + 1]));
-    Ok(Decision::Order { last_result })
+    let order: Vec<Class> =
+        order.into_iter().map(|position| Class { position, expect: calls[position].expect }).collect();
+    replay(&mut *partition.begin(&order, meter)?, order.len())?;
+    Ok(Decision::Order(order))
 }
 
 /// True if the order has every required operation, repeats none, and puts each before its deadline.
@@ -141,16 +139,19 @@ fn respects_real_time(calls: &[Call], order: &[usize]) -> bool {
     calls.iter().zip(is_placed).all(|(call, is_placed)| is_placed || call.deadline.is_none())
 }
 
-/// Returns the initial state and the state after each operation. It backtracks if a step has several outcomes.
-fn replay(table: &mut dyn StateTable, ops: &[Op], order: &[usize]) -> Result<Vec<StateId>, Stop> {
+/// Executes the first `steps` classes of the table, and returns the initial state and the state after each step.
+/// It backtracks if a step has several outcomes.
+pub(super) fn replay(table: &mut dyn StateTable, steps: usize) -> Result<Vec<StateId>, Stop> {
     let mut path = Vec::new();
     let mut visited = FxHashSet::default();
     let mut stack = vec![(0, 0)];
     while let Some((step, state)) = stack.pop() {
         path.truncate(step);
         path.push(state);
-        let Some(&position) = order.get(step) else { return Ok(path) };
-        for next in table.after(state, ops[position].class)? {
+        if step == steps {
+            return Ok(path);
+        }
+        for next in table.after(state, small(step))? {
             if visited.insert((step + 1, next)) {
                 stack.push((step + 1, next));
             }

@@ -76,7 +76,7 @@ impl<'a> Search<'a> {
                     let calls: Vec<Call> = self.calls.iter().map(|&call| expiring(call, *grace)).collect();
                     match solve(self.partition, &calls, wgl::search, &meter)? {
                         Decision::NoOrder { .. } => *grace = 2 * *grace + 2,
-                        order @ Decision::Order { .. } => return Ok(Some(order)),
+                        order @ Decision::Order(_) => return Ok(Some(order)),
                     }
                 }
                 Ok(None)
@@ -113,7 +113,7 @@ pub(super) fn refute_any(searches: Vec<Search<'_>>, budget: Budget) -> Result<Op
         rounds += 1;
         for (key, mut search) in std::mem::take(&mut undecided) {
             match search.round(&clock, budget.memory) {
-                Ok(Some(Decision::Order { .. })) => {}
+                Ok(Some(Decision::Order(_))) => {}
                 Ok(Some(Decision::NoOrder { stuck })) => return Ok(Some(Refuted { key, stuck, rounds })),
                 Ok(None) => undecided.push((key, search)),
                 // Another key may still have a violation.

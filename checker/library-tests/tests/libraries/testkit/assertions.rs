@@ -1,5 +1,6 @@
 //! The messages and reports of failed assertions.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -49,6 +50,7 @@ fn violation_shows_the_contradiction_and_a_report() {
 the history is not linearizable
   No order explains Withdraw(1) → 5 (index 5) together with Withdraw(2) → 4 (index 4), whatever the other operations returned.
   A correct result at index 5 would have been 3.
+  The model returns that after Withdraw(2) (index 4).
   • process 0  ├─Withdraw(2) → 4─┤     2 to 4
   → process 1    ├─Withdraw(1) → 5─┤   3 to 5
 ";
@@ -66,6 +68,49 @@ fn stale_read_names_its_key_and_the_missed_write() {
     let message = wallet().check(&recorder.history()).unwrap_err().to_string();
     assert!(message.starts_with("the history of key a is not linearizable"), "{message}");
     assert!(message.contains("would disappear if Withdraw(2) → 4 (index 1) had timed out"), "{message}");
+}
+
+#[test]
+fn long_history_is_summarized_by_operations_with_the_same_effect() {
+    let model = Model::new(VecDeque::new(), |items, op: &Option<u32>| {
+        let Some(item) = *op else { return items.pop_front() };
+        items.push_back(item);
+        None
+    });
+    let recorder = Recorder::new();
+    for item in 0..4000 {
+        recorder.record(Some(item), || None);
+        if item >= 2 {
+            recorder.record(None, || Some(item - 2));
+        }
+    }
+    recorder.record(None, || None);
+
+    let message = model.check(&recorder.history()).unwrap_err().to_string();
+    assert!(
+        message.contains("same effect as Some(3995) (index 15977), Some(3996) (index 15981)."),
+        "{message}"
+    );
+    assert!(message.lines().count() < 20, "{message}");
+}
+
+#[test]
+fn explanation_counts_the_operations_that_it_omits() {
+    let recorder = Recorder::new();
+    for count in 1..=100 {
+        recorder.record(Op::Withdraw(1), || 6 - count);
+    }
+    let stalled = recorder.invoke(Op::Withdraw(0));
+    let read = recorder.invoke(Op::Balance);
+    for _ in 0..100 {
+        recorder.record(Op::Balance, || -94);
+    }
+    read.ok(7);
+    stalled.ok(-94);
+
+    let message = wallet().check(&recorder.history()).unwrap_err().to_string();
+    assert!(message.contains("(94 in all) aren't shown") && message.contains("omits 96 of"), "{message}");
+    assert!(message.contains("Withdraw(0)") && message.lines().count() < 20, "{message}");
 }
 
 #[test]
@@ -121,8 +166,10 @@ fn history_fails_until_every_kind_of_operation_has_succeeded() {
 fn check_that_gives_up_fails() {
     let recorder = Recorder::new();
     recorder.record(Op::Balance, || 6);
+    let message = failure(&wallet().time_limit(Duration::ZERO), &recorder);
     assert!(
-        failure(&wallet().time_limit(Duration::ZERO), &recorder).starts_with("the check ran out of time")
+        message.starts_with("the check ran out of time") && message.contains("testkit::Stress"),
+        "{message}"
     );
 
     // The limit must also cover the memory that a state owns on the heap.

@@ -60,6 +60,25 @@ fn same_key(history: &History<usize, usize>, op: &Op) -> Vec<Op> {
     history.attempts.iter().filter(|other| other.key == op.key).cloned().collect()
 }
 
+/// Executes only the operations that the message lists, as a reader would.
+fn assert_correct_result_follows(machine: &Machine, ops: &[Op], culprit: &Op, message: &str) {
+    let after =
+        |words| message.lines().find_map(|line| Some(line.split_once(words)?.1.trim_end_matches('.')));
+    let Some(correct) = after("would have been ") else { return };
+    let lists = [after("same effect as "), after("returns that after ")];
+    let mut states = vec![0];
+    for listed in lists.into_iter().flatten().flat_map(|list| list.split(", ")) {
+        let is_listed = |op: &&Op| {
+            let moment = if op.is_open() { op.invoked } else { op.completed.unwrap() };
+            listed == format!("{} (index {})", op.op, moment.index)
+        };
+        let op = ops.iter().find(is_listed).unwrap().op;
+        states = states.iter().flat_map(|&state| &machine[state][op]).map(|&(next, _)| next).collect();
+    }
+    let mut outcomes = states.iter().flat_map(|&state| &machine[state][culprit.op]);
+    assert!(outcomes.any(|(_, result)| result.to_string() == correct), "{machine:?}: {message}");
+}
+
 fn assert_explanation_is_true(machine: &Machine, history: &History<usize, usize>, violation: &Violation) {
     let is_needed = |op: &&Op| violation.invocations().contains(&op.invoked.index);
     let culprit = history.attempts.iter().filter(is_needed).max_by_key(|op| op.completed).unwrap();
@@ -85,6 +104,12 @@ fn assert_explanation_is_true(machine: &Machine, history: &History<usize, usize>
     match (0..SIZE).find(|result| message.contains(&format!("would have been {result}."))) {
         Some(result) => assert!(has_order_with(&prefix, culprit, Outcome::Ok(result)), "{message}"),
         None => assert!(!has_order_with(&prefix, culprit, Outcome::Ok(ANY)), "{message}"),
+    }
+    assert_correct_result_follows(machine, &prefix, culprit, &message);
+    for op in prefix.iter().filter(|op| op.is_open() || op.completed > Some(culprit.invoked)) {
+        let has_row =
+            [" to ", ", open"].iter().any(|end| message.contains(&format!("  {}{end}", op.invoked.index)));
+        assert!(has_row || message.contains("timeline omits"), "{op:?} overlaps: {message}");
     }
     let related = message.lines().find(|line| line.ends_with("had timed out.")).unwrap_or_default();
     for op in &prefix {
@@ -122,15 +147,52 @@ fn compare(outcome_counts: &[usize], model: fn(Machine) -> Model<usize, usize>) 
     assert!(valid > 300 && with_several_results > 30, "too little variety: {valid}, {with_several_results}");
 }
 
+fn deterministic(machine: Machine) -> Model<usize, usize> {
+    Model::new(0, move |state: &mut usize, &op: &usize| {
+        let (next, result) = machine[*state][op][0];
+        *state = next;
+        result
+    })
+}
+
 #[test]
 fn deterministic_models_agree_with_brute_force() {
-    compare(&[1], |machine| {
-        Model::new(0, move |state: &mut usize, &op: &usize| {
-            let (next, result) = machine[*state][op][0];
-            *state = next;
-            result
-        })
-    });
+    compare(&[1], deterministic);
+}
+
+#[test]
+fn correct_result_follows_from_the_summary_of_a_long_history() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut summaries = 0;
+    for _ in 0..100 {
+        let mut machine = Machine::default();
+        for outcomes in machine.iter_mut().flatten() {
+            outcomes.push((rng.random_range(0..SIZE), rng.random_range(0..SIZE)));
+        }
+        let recorder = Recorder::new();
+        let mut state = 0;
+        for _ in 0..30 {
+            let ops = [rng.random_range(0..SIZE), rng.random_range(0..SIZE)];
+            for (op, pending) in ops.map(|op| (op, recorder.invoke(op))).into_iter().rev() {
+                let (next, result) = machine[state][op][0];
+                state = next;
+                pending.ok(result);
+            }
+        }
+        // No machine returns this result.
+        recorder.record(0, || SIZE);
+
+        let history = recorder.history();
+        let message = deterministic(machine.clone()).check(&history).unwrap_err().to_string();
+        assert_correct_result_follows(
+            &machine,
+            &history.attempts,
+            history.attempts.last().unwrap(),
+            &message,
+        );
+        summaries += usize::from(message.contains("same effect as"));
+    }
+    assert!(summaries > 20, "too little variety: {summaries}");
 }
 
 #[test]

@@ -6,8 +6,11 @@
 //! An operation whose result is ignored still takes effect within its interval. The reducer for built-in models also
 //! drops that constraint, but it relies on knowing the data type: twenty unordered pushes give a queue 20! states.
 
+mod correction;
+
 use std::time::Duration;
 
+pub(super) use self::correction::Correction;
 use super::problem::{Call, Decision, Expect, Partition};
 use super::search::{Refuted, Search};
 use crate::engine::meter::Meter;
@@ -38,7 +41,7 @@ pub(super) struct Blame {
     /// Further operations. If any one of them had an unknown outcome, the prefix would have an order.
     pub related: Vec<u64>,
     /// A result of the culprit with which the prefix would have an order.
-    pub correct_result: Option<String>,
+    pub correction: Option<Correction>,
 }
 
 pub(super) fn reduce(
@@ -112,8 +115,11 @@ impl Reducer<'_> {
         let mut earlier: Vec<usize> = (0..calls.len()).filter(|&op| calls[op].deadline.is_some()).collect();
         earlier.shared_sort_by_key(|&op| calls[op].deadline);
         let culprit = earlier.pop().expect("the prefix ends with a result");
-        let correct_result = match self.probe(ignoring_results(calls, &[culprit])) {
-            Some(Decision::Order { last_result }) => last_result,
+        let correction = match self.probe(ignoring_results(calls, &[culprit])) {
+            Some(Decision::Order(order)) => {
+                let budget = Budget { time: self.clock.left(), memory: self.memory, ..Budget::default() };
+                correction::derive(self.partition, calls, &order, culprit, &Meter::new(&budget))
+            }
             _ => None,
         };
 
@@ -129,7 +135,7 @@ impl Reducer<'_> {
             conflicting: conflicting.into_iter().map(|op| calls[op].invoked).collect(),
             is_minimal,
             related: related.map(|op| calls[op].invoked).collect(),
-            correct_result,
+            correction,
         }
     }
 
@@ -157,6 +163,6 @@ impl Reducer<'_> {
     fn has_order_without_outcome(&self, calls: &[Call], position: usize) -> bool {
         let mut calls = calls.to_vec();
         calls[position] = calls[position].with_unknown_outcome();
-        matches!(self.probe(calls), Some(Decision::Order { .. }))
+        matches!(self.probe(calls), Some(Decision::Order(_)))
     }
 }
