@@ -143,6 +143,12 @@ def searches(context: Context) -> Iterator[Check]:
     yield from single_tests(context, Group.NEEDS_IDLE_MACHINE, DEFAULT_ATTEMPTS)
 
 
+def stress(context: Context) -> Iterator[Check]:
+    """the library's stress runner finds known races and passes correct types, alone on the machine"""
+    command = "cargo test --locked --manifest-path checker/stress-trials/Cargo.toml -- --test-threads=1 --show-output"
+    yield passes(context, "checker/stress-trials", command)
+
+
 def orders_packages(context: Context) -> str:
     # Naming the packages instead of the file gives changed requirements a new environment.
     return " ".join((context.root / "docs/examples/orders/requirements.txt").read_text().split())
@@ -352,6 +358,7 @@ PARTS = [
     # Real runs mostly wait, so more of them run concurrently than a small machine has cores.
     Part(timing, threads=3),
     Part(searches),
+    Part(stress),
     Part(orders, threads=2),
     Part(containers),
     Part(features),

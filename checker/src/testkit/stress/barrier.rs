@@ -6,7 +6,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// This must exceed the time that a thread takes to wake up, or the threads would take turns sleeping.
-const MAX_SPIN: Duration = Duration::from_micros(200);
+const MAX_SPIN: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub(super) struct Barrier {

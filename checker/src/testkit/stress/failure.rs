@@ -11,7 +11,7 @@ use super::worker::{Activity, CONSTRUCTING, DROPPING};
 use crate::testkit::{CheckError, Model};
 
 /// A scenario is considered minimal once it has failed this many more times, and none of its variants has failed.
-const CONFIRMATIONS: u32 = 8;
+const CONFIRMATIONS: u32 = 4;
 
 pub(super) enum Cause<Ret> {
     NotLinearizable(Vec<Call<Ret>>),

@@ -17,7 +17,7 @@ mod worker;
 
 use std::fmt::{self, Debug};
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
@@ -58,7 +58,7 @@ const MAX_THREADS: usize = 8;
 /// .run(&model);
 /// ```
 ///
-/// Each scenario has up to four sequential operations, then one to three on each thread, and then up to two more
+/// Each scenario has up to four sequential operations, then two to five on each thread, and then up to two more
 /// sequential ones. To test a larger state, fill both the new object and the model's initial state.
 ///
 /// Recording synchronizes the threads between operations, which can hide a memory ordering that is too weak.
@@ -97,7 +97,7 @@ where
             operations: Box::new(move |value| operations(value).into_iter().collect()),
             threads: 2,
             seed: RandomState::new().hash_one(()),
-            min_overlaps: 50_000,
+            min_overlaps: 100_000,
             time_limit: Duration::from_secs(30),
             hang_timeout: Duration::from_secs(10),
         }
@@ -117,7 +117,7 @@ where
         self
     }
 
-    /// Sets how many overlaps the test needs to pass. The default is 50,000, and a higher number finds rarer races.
+    /// Sets how many overlaps the test needs to pass. The default is 100,000, and a higher number finds rarer races.
     ///
     /// An overlap is a run of a scenario in which two threads started their calls at almost the same instant, on
     /// different cores. With 0, the test can pass without any concurrency.
@@ -138,7 +138,9 @@ where
         self
     }
 
-    /// Runs the test. This wraps the process's panic hook, so that the test's threads print only their first panic.
+    /// Runs the test. The stress tests of a process run one at a time.
+    ///
+    /// This wraps the process's panic hook, so that the test's threads print only their first panic.
     ///
     /// # Panics
     ///
@@ -147,6 +149,10 @@ where
     #[track_caller]
     #[expect(clippy::print_stderr, reason = "the test runner captures the summary")]
     pub fn run(self, model: &Model<Op, Ret>) {
+        // Cargo runs tests in parallel, and two stress tests would compete for the cores.
+        static RUNNING: Mutex<()> = Mutex::new(());
+        let _guard = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+
         let Stress { seed, min_overlaps, time_limit, .. } = self;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut pool = Pool::new(self.subject, self.threads, seed, self.hang_timeout);

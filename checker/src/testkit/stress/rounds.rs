@@ -15,8 +15,8 @@ use super::failure::Cause;
 use super::scenario::Scenario;
 use crate::testkit::{CheckError, Model};
 
-/// This is about the cost of a cache miss, so even a race between two adjacent instructions hits in many such rounds.
-const MAX_START_GAP: Duration = Duration::from_nanos(100);
+/// This is about two cache misses, so even a race between two adjacent instructions hits in many such rounds.
+const MAX_START_GAP: Duration = Duration::from_nanos(250);
 
 /// One worker's record of a batch.
 pub(super) struct Log<Ret> {

@@ -37,7 +37,7 @@ impl<Op: Clone> Scenario<Op> {
     ) -> Self {
         let mut parts = vec![Part::Prefix; rng.random_range(0..=4)];
         for thread in 0..threads {
-            parts.extend(vec![Part::Thread(thread); rng.random_range(1..=3)]);
+            parts.extend(vec![Part::Thread(thread); rng.random_range(2..=5)]);
         }
         parts.extend(vec![Part::Suffix; rng.random_range(0..=2)]);
 

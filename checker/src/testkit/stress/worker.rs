@@ -18,7 +18,7 @@ use super::panics::{self, Panic};
 use super::rounds::{Call, Log, Start};
 use super::scenario::{Part, Scenario};
 
-const BATCH_ROUNDS: usize = 256;
+const BATCH_ROUNDS: usize = 1024;
 /// A batch of slow operations ends early, to leave time for other scenarios.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 /// The longest delay of a thread's start is 2 to this power, in loop iterations.

@@ -7,3 +7,4 @@ mod oracle;
 mod queue;
 mod recorder;
 mod search;
+mod stress;
