@@ -33,6 +33,8 @@ pub fn broken_counter() {
         }
         CounterOp::Get => Some(count.load(Relaxed)),
     })
+    // Scale both limits down, so that an inconclusive trial is short but a false pass is still possible.
+    .min_overlaps(5_000)
     .time_limit(Duration::from_secs(2))
     .run(&model);
 }

@@ -101,8 +101,8 @@ fn sequential_panic_is_reduced_to_its_operation() {
     let test = Stress::new(|| (), |_| ["good", "bad"], |(), &op| assert!(op == "good", "oops"));
     let message = failure(|| test.seed(SEED).run(&Model::new((), |(), _| ())));
     let expected = r#"the stress test failed in a scenario of 1 operation
-  at the start: "bad"
-"bad" (at the start) panicked: oops"#;
+  at the end: "bad"
+"bad" (at the end) panicked: oops"#;
     assert!(message.starts_with(expected), "{message}");
 }
 
