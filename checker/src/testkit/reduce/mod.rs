@@ -117,7 +117,8 @@ impl Reducer<'_> {
         let culprit = earlier.pop().expect("the prefix ends with a result");
         let correction = match self.probe(ignoring_results(calls, &[culprit])) {
             Some(Decision::Order(order)) => {
-                let budget = Budget { time: self.clock.left(), memory: self.memory, ..Budget::default() };
+                // Summarizing large states is slow, and the reduction below matters more.
+                let budget = Budget { time: self.clock.left() / 4, memory: self.memory, ..Budget::default() };
                 correction::derive(self.partition, calls, &order, culprit, &Meter::new(&budget))
             }
             _ => None,

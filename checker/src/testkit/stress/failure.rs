@@ -89,6 +89,12 @@ impl<Ret: Clone + Debug> Cause<Ret> {
                 "{} didn't return within {timeout:?}\n  hint: if the call is only slow, raise `Stress::hang_timeout`",
                 activities.iter().map(name).collect::<Vec<_>>().join(" and ")
             ),
+            // The usual hint for these errors recommends the stress runner.
+            Cause::Unchecked(CheckError::OutOfTime | CheckError::OutOfMemory) => {
+                "the check ran out of time or memory\n  \
+                 hint: lower `Stress::threads`, or raise `Model::time_limit` and `Model::memory_limit`"
+                    .to_owned()
+            }
             Cause::Unchecked(error) => error.to_string(),
         };
 

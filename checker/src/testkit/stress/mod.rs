@@ -54,7 +54,7 @@ const MAX_THREADS: usize = 8;
 ///     Op::Swap(value) => cell.swap(value, SeqCst),
 ///     Op::Load => cell.load(SeqCst),
 /// })
-/// # .min_overlaps(0)
+/// # .min_overlaps(0).time_limit(std::time::Duration::from_millis(100))
 /// .run(&model);
 /// ```
 ///
@@ -121,6 +121,8 @@ where
     ///
     /// An overlap is a run of a scenario in which two threads started their calls at almost the same instant, on
     /// different cores. With 0, the test can pass without any concurrency.
+    ///
+    /// The count is a total, so a particular pair of operations may never overlap. Raise it if you list many operations.
     pub fn min_overlaps(mut self, overlaps: u64) -> Self {
         self.min_overlaps = overlaps;
         self
@@ -146,6 +148,7 @@ where
     ///
     /// Panics if the results aren't linearizable, or if a call panics or hangs. The message has the scenario and the
     /// seed. Also panics if the test is inconclusive, because it had too few overlaps within the time limit.
+    /// A scenario that hangs isn't reduced.
     #[track_caller]
     #[expect(clippy::print_stderr, reason = "the test runner captures the summary")]
     pub fn run(self, model: &Model<Op, Ret>) {
@@ -177,11 +180,16 @@ where
                 break;
             }
         }
+        // Idle cores won't help if the model learns nothing from these operations.
+        let model_hint = match &pool.inconclusive_reason {
+            Some(reason) => format!("  hint: some scenarios didn't count: {reason}\n"),
+            None => String::new(),
+        };
         assert!(
             overlaps >= min_overlaps,
             "the stress test is inconclusive: it had {overlaps} of {min_overlaps} overlaps after {time_limit:?}\n  \
              hint: give each thread an idle core (try `--test-threads=1`), or raise `Stress::time_limit`\n  \
-             hint: if the operations are slow, lower `Stress::min_overlaps`\n{seed_hint}"
+             hint: if the operations are slow, lower `Stress::min_overlaps`\n{model_hint}{seed_hint}"
         );
         eprintln!("the stress test passed: {scenarios} scenarios, {overlaps} overlaps, seed {seed}");
     }

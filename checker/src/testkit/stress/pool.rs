@@ -31,6 +31,8 @@ pub(super) struct Pool<T, Op, Ret> {
     logs: Receiver<Log<Ret>>,
     hang_timeout: Duration,
     is_stuck: bool,
+    /// The latest reason why the model found a round inconclusive.
+    pub inconclusive_reason: Option<String>,
 }
 
 impl<T, Op, Ret> Pool<T, Op, Ret>
@@ -63,7 +65,7 @@ where
                     .try_for_each(|scenario| log_sender.send(worker.run_batch(&scenario, &mut rng)?).ok());
             });
         }
-        Pool { shared, jobs, logs, hang_timeout, is_stuck: false }
+        Pool { shared, jobs, logs, hang_timeout, is_stuck: false, inconclusive_reason: None }
     }
 
     /// True if a worker hangs. The pool can't run another batch then.
@@ -91,7 +93,7 @@ where
         if let Some((activity, panic)) = panics.into_iter().min_by_key(|(_, panic)| panic.number) {
             return Err(Cause::Panic(activity, panic.message));
         }
-        rounds::check(scenario, &logs?, model)
+        rounds::check(scenario, &logs?, model, &mut self.inconclusive_reason)
     }
 
     fn collect_logs(&self) -> Result<Vec<Log<Ret>>, Cause<Ret>> {

@@ -50,10 +50,13 @@ impl Start {
 }
 
 /// Checks every round, and returns the number of rounds that had an overlap.
+///
+/// A round that the model finds inconclusive doesn't count, and the reason is saved in `inconclusive_reason`.
 pub(super) fn check<Op: Clone, Ret: Clone + Eq + Hash>(
     scenario: &Scenario<Op>,
     logs: &[Log<Ret>],
     model: &Model<Op, Ret>,
+    inconclusive_reason: &mut Option<String>,
 ) -> Result<u64, Cause<Ret>> {
     let rounds = logs[0].starts.len();
     let mut overlaps = 0;
@@ -72,8 +75,12 @@ pub(super) fn check<Op: Clone, Ret: Clone + Eq + Hash>(
             let is_conclusive = match model.is_linearizable(&history(scenario, &calls)) {
                 Ok(true) => true,
                 Ok(false) => return Err(Cause::NotLinearizable(calls)),
-                // For example, a built-in checker learns nothing from a scenario without reads.
-                Err(CheckError::Inconclusive(_) | CheckError::NothingSucceeded) => false,
+                // For example, a built-in checker learns nothing if every compare-and-set is rejected.
+                Err(CheckError::Inconclusive(reason)) => {
+                    *inconclusive_reason = Some(reason);
+                    false
+                }
+                Err(CheckError::NothingSucceeded) => false,
                 Err(error) => return Err(Cause::Unchecked(error)),
             };
             conclusive.insert(by_thread, is_conclusive);

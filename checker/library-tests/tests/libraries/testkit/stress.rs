@@ -7,6 +7,7 @@ use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use checker::register;
 use checker::testkit::{Model, Stress};
 
 /// The first scenario of this seed has operations in every part.
@@ -83,6 +84,20 @@ fn correct_counter_has_no_violation() {
 #[should_panic = "the stress test is inconclusive"]
 fn too_few_overlaps_are_inconclusive() {
     correct_counter().time_limit(Duration::ZERO).run(&counter_model());
+}
+
+#[test]
+#[should_panic = "some scenarios didn't count"]
+fn scenarios_with_only_rejected_writes_are_inconclusive() {
+    let test =
+        Stress::new(|| (), |_| [register::Op::Cas { from: 1, to: 2 }], |(), _| register::Ret::Swapped(false));
+    test.time_limit(Duration::ZERO).run(&Model::from_checker(register::register()));
+}
+
+#[test]
+#[should_panic = "hint: lower `Stress::threads`"]
+fn check_without_a_verdict_fails() {
+    correct_counter().time_limit(Duration::ZERO).run(&counter_model().memory_limit(0));
 }
 
 #[test]
