@@ -82,8 +82,8 @@ where
     /// Creates a test from three functions.
     ///
     /// - `constructor` creates an object in the model's initial state. Only one object exists at a time.
-    /// - `operations` lists the operations to choose from. Its argument is a random number from 1 to 99 that is unique
-    ///   within the scenario. Use it as a value, or derive a key from it, such as `value % 2`.
+    /// - `operations` lists the operations to choose from. Its argument is a random number from 1 to 99, for use as a
+    ///   key or a value. Half of the scenarios have unique numbers, and the others repeat 1, 2 and 3.
     /// - `execute` calls the object. It must not wait for a later operation, so use `try_recv` instead of `recv`.
     ///
     /// The bounds include `'static` because a thread that hangs outlives the test.

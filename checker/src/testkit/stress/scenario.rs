@@ -45,6 +45,10 @@ impl<Op: Clone> Scenario<Op> {
 
         let mut values: Vec<u32> = (1..100).collect();
         values.shuffle(rng);
+        // Unique values show which write a read saw, but a map or a set only races if its keys repeat.
+        if rng.random() {
+            values.fill_with(|| rng.random_range(1..=3));
+        }
         let ops = values.into_iter().map(|value| {
             let mut choices = operations(value);
             assert!(!choices.is_empty(), "the stress test's list of operations is empty");
