@@ -1,6 +1,7 @@
-//! The order in which transactions ran: one that was acknowledged before another was invoked comes first.
+//! Session and real-time edges. A transaction precedes another if it was acknowledged before the other was
+//! invoked.
 //!
-//! A transaction that was not answered gets only incoming edges, which do no harm if it did not commit.
+//! An indeterminate transaction gets only incoming edges, which are harmless if it did not commit.
 
 use history::Process;
 use rustc_hash::FxHashMap;
@@ -15,7 +16,7 @@ pub(crate) fn add(edges: &mut Edges, transactions: &[&Transaction]) {
     add_real_time(edges, &possible);
 }
 
-/// The line that acknowledges a transaction.
+/// The index of the transaction's `ok` line, if it has one.
 fn end(transaction: &Transaction) -> Option<u64> {
     Some(transaction.ret().and(transaction.completed)?.index)
 }
@@ -32,7 +33,8 @@ fn add_sessions<'a>(edges: &mut Edges, transactions: impl Iterator<Item = (Node,
     }
 }
 
-/// A chain of auxiliary nodes saves edges: each follows all transactions that had ended when some transaction began.
+/// Adds real-time edges through a chain of auxiliary nodes, to avoid a quadratic number of edges. Each
+/// auxiliary node follows all transactions that were acknowledged before a given invocation.
 fn add_real_time<'a>(
     edges: &mut Edges,
     transactions: &(impl Iterator<Item = (Node, &'a Transaction)> + Clone),

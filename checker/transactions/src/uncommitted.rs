@@ -1,8 +1,11 @@
-//! Read uncommitted (Adya's PL-1): transactions may read anything that was written, but their writes have one order.
+//! Read uncommitted (Adya's PL-1): transactions may read any write, but writes must be consistently ordered.
 //!
-//! A read may show writes that are rolled back later, so reads need not be prefixes of each other. What is left to check:
-//! a read shows only what some transaction wrote, and no more often; and the elements of acknowledged transactions come in
-//! one order of these transactions (no G0). An element that was appended more than once says nothing about that order.
+//! A read may observe writes that are later rolled back, so reads need not be prefixes of each other. Two
+//! checks remain:
+//!
+//! - A read contains only values that were written, and no more often than they were written.
+//! - Elements from acknowledged transactions agree with a single order of those transactions (no G0).
+//!   Elements that were appended more than once are ignored here, because their writer is ambiguous.
 
 use history::{Key, MicroOp, Seen};
 use rustc_hash::FxHashMap;
@@ -13,7 +16,7 @@ use crate::inferred::{answered, elements, key_of, number, value};
 use crate::search::Outcome;
 use crate::{Transaction, cycles};
 
-/// A write of a value or an append of an element: the transaction, and its step.
+/// Identifies a write or append by its transaction and micro-op index.
 type Write = (Node, usize);
 
 /// All writes, by their key, their value, and whether they are appends.
@@ -34,7 +37,7 @@ fn writes<'a>(transactions: &[&'a Transaction]) -> Writes<'a> {
     writes
 }
 
-/// Each read: its transaction, its key, and what it saw.
+/// Iterates over all reads as (transaction, key, observed value).
 fn reads<'a>(transactions: &[&'a Transaction]) -> impl Iterator<Item = (Node, &'a Key, &'a Seen)> {
     let of_one = |(by, transaction): (Node, &&'a Transaction)| {
         answered(transaction).filter_map(move |(op, seen)| Some((by, key_of(op), seen?)))
@@ -42,7 +45,8 @@ fn reads<'a>(transactions: &[&'a Transaction]) -> impl Iterator<Item = (Node, &'
     (0..).zip(transactions).flat_map(of_one)
 }
 
-/// The appends that a read shows in a certain order. Fails if it shows something that was not written.
+/// Returns the unique, acknowledged appends that a read observed, in list order. Fails if the read contains
+/// an unwritten value or too many copies of an element.
 fn shown(
     key: &Key,
     seen: &Seen,
@@ -73,7 +77,7 @@ fn shown(
     Ok(shown)
 }
 
-/// Finds an order of the acknowledged transactions, or an anomaly. `keys` has all keys by their numbers.
+/// Finds an order of the acknowledged transactions, or an anomaly. `keys` is indexed by key number.
 pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &Seen) -> Outcome {
     let numbers: FxHashMap<&Key, u32> = keys.iter().copied().zip(0..).collect();
     let writes = writes(transactions);
@@ -111,7 +115,7 @@ pub(crate) fn search(transactions: &[&Transaction], keys: &[&Key], initial: &See
     )
 }
 
-/// Verifies a witness: whether every read shows the appends of acknowledged transactions in this order.
+/// Verifies a witness: every read must observe acknowledged appends in the given order.
 pub(crate) fn explains(order: &[Node], transactions: &[&Transaction], initial: &Seen) -> bool {
     let places: FxHashMap<Node, usize> = order.iter().copied().zip(0..).collect();
     let writes = writes(transactions);

@@ -1,21 +1,21 @@
-//! Checks a history while it is being written. The history so far is checked again each time it has grown by a quarter. That
-//! takes five times as long as one check at the end.
+//! Checks a history while it is being written. The whole history is rechecked each time it grows by a
+//! quarter, which in total costs five times as much as a single check at the end.
 //!
-//! More lines never take an anomaly away, unless a value is read before the line that writes it. That happens in a file that
-//! was put together from several clients, so a value that no line has written yet does not end the check. If an earlier line
-//! has written the same value, the read is taken to be of that write.
+//! Later lines never remove an anomaly, unless a read appears before the write that it observed. That can
+//! happen in a file merged from several clients, so a read of an unwritten value does not stop the check. If
+//! an earlier line wrote the same value, the read is attributed to that write.
 
 use checker::{Budget, Checker as _, Verdict};
 use history::{Line, Pairing, Txn, TxnRead};
 
 use crate::{Check, Kind};
 
-/// After how many lines the first check comes.
+/// The number of lines before the first check.
 const FIRST: usize = 200;
-/// How long a check may search before the last line. A hard search must not keep the lines waiting.
+/// The search budget of an intermediate check, so that a hard search cannot stall the input.
 const STEPS_PER_LINE: u64 = 1_000;
 
-/// Ends at the first check that finds an anomaly, or when there are no more lines.
+/// Consumes lines until a check finds an anomaly or the input ends.
 pub(crate) fn watch(
     checker: &Check,
     lines: &mut dyn Iterator<Item = Line<Txn, TxnRead>>,

@@ -27,7 +27,7 @@ const LEVELS: [Isolation; 4] = [
     Isolation::StrictSerializable,
 ];
 
-/// The names that `adya` gives to these kinds. It leaves out cycles that follow from worse ones.
+/// Maps our anomaly kinds to their names in `adya`, which omits cycles implied by more severe ones.
 const READS: [(&[Kind], &str); 3] = [
     (&[Kind::AbortedRead], "G1a"),
     (&[Kind::IntermediateRead], "G1b"),
@@ -41,14 +41,14 @@ const CYCLES: [(Kind, &str); 5] = [
     (Kind::G2Item, "G2-item"),
 ];
 
-/// Whether `adya` overlooks this kind, by its definitions.
-fn is_ours_alone(kind: Kind, is_named: impl Fn(&str) -> bool) -> bool {
+/// True if `adya` misses this anomaly because its definitions differ from ours.
+fn is_missed_by_adya(kind: Kind, is_named: impl Fn(&str) -> bool) -> bool {
     match kind {
-        // There the appends of one transaction to a list may have any order.
+        // `adya` allows a transaction's appends to a list to appear in any order.
         Kind::IncompatibleOrder => !is_named("incompatible-order"),
-        // There a read that ends with the transaction's own append is no intermediate one, whatever comes before that.
+        // `adya` never treats a read as intermediate if it ends with the reader's own append.
         Kind::IntermediateRead => !is_named("G1b"),
-        // There a level is only refuted by writes that a read shows.
+        // `adya` only uses writes that some read observed.
         Kind::GSi => true,
         _ => false,
     }
@@ -75,11 +75,11 @@ fn findings_match_those_of_adya() {
         let names = &report.anomaly_types;
         let is_named = |name: &str| names.iter().any(|other| other == name);
         let has_order = !found.contains(&Kind::IncompatibleOrder) && !found.contains(&Kind::Duplicate);
-        found.retain(|kind| !is_ours_alone(*kind, is_named));
+        found.retain(|kind| !is_missed_by_adya(*kind, is_named));
         let describe = || format!("seed {seed}: {found:?}, {names:?}");
 
         for (level, refuted) in LEVELS.iter().zip(&mut refuted) {
-            // There it is "internal", which read committed allows.
+            // `adya` classifies a lost own write as "internal", which read committed allows.
             if *level == Isolation::ReadCommitted && found.contains(&Kind::LostOwnWrite) {
                 continue;
             }
@@ -88,7 +88,7 @@ fn findings_match_those_of_adya() {
             assert_eq!(here, there, "{level}: {}", describe());
             *refuted += u32::from(here);
         }
-        // Where reads contradict each other about the order of a list, each of the two checkers believes another one.
+        // If reads disagree about the order of a list, the two checkers trust different reads.
         if !has_order {
             continue;
         }
@@ -100,8 +100,8 @@ fn findings_match_those_of_adya() {
                 describe()
             );
         }
-        // If a transaction has read several versions, `adya` compares the first one, not the last; and that may contain its
-        // own appends.
+        // If a transaction read several versions, `adya` compares the first instead of the last. That version
+        // may include the transaction's own appends.
         if !found.contains(&Kind::Internal) && !found.contains(&Kind::IntermediateRead) {
             assert_eq!(found.contains(&Kind::LostUpdate), is_named("lost-update"), "{}", describe());
         }
@@ -115,6 +115,6 @@ fn findings_match_those_of_adya() {
             assert!(found.contains(kind), "{}", describe());
         }
     }
-    // The histories tell the levels apart.
+    // The generated histories must distinguish the levels.
     assert!(refuted.is_sorted() && refuted[0] > 50 && refuted[3] < 450, "{refuted:?}");
 }

@@ -1,4 +1,4 @@
-//! Turns the facts of a search that has failed into a proof in terms of transactions.
+//! Converts the facts from a failed search into a proof stated in terms of transactions.
 
 use rustc_hash::FxHashMap;
 
@@ -9,21 +9,21 @@ use crate::anomaly::{Anomaly, Cycle, Evidence, Kind, Step};
 use crate::graph::{Node, Why};
 use crate::inferred::Source;
 
-/// One step of a proof: of all alternatives that a premise leaves, some are impossible.
+/// One step of a proof by cases. The premise allows several alternatives, and this step rules some out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Argument {
     pub(crate) premise: Premise,
     pub(crate) impossible: Vec<Alternative>,
-    /// The only alternative that is left. `None` if none is, which is a contradiction.
+    /// The only remaining alternative. `None` means that all were ruled out, which is a contradiction.
     pub(crate) conclusion: Option<Claim>,
 }
 
-/// What the history shows about a key.
+/// An observation about one key that starts a case split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Premise {
-    /// A transaction has read a version, or appended to it, that several transactions may have written.
+    /// Transaction `by` read or appended to a version that has several possible writers.
     Ambiguous { key: u32, by: Node, extends: bool },
-    /// A transaction has read a version from a source, or appended to it, and another one wrote the key, too.
+    /// Transaction `by` read or appended to the version from `source`, and `other` also wrote the key.
     Overwritten { key: u32, by: Node, extends: bool, source: Source, other: Node },
     /// Under snapshot isolation, two transactions wrote the key.
     BothWrote { key: u32, writers: [Node; 2] },
@@ -32,7 +32,7 @@ pub(crate) enum Premise {
 /// A statement about the order of transactions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Claim {
-    /// A transaction comes before this other one.
+    /// The step's transaction precedes the given transaction.
     Before(Step, Node),
     /// A transaction has read the initial version of a key.
     ReadsInitial { key: u32, by: Node },
@@ -49,11 +49,11 @@ pub(crate) struct Alternative {
 pub(crate) enum Objection {
     /// These steps lead from the second transaction of the claim back to the first.
     Cycle(Vec<Step>),
-    /// If the claim is assumed, the argument with this number is a contradiction.
+    /// Assuming the claim leads to a contradiction, shown by the argument at this index.
     Contradiction(usize),
 }
 
-/// A part of the facts that has become an argument.
+/// Identifies the fact or refutation that an argument proves.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Part {
     Fact(FactId),
@@ -63,14 +63,15 @@ enum Part {
 struct Builder<'a> {
     facts: &'a Facts,
     problem: &'a Problem<'a>,
-    /// The cases behind each argument, and the answer that they leave.
+    /// The cases of each argument, and the remaining answer if there is one.
     queue: Vec<(&'a Cases, Option<Answer>)>,
     numbers: FxHashMap<Part, usize>,
     /// The kinds of all cycles.
     kinds: Vec<Kind>,
 }
 
-/// The anomaly that a contradiction without assumptions shows. Its first argument is that contradiction.
+/// Builds the anomaly for a contradiction that depends on no assumptions. The contradiction becomes the first
+/// argument of the proof.
 pub(super) fn anomaly(contradiction: &Cases, facts: &Facts, problem: &Problem<'_>) -> Anomaly {
     let queue = vec![(contradiction, None)];
     let mut builder = Builder { facts, problem, queue, numbers: FxHashMap::default(), kinds: Vec::new() };
@@ -82,7 +83,8 @@ pub(super) fn anomaly(contradiction: &Cases, facts: &Facts, problem: &Problem<'_
     Anomaly { kind: combined(&builder.kinds, has_conflict), evidence: Evidence::Cases(arguments) }
 }
 
-/// The name for a proof with cycles of these kinds. A level is refuted only if it forbids all of them.
+/// Classifies a proof by its mildest cycle, because a level is refuted only if it forbids every cycle in the
+/// proof.
 fn combined(kinds: &[Kind], has_conflict: bool) -> Kind {
     // Without a cycle, no sequence of appends gives the list that was read.
     let Some(mildest) = kinds.iter().filter_map(|kind| kind.cycle()).max() else {
@@ -128,7 +130,7 @@ impl<'a> Builder<'a> {
                 for fact in path.iter().filter_map(|(_, fact)| *fact) {
                     self.justify(fact);
                 }
-                // Auxiliary nodes, and the way from a start to its commit, are no steps.
+                // Skip links out of auxiliary nodes, and links from a transaction's start to its commit.
                 let links = path.iter().map(|(link, _)| *link).filter(|link| link.why != Why::Same);
                 let steps: Vec<Step> = links.map(|link| self.step(link)).collect();
                 if let Claim::Before(first, _) = claim {
@@ -150,7 +152,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Returns the number of the argument.
+    /// Queues the argument for `part` unless it is already queued, and returns its index.
     fn enqueue(&mut self, part: Part, cases: &'a Cases, answer: Option<Answer>) -> usize {
         *self.numbers.entry(part).or_insert_with(|| {
             self.queue.push((cases, answer));

@@ -1,4 +1,4 @@
-//! Runs the transactions in the current order, until the first thing that this order does not explain.
+//! Replays the transactions in the candidate order, stopping at the first read or write that contradicts it.
 
 use std::ops::Range;
 
@@ -15,26 +15,26 @@ use crate::level::Visibility;
 #[derive(Clone, Copy)]
 struct Applied {
     by: Node,
-    /// The version that it left. `None` for a list that is not a prefix of its longest read.
+    /// The resulting version. `None` if the list is no longer a prefix of the key's longest read.
     version: Option<Version>,
 }
 
-/// A question that the current order answers in no possible way, and the facts because of which it arises.
+/// A question to which the current order gives no valid answer, and the facts that raise the question.
 pub(super) type Violation = (Question, Vec<FactId>);
 
 pub(super) struct Sweep<'a> {
     problem: &'a Problem<'a>,
-    /// The place of the next point.
+    /// The position in the order of the next point to execute.
     pub(super) place: usize,
     /// The writes to each key so far.
     applied: Vec<Vec<Applied>>,
-    /// The place and key of each of these writes, to undo them.
+    /// The undo log: the position and key of each applied write.
     log: Vec<(usize, u32)>,
-    /// The facts that have given a source to reads with several possible ones.
+    /// For each ambiguous read, the fact that chose its source.
     sources: FxHashMap<Read, FactId>,
-    /// The transactions that commit only because these facts make them a source.
+    /// Transactions that are assumed to commit only because the listed facts chose them as a source.
     included: FxHashMap<Node, Vec<FactId>>,
-    /// The work since the caller last took it.
+    /// The number of steps since the caller last reset this counter.
     pub(super) steps: usize,
 }
 
@@ -51,12 +51,12 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Whether a transaction commits. One that was not answered does so only if a read needs it.
+    /// True if the transaction commits. An indeterminate transaction commits only if a read depends on it.
     pub(super) fn commits(&self, node: Node) -> bool {
         self.problem.accesses.committed.get(node as usize) == Some(&true) || self.included.contains_key(&node)
     }
 
-    /// Goes back to this place, if it is behind.
+    /// Undoes the replay back to position `place`. Does nothing if the sweep has not passed it yet.
     pub(super) fn rewind(&mut self, place: usize) {
         while let Some((_, key)) = self.log.pop_if(|(at, _)| *at >= place) {
             self.applied[key as usize].pop();
@@ -64,7 +64,7 @@ impl<'a> Sweep<'a> {
         self.place = self.place.min(place);
     }
 
-    /// Notes that a fact gives a source to a read.
+    /// Records that `fact` chose `source` for `read`.
     pub(super) fn set_source(&mut self, read: Read, source: Source, fact: FactId, order: &Order) {
         self.sources.insert(read, fact);
         if let Source::Writer(writer) = source
@@ -77,7 +77,7 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Leaves out the transactions that no fact needs any more.
+    /// Excludes transactions whose supporting facts have all been retracted.
     pub(super) fn forget_retracted(&mut self, facts: &Facts, order: &Order) {
         let mut earliest = self.place;
         self.steps += self.included.len();
@@ -91,7 +91,7 @@ impl<'a> Sweep<'a> {
         self.rewind(earliest);
     }
 
-    /// Carries out the next point, unless that is not possible.
+    /// Executes the next point, or returns the violation that prevents it.
     pub(super) fn advance(&mut self, point: Point, order: &Order, facts: &Facts) -> Result<(), Violation> {
         let problem = self.problem;
         let node = problem.node(point);
@@ -142,7 +142,7 @@ impl<'a> Sweep<'a> {
             .map_or_else(|| Some(self.problem.initial(key)), |write| write.version)
     }
 
-    /// The question that a read raises which the order does not explain.
+    /// Finds the question to branch on for a read that contradicts the current order.
     fn diagnose(&mut self, mut read: Read, order: &Order, facts: &Facts) -> Violation {
         let applied = &self.applied[read.key as usize];
         // The writes that came before the read.
@@ -172,13 +172,14 @@ impl<'a> Sweep<'a> {
                 return (Question::Overwrite { read, source, other }, premises);
             }
 
-            // So this is a list, and its source has appended to a wrong version.
+            // No write intervenes, so the key must be a list whose source appended to the wrong version.
             read = self.problem.extended_by(source, read);
             before.end = after_source - 1;
         }
     }
 
-    /// Under snapshot isolation, no other transaction may have written the key since the start of this one.
+    /// Checks for a write conflict. Under snapshot isolation, no other write to the key may commit between
+    /// this transaction's start and its commit.
     fn check_write(&self, write: &Write, order: &Order) -> Result<(), Violation> {
         let Some(last) = self.applied[write.key as usize].last() else { return Ok(()) };
         if order.place(self.problem.commit(last.by)) < order.place(self.problem.start(write.by)) {

@@ -1,4 +1,5 @@
-//! Compares the checker with all orders of a few transactions, in both directions and at every level.
+//! Compares the checker with a brute-force search over all orders of a few transactions. The two must agree
+//! on both valid and invalid histories at every level.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use super::random::{self, Data, Shape};
 use crate::level::{Timing, Visibility};
 use crate::{Check, Level, Transaction, replay};
 
-/// What each key that was written holds, and which commit wrote it last.
+/// Maps each written key to its value and the number of the commit that last wrote it.
 pub(super) type State = BTreeMap<Key, (Seen, usize)>;
 
-/// Applies a step of the commit with this number. Returns what it reads.
+/// Applies a micro-op as part of commit number `commit`. Returns the value if the op is a read.
 pub(super) fn apply(op: &MicroOp, state: &mut State, initial: &Seen, commit: usize) -> Option<Seen> {
     let (MicroOp::Append(key, _) | MicroOp::Write(key, _) | MicroOp::Read(key)) = op;
     let held = state.get(key).map_or(initial, |(held, _)| held).clone();
@@ -28,7 +29,7 @@ pub(super) fn apply(op: &MicroOp, state: &mut State, initial: &Seen, commit: usi
     None
 }
 
-/// What a transaction reads if the others have left this state.
+/// Runs a transaction on a copy of `state` and returns its reads.
 pub(super) fn run(txn: &Txn, state: &State, initial: &Seen) -> Vec<Seen> {
     let mut own = state.clone();
     txn.0.iter().filter_map(|op| apply(op, &mut own, initial, 0)).collect()
@@ -56,7 +57,7 @@ impl AllOrders<'_> {
     /// Whether the order can be completed.
     fn extends(&mut self) -> bool {
         let left: Vec<usize> = (0..self.transactions.len()).filter(|own| !self.order.contains(own)).collect();
-        // What was not answered need not have happened.
+        // The remaining transactions need not commit if none of them was acknowledged.
         if left.iter().all(|own| self.transactions[*own].ret().is_none()) {
             return self.level.visibility != Visibility::Uncommitted || self.explains_dirty_reads();
         }
@@ -126,7 +127,7 @@ impl AllOrders<'_> {
         }
     }
 
-    /// The rules of read uncommitted, for a complete order.
+    /// Checks a complete order against the rules of read uncommitted.
     fn explains_dirty_reads(&self) -> bool {
         let everything: Vec<&MicroOp> = self.transactions.iter().flat_map(|one| &one.op.0).collect();
         let times = |op: &MicroOp| everything.iter().filter(|other| **other == op).count();
@@ -170,7 +171,7 @@ fn has_order(history: &History<Txn, TxnRead>, level: Level, initial: &Seen) -> b
     })
 }
 
-/// How many histories of each kind are compared. `.ci/nightly` asks for more, in an optimized build.
+/// The number of histories to generate per shape. `.ci/nightly` raises it and uses an optimized build.
 fn cases() -> u32 {
     std::env::var("TRANSACTIONS_CASES").map_or(400, |cases| cases.parse().unwrap())
 }
@@ -194,7 +195,7 @@ fn assert_agreement(data: Data, repeats_values: bool) {
                     random::show(&history)
                 );
                 assert_ne!(found.verdict, Verdict::Valid { linearization: None });
-                // No anomaly has a worse name than it deserves.
+                // The history must really violate the level that its worst anomaly claims to refute.
                 if let Some(worst) = found.anomalies.first().filter(|_| level.name() == "strict-serializable")
                 {
                     let refuted = worst.refutes().into();
@@ -208,7 +209,7 @@ fn assert_agreement(data: Data, repeats_values: bool) {
             }
         }
     }
-    // The histories tell all levels apart.
+    // The generated histories must distinguish every level from the others.
     let mut counts: Vec<u32> = refuted.values().copied().collect();
     counts.sort_unstable();
     assert!(counts[0] > 0 && counts.is_sorted_by(|one, next| one < next), "{refuted:?}");
@@ -239,7 +240,7 @@ fn lists_beside_registers_agree_with_all_orders() {
     assert_agreement(Data::Both, true);
 }
 
-/// The search gives the verifier only right orders, so here it gets random ones.
+/// The search only passes correct orders to the verifier, so this test feeds it random orders.
 #[test]
 fn verifier_accepts_no_order_of_an_invalid_history() {
     use rand::seq::SliceRandom as _;

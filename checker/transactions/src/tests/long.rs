@@ -1,4 +1,4 @@
-//! Long histories of registers, from a simulated database, and the limits of a check.
+//! Tests long register histories from a simulated database, and the checker's budget limits.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use rand_chacha::ChaCha8Rng;
 use super::random;
 use crate::{Check, Isolation};
 
-/// What clients do, and how the database answers.
+/// Parameters of the simulated workload and database.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     transactions: usize,
     keys: usize,
-    /// The share of transactions that only read, from a state that is up to so many commits old.
+    /// The fraction of transactions that are read-only and see a snapshot up to `max_lag` commits old.
     stale: f64,
     max_lag: usize,
     /// How many different values are written.
     values: i64,
-    /// The share of writes that follow a read of their key.
+    /// The fraction of writes that follow a read of the same key.
     updates: f64,
 }
 
@@ -126,12 +126,12 @@ fn history_with_some_repeated_values_has_a_witness() {
     assert!(findings.verdict.word() == "valid" && findings.ambiguous > 50, "{findings:?}");
 }
 
-/// Blind writes can be put in so many orders that assumptions alone lead nowhere.
+/// Blind writes allow so many orders that backtracking alone cannot decide these histories.
 #[test]
 fn one_stale_read_of_a_writer_is_decided() {
     let serial =
         history_from(ChaCha8Rng::seed_from_u64(1), Load { keys: 100, stale: 0.0, updates: 0.0, ..USUAL });
-    // Each of these reads first, and then writes twice. Without saturation, the search finds no end.
+    // Both transactions read once and then write twice. Without saturation, the search does not finish.
     for (stale, verdict) in [(2_082, "invalid"), (2_114, "valid")] {
         let mut history = serial.clone();
         let MicroOp::Read(key) = &serial.attempts[stale].op.0[0] else {

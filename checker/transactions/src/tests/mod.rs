@@ -1,4 +1,5 @@
-//! Small histories with known verdicts. `brute_force` compares random ones with all orders, and `long` has long ones.
+//! Tests small histories with known verdicts. See `brute_force` for random histories and `long` for large
+//! ones.
 
 mod brute_force;
 mod long;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{Check, Findings, Isolation, Kind, Level, Transactions};
 
-/// Transactions of different processes that ran one after the other. Each has its outcome and answer.
+/// Builds a sequential history with one process per transaction, from pairs of outcome and JSON micro-ops.
 fn history(transactions: &[(&str, &str)]) -> History<Txn, TxnRead> {
     let mut text = String::new();
     for (process, (outcome, answer)) in transactions.iter().enumerate() {
@@ -32,7 +33,8 @@ fn checked(transactions: &[(&str, &str)]) -> Findings {
     Transactions(Isolation::Serializable).find(&history(transactions))
 }
 
-/// The sentence about acknowledged transactions at this level, or the verdict if it is not *invalid*.
+/// Checks acknowledged transactions at `level`. Returns the explanation if they are *invalid*, and the
+/// verdict otherwise.
 fn sentence(level: &str, transactions: &[&str]) -> String {
     let transactions: Vec<(&str, &str)> = transactions.iter().map(|steps| ("ok", *steps)).collect();
     match Check::new(level.parse::<Level>().unwrap()).check(&history(&transactions), &Budget::default()) {
@@ -42,7 +44,7 @@ fn sentence(level: &str, transactions: &[&str]) -> String {
 }
 
 #[test]
-fn odd_histories_are_understood() {
+fn edge_cases_get_expected_verdicts() {
     let (append, twice) = (r#"[["append","x",1]]"#, r#"[["r","x",[1,1]]]"#);
     for (transactions, expected) in [
         // Lists and registers in one history.
@@ -76,7 +78,8 @@ fn odd_histories_are_understood() {
             "future read: T1 (index 1) read 1 in x before it wrote that itself",
         ),
         (&[("ok", "[]")], "valid"),
-        // The first two write y, so the read of c puts one before the other. Only that makes the last two a contradiction.
+        // The first two transactions both write y, so the read of c orders them. The conflict between the
+        // last two is a contradiction only given that order.
         (
             &[
                 ("ok", r#"[["append","b",1],["append","y",1],["r","c",[]]]"#),
@@ -189,7 +192,7 @@ fn key_that_is_a_list_and_a_register_is_not_checked() {
 }
 
 #[test]
-fn order_in_time_is_named_if_a_cycle_is_worse_with_it() {
+fn realtime_anomaly_is_reported_only_if_more_severe() {
     let skew = [("ok", r#"[["r","x",[]],["append","y",1]]"#), ("ok", r#"[["r","y",[]],["append","x",1]]"#)];
     let half_read =
         [("ok", r#"[["append","x",1],["append","y",1]]"#), ("ok", r#"[["r","x",[1]],["r","y",[]]]"#)];

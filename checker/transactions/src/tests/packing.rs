@@ -1,4 +1,4 @@
-//! Packing loses nothing, and a packed history has the verdict of the history.
+//! Tests that packing a history is lossless and preserves its verdict.
 
 use checker::{Budget, Verdict};
 use history::{History, Kind, Line, NemesisOp, Observation, Pairing, Txn, TxnRead};
@@ -6,7 +6,8 @@ use history::{History, Kind, Line, NemesisOp, Observation, Pairing, Txn, TxnRead
 use super::random::{self, Data, Shape};
 use crate::{Check, Isolation, Packed};
 
-/// The lines of a history, in which each transaction gets a process of its own. The last one is left out.
+/// Converts a history to lines, with one process per transaction. A fault replaces the last line, so one
+/// transaction stays open.
 fn lines(history: &History<Txn, TxnRead>) -> Vec<Line<Txn, TxnRead>> {
     let mut all = Vec::new();
     for (process, one) in (0..).map(history::Process).zip(&history.attempts) {
@@ -52,7 +53,7 @@ fn packed_history_has_the_same_ops_and_verdict() {
     assert!(proven.iter().all(|count| *count > 50), "{proven:?}");
 }
 
-/// Each key with the transactions of its witness, in the order of their lines.
+/// Returns the transactions in each key's witness, sorted by line index.
 fn lines_by_key(verdict: &Verdict) -> Vec<(Option<history::Key>, Vec<u64>)> {
     let Verdict::Valid { linearization: Some(witness) } = verdict else { panic!("{verdict:?}") };
     let mut keys: Vec<_> = witness.keys.iter().map(|one| (one.key.clone(), one.order.clone())).collect();

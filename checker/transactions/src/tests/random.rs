@@ -1,4 +1,4 @@
-//! Random histories of a few transactions. Many come from a database with some isolation level, and some from none.
+//! Generates small random histories. Many satisfy some isolation level, and some satisfy none.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::brute_force::{State, apply, run};
 
-/// What the keys hold.
+/// The data type of the keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Data {
     Lists,
@@ -17,7 +17,7 @@ pub(super) enum Data {
     Both,
 }
 
-/// A kind of history.
+/// Options for generating a history.
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
     pub(super) data: Data,
@@ -28,12 +28,12 @@ pub(super) struct Shape {
     pub(super) has_keys: bool,
 }
 
-/// A generator with the seed of the property tests.
+/// Creates an RNG with the same seed as the property tests.
 pub(super) fn rng() -> ChaCha8Rng {
     ChaCha8Rng::seed_from_u64(std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap()))
 }
 
-/// A history, and what its keys held at first.
+/// Generates a history and the initial value of its keys.
 pub(super) fn history(rng: &mut ChaCha8Rng, shape: Shape) -> (History<Txn, TxnRead>, Seen) {
     let initial = match shape.data {
         Data::Lists if shape.has_initial => Seen::List(vec![0]),
@@ -44,7 +44,7 @@ pub(super) fn history(rng: &mut ChaCha8Rng, shape: Shape) -> (History<Txn, TxnRe
     let databases = if shape.has_keys { vec![Some(Key::new("a")), Some(Key::new("b"))] } else { vec![None] };
     for key in &databases {
         let count = rng.random_range(2..=7 - 2 * databases.len() + usize::from(!shape.has_keys));
-        let outcomes = of_one_database(rng, shape, &initial, count);
+        let outcomes = simulate_database(rng, shape, &initial, count);
         transactions.extend(outcomes.into_iter().map(|(op, outcome)| (key.clone(), op, outcome)));
     }
 
@@ -66,7 +66,7 @@ pub(super) fn history(rng: &mut ChaCha8Rng, shape: Shape) -> (History<Txn, TxnRe
     (History { attempts, lines: lines.len() as u64, ..History::default() }, initial)
 }
 
-fn of_one_database(
+fn simulate_database(
     rng: &mut ChaCha8Rng,
     shape: Shape,
     initial: &Seen,
@@ -112,7 +112,8 @@ fn of_one_database(
     transactions
 }
 
-/// What a transaction reads: from the latest state, from an older one, or from several; and rarely something wrong.
+/// Generates a transaction's reads from the latest state, an older state or a mix of states. Occasionally
+/// corrupts a read.
 fn answers(rng: &mut ChaCha8Rng, txn: &Txn, states: &[State], initial: &Seen) -> Vec<Seen> {
     let is_snapshot = rng.random_bool(0.8);
     let mut from = if rng.random_bool(0.5) { states.len() - 1 } else { rng.random_range(0..states.len()) };
@@ -148,7 +149,7 @@ fn spoiled(rng: &mut ChaCha8Rng, read: Seen) -> Seen {
     }
 }
 
-/// A line for each transaction, for the message of a test.
+/// Formats a history for assertion messages, one transaction per line.
 pub(super) fn show(history: &History<Txn, TxnRead>) -> String {
     let mut text = String::new();
     for one in &history.attempts {

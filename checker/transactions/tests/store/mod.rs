@@ -1,7 +1,7 @@
-//! Random histories of transactions on lists, from a simulated store with a chosen isolation level and chosen bugs.
+//! Generates list-append histories from a simulated store with a configurable isolation level and bugs.
 //!
-//! Each transaction takes effect when it ends, if what it has used did not change since it began. What "used" means depends on
-//! the isolation level.
+//! The store uses optimistic concurrency control: a transaction commits unless its keys changed after it
+//! began. The isolation level determines which keys are validated.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,31 +11,31 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use transactions::Isolation;
 
-/// What clients ask, and how the store answers.
+/// Parameters of the simulated workload and store.
 pub(crate) struct Load<'a> {
     pub(crate) transactions: usize,
     pub(crate) clients: usize,
-    /// How many keys are in use at a time, and after how many appends each is replaced by a new one.
+    /// The number of active keys. Each is replaced with a new key after `appends` appends.
     pub(crate) keys: usize,
     pub(crate) appends: i64,
     pub(crate) isolation: Isolation,
-    /// One of these happens to one in ten transactions.
+    /// Each transaction has a 10% chance of triggering one of these bugs.
     pub(crate) bugs: &'a [Bug],
     pub(crate) seed: u64,
 }
 
-/// What the store does wrong.
+/// A bug in the simulated store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Bug {
-    /// It commits although others changed what the transaction has used.
+    /// The transaction commits despite a conflict.
     IgnoresConflict,
-    /// It commits, and answers that it did not.
+    /// The transaction commits but is reported as failed.
     KeepsFailed,
-    /// It answers that it committed, and did not.
+    /// The transaction is acknowledged but does not commit.
     LosesCommitted,
     /// The appends of a transaction take effect one after the other.
     IsNotAtomic,
-    /// Its appends come before the latest ones of others.
+    /// Appends are inserted before the last element of the list.
     AppendsTooEarly,
     /// A read misses the latest element.
     ReadsTooLittle,
@@ -43,18 +43,18 @@ pub(crate) enum Bug {
     SwapsElements,
     /// A read has its last element twice.
     RepeatsElement,
-    /// The client has no answer. This one is allowed.
+    /// The client gets no response. This does not violate any isolation level.
     DoesNotAnswer,
 }
 
-/// A list: its elements, each with the time from which on it is visible.
+/// A list whose elements are paired with the time at which they became visible.
 #[derive(Default)]
 struct List {
     elements: Vec<(u64, i64)>,
     changed: u64,
 }
 
-/// The transactions of a store, in the order in which they end.
+/// A simulated store that yields transactions in completion order.
 pub(crate) struct Store<'a> {
     load: &'a Load<'a>,
     rng: ChaCha8Rng,
@@ -144,7 +144,7 @@ impl<'a> Store<'a> {
         key
     }
 
-    /// What a client asks next.
+    /// Generates the next transaction.
     fn transaction(&mut self) -> Txn {
         let steps = self.rng.random_range(1..=5);
         let step = |_| {
@@ -165,7 +165,7 @@ impl<'a> Store<'a> {
         Txn((0..steps).map(step).collect())
     }
 
-    /// Ends a transaction that began at this time.
+    /// Commits or aborts a transaction that started at time `begun`.
     fn end(&mut self, txn: &Txn, begun: u64) -> Outcome<TxnRead> {
         let bug = if self.rng.random_bool(0.1) { self.load.bugs.choose(&mut self.rng) } else { None };
         let is = |other| bug == Some(&other);
@@ -181,7 +181,7 @@ impl<'a> Store<'a> {
                     has_conflict |= isolation >= Isolation::Serializable && self.lists[key].changed > begun;
                     let own = appended.iter().filter(|(other, _)| *other == key).map(|(_, element)| *element);
                     let until = match isolation {
-                        // No other transaction writes a key after this one has.
+                        // Model a write lock: once this transaction has written the key, nobody else can.
                         Isolation::ReadCommitted if own.clone().next().is_some() => self.time,
                         Isolation::ReadCommitted => self.rng.random_range(begun..=self.time),
                         _ => begun,
@@ -223,7 +223,7 @@ impl<'a> Store<'a> {
     }
 }
 
-/// The history of these transactions for the crate `adya`.
+/// Converts transactions to the history type of the `adya` crate.
 pub(crate) fn for_adya(attempts: impl IntoIterator<Item = Attempt<Txn, TxnRead>>) -> adya::History {
     use adya::history::{Interner, Mop, Op, OpType, ReadValue, Scalar};
 
