@@ -1,6 +1,7 @@
-//! Parses the next lines of JSON on other threads, while the caller works on those before them.
+//! Read-ahead: worker threads parse upcoming JSON lines while the caller processes earlier lines.
 //!
-//! The threads also build the steps of transactions. The caller only checks the rules, and moves them into the history.
+//! The workers also build the micro-ops of transactions, so the caller only has to validate each line and add
+//! it to the history.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, Read};
@@ -13,29 +14,29 @@ use crate::json::JsonLine;
 use crate::reader::Flaw;
 use crate::records::decode_json;
 
-/// How many bytes one thread parses at a time. With more, the lines no longer fit into the cache.
+/// The chunk size in bytes. The lines of a larger chunk would not fit in the CPU cache.
 const PIECE: usize = 64 << 10;
 
-/// The fields of a line; none if it is blank.
+/// The result of parsing a line. `Ok(None)` means that the line is blank.
 pub(crate) type Parsed = Result<Option<JsonLine>, (Option<u64>, Flaw)>;
 
-/// The lines that were read, but not yet asked for.
+/// A buffer of lines that have been read but not yet consumed.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
-    /// How many pieces are parsed at the same time. With none, nothing is read ahead.
+    /// The number of chunks to parse in parallel. Zero disables read-ahead.
     pub(crate) threads: usize,
-    /// The threads that have a piece, in the order of their pieces.
+    /// Workers that hold a chunk, in input order.
     busy: VecDeque<Worker>,
     idle: Vec<Worker>,
-    /// The piece whose lines the caller is taking.
+    /// The chunk that the caller is consuming.
     current: Piece,
-    /// Pieces whose memory can be used again. Large allocations slow down the many small ones between them.
+    /// Chunks kept for reuse, because repeated large allocations slow down the many small ones in between.
     spare: Vec<Piece>,
-    /// The bytes behind the pieces: the start of a line, whose end was not read yet.
+    /// The incomplete line that follows the last chunk.
     pub(crate) rest: Vec<u8>,
 }
 
-/// Complete lines, before and after they are parsed.
+/// A chunk of complete lines, in raw and parsed form.
 #[derive(Debug, Default)]
 struct Piece {
     text: Vec<u8>,
@@ -43,8 +44,8 @@ struct Piece {
 }
 
 impl Ahead {
-    /// The next line. None if the caller has to read it, beginning with `rest`: it is long, or it is the last one and has
-    /// no line end.
+    /// Returns the next line, or `None` if the caller must read it directly, starting with `rest`. That
+    /// happens for a very long line, and for a last line without a newline.
     pub(crate) fn next(&mut self, from: &mut impl Read, parser: Option<&StepParser>) -> Option<Parsed> {
         loop {
             if let Some(line) = self.current.lines.pop_front() {
@@ -65,9 +66,9 @@ impl Ahead {
         }
     }
 
-    /// The next complete lines.
+    /// Reads the next chunk of complete lines.
     fn read(&mut self, from: &mut impl Read) -> Option<Piece> {
-        // After an error, the caller reads on behind the bytes that came before it, and meets it again.
+        // Errors can be ignored here: the caller resumes at the same position and hits the error again.
         self.rest.reserve(PIECE);
         let _ = Read::take(&mut *from, PIECE as u64).read_to_end(&mut self.rest);
         let end = self.rest.iter().rposition(|&byte| byte == b'\n')? + 1;
@@ -80,11 +81,11 @@ impl Ahead {
     }
 }
 
-/// A thread that parses one piece after the other. It ends when this is dropped.
+/// A handle to a thread that parses chunks. The thread exits when the handle is dropped.
 #[derive(Debug)]
 struct Worker {
     input: Sender<Piece>,
-    /// Behind a lock only because readers have always been `Sync`.
+    /// The mutex only keeps readers `Sync`, which is part of their public API.
     output: Mutex<Receiver<Piece>>,
 }
 
@@ -108,7 +109,7 @@ impl Piece {
     fn parse(&mut self, mut parser: Option<&mut StepParser>) {
         let mut text = self.text.as_slice();
         while !text.is_empty() {
-            // `skip_until` looks at many bytes at a time.
+            // `skip_until` is faster than a byte-by-byte scan.
             let start = text;
             let line = &start[..text.skip_until(b'\n').expect("bytes in memory can be read")];
             let is_blank = line.trim_ascii().is_empty();

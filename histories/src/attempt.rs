@@ -1,31 +1,31 @@
-//! Ops, each assembled from its two lines: the input of checkers.
+//! Pairs invocations with their completions to build the history that checkers consume.
 
 use std::collections::BTreeMap;
 
 use crate::names::{Key, Moment, NodeId, Process};
 use crate::observation::{Kind, Line, NemesisOp, Observation, Outcome};
 
-/// One op, from its invocation to what is known of its end.
+/// An operation with its invocation and, if known, its completion.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Attempt<Op, Ret> {
     /// The client.
     pub process: Process,
-    /// The node that it asked.
+    /// The node that the client sent the request to.
     pub node: Option<NodeId>,
     /// The key, in workloads that have keys.
     pub key: Option<Key>,
     /// The op.
     pub op: Op,
-    /// The line that invokes it.
+    /// The index and time of the invocation.
     pub invoked: Moment,
-    /// The line that ends it; none if the history stops before.
+    /// The index and time of the completion, or `None` if the history ends first.
     pub completed: Option<Moment>,
-    /// How it ended; `Info` if no line says so.
+    /// The outcome, which is `Info` if the op never completed.
     pub outcome: Outcome<Ret>,
 }
 
 impl<Op: Clone, Ret: Clone> History<Op, Ret> {
-    /// What was known before this line.
+    /// Returns the prefix of the history before index `line`.
     #[must_use]
     pub fn before(&self, line: u64) -> History<Op, Ret> {
         // Iterator adapters would be compiled again for each workload.
@@ -52,7 +52,7 @@ impl<Op: Clone, Ret: Clone> History<Op, Ret> {
 }
 
 impl<Op, Ret> Attempt<Op, Ret> {
-    /// The answer, if the op is known to have happened.
+    /// The result, if the op succeeded.
     pub fn ret(&self) -> Option<&Ret> {
         match &self.outcome {
             Outcome::Ok(ret) => Some(ret),
@@ -60,12 +60,12 @@ impl<Op, Ret> Attempt<Op, Ret> {
         }
     }
 
-    /// Whether it certainly did not happen.
+    /// True if the op definitely did not take effect.
     pub fn failed(&self) -> bool {
         matches!(self.outcome, Outcome::Fail(_))
     }
 
-    /// Whether its end is unknown: it may take effect at any time after its invocation, or never.
+    /// True if the outcome is unknown: the op may take effect at any time after its invocation, or never.
     pub fn is_open(&self) -> bool {
         matches!(self.outcome, Outcome::Info(_))
     }
@@ -74,9 +74,9 @@ impl<Op, Ret> Attempt<Op, Ret> {
 /// A whole history: the ops, and the faults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct History<Op, Ret> {
-    /// In the order of their invocations.
+    /// Client operations, in invocation order.
     pub attempts: Vec<Attempt<Op, Ret>>,
-    /// In the order of their lines.
+    /// Nemesis operations, in line order.
     pub nemesis: Vec<NemesisOp>,
     /// One more than the highest index. Lines that were filtered out count.
     pub lines: u64,
@@ -87,9 +87,9 @@ pub struct History<Op, Ret> {
 /// An incomplete last line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Torn {
-    /// Its number in the file, from 1.
+    /// The line number in the file, starting at 1.
     pub line: u64,
-    /// Its length.
+    /// The length of the line in bytes.
     pub bytes: usize,
 }
 
@@ -99,11 +99,11 @@ impl<Op, Ret> Default for History<Op, Ret> {
     }
 }
 
-/// Pairs the lines of a history, one after the other, into a [`History`].
+/// Builds a [`History`] incrementally by pairing invocations with completions.
 #[derive(Clone, Debug)]
 pub struct Pairing<Op, Ret> {
     history: History<Op, Ret>,
-    /// The open attempt of each process, by its position.
+    /// The position in `attempts` of each process's open op.
     open: BTreeMap<Process, usize>,
 }
 
@@ -147,7 +147,7 @@ impl<Op, Ret> Pairing<Op, Ret> {
         let attempt = &mut self.history.attempts[open];
         attempt.completed = Some(at);
         attempt.outcome = outcome;
-        // Jepsen's clients add the node to the answer.
+        // Jepsen clients record the node on the completion.
         attempt.node = attempt.node.or(node);
     }
 

@@ -1,7 +1,8 @@
-//! Parts of an answer that a recorder may write beside `value`, instead of inside `result`.
+//! Details: result fields that a recorder may write at the top level of a line instead of inside `result`.
 //!
-//! `{"type": "ok", "f": "dequeue", "value": 7, "offset": 3}` then means the same as with `"result": {"offset": 3}`. That
-//! holds only for ops that [say so](crate::Operation::HAS_DETAILS); for all others, these are unknown fields.
+//! For example, `{"type": "ok", "f": "dequeue", "value": 7, "offset": 3}` is equivalent to a line with
+//! `"result": {"offset": 3}`. This applies only to ops that [opt in](crate::Operation::HAS_DETAILS). Other
+//! ops treat details as unknown fields.
 
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
@@ -12,19 +13,19 @@ use crate::ops::Answered;
 use crate::ops::plain::Plain;
 use crate::printable::printable;
 
-/// The names of such fields.
+/// The result fields that may appear at the top level of a line.
 pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 
 /// The details of one line.
 pub(crate) type Details = Vec<(&'static str, Value)>;
 
-/// The fields of a line that its op does not hold, and that a copy of the line must keep for checkers.
+/// Fields that are not part of a line's op, but that a converted history must preserve for checkers.
 #[derive(Clone, Debug, Default)]
 pub struct Extras {
     pub(crate) details: Details,
-    /// The names of the modifiers that are on.
+    /// The names of the enabled modifiers.
     pub(crate) modifiers: Vec<String>,
-    /// The time that the line had, if it was raised to that of the line before and must not be in a copy.
+    /// The original timestamp, if the reader raised it to match the previous line and a copy must restore it.
     pub(crate) time: Option<u64>,
 }
 
@@ -34,8 +35,8 @@ impl Extras {
         details.chain(self.modifiers.iter().map(|name| (name.as_str(), Value::Bool(true))))
     }
 
-    /// Prepares a line for a format that has only ops and answers: the details move into its result. The error says
-    /// what a checker would read, and that format would lose.
+    /// Moves the details into the line's result, for formats that store only ops and results. Fails if such a
+    /// format would lose information that a checker uses.
     pub fn merge_into(self, line: &mut Line<Plain, Answered>) -> Result<(), String> {
         let Line::Client(Observation { index, kind, .. }) = line else { return Ok(()) };
         if self.time.is_some() {
@@ -64,12 +65,13 @@ impl Serialize for Extras {
     }
 }
 
-/// The same name, if it is that of a detail.
+/// Looks up `name` in `DETAILS`.
 pub(crate) fn named(name: &str) -> Option<&'static str> {
     DETAILS.iter().copied().find(|known| *known == name)
 }
 
-/// The result of a line, with its details in it. The error says why they do not fit.
+/// Merges `details` into a line's result. Fails if the result is not an object or already has one of the
+/// fields.
 pub fn with_details(
     result: Option<Value>,
     details: impl IntoIterator<Item = (&'static str, Value)>,

@@ -1,16 +1,16 @@
-//! The names of a line's fields, and the correction of misspelt ones.
+//! Detects misspelled field names.
 //!
-//! Recorders may add fields of their own. But with `Key` instead of `key`, all registers would be taken for
-//! one, and contradicting answers would look valid. So an unknown field is refused if it resembles a field
-//! that the line lacks. Others are skipped and reported by [`Reader::unknown_fields`].
+//! Recorders may add custom fields, but ignoring a typo is dangerous. With `Key` instead of `key`, all
+//! registers would be treated as one, and contradictory results could look valid. An unknown field is
+//! therefore rejected if it resembles a field that the line lacks. Other unknown fields are skipped and
+//! reported by [`Reader::unknown_fields`].
 //!
 //! [`Reader::unknown_fields`]: crate::Reader::unknown_fields
 
-/// What other recorders call our fields.
+/// Field names that other recorders use, each paired with our name.
 const OTHER_NAMES: [(&str, &str); 4] = [("k", "key"), ("register", "key"), ("v", "value"), ("val", "value")];
 
-/// The one of the `missing` names that `unknown` most likely stands for. The names may be of fields or of
-/// ops.
+/// Returns the name in `missing` that `unknown` most likely misspells. Works for field names and op names.
 pub fn meant_by<'a>(unknown: &str, missing: &[&'a str]) -> Option<&'a str> {
     let is_letter_or_digit = |c: &char| c.is_alphanumeric();
     let unknown: String = unknown.chars().filter(is_letter_or_digit).flat_map(char::to_lowercase).collect();
