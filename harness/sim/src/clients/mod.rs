@@ -1,6 +1,6 @@
 //! The simulated clients: they turn ops into calls, and record the history.
 //!
-//! Which client acts when, and talks to which node, is decided by [`ClientSlots`], as in runs against real processes.
+//! As in real runs, [`ClientSlots`] decides when each client acts and which node it talks to.
 //!
 //! A call to a paused node waits in the node's queue. A call to a node without a process is refused, and certainly has
 //! no effect. When a process ends, its clients notice it a moment later, after the replies in flight have arrived.
@@ -30,7 +30,7 @@ use crate::cluster::{SimCluster, index_of, slot_at};
 use crate::run::nanoseconds;
 use crate::system::{Machine, Responder};
 
-/// How many ops ended in each way.
+/// The number of ops with each outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Counts {
     /// Ops that took effect.
@@ -42,26 +42,26 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// All ended ops.
+    /// Returns the total number of completed ops.
     pub fn all(&self) -> u64 {
         self.ok + self.fail + self.info
     }
 }
 
-/// The state of the clients at one moment, with regard to some nodes.
+/// A snapshot of the clients' op counts, overall and for a given set of nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClientProgress {
     /// How many ops have been invoked.
     pub(crate) invoked: u64,
-    /// How many ops are open.
+    /// The number of ops in progress.
     pub(crate) open: u64,
-    /// How many of them were sent to these nodes.
+    /// The number of ops in progress on the given nodes.
     pub(crate) open_on_nodes: u64,
     /// How many ops to these nodes ended with an unknown outcome.
     pub(crate) lost_on_nodes: u64,
 }
 
-/// An open op.
+/// An op in progress.
 struct Open<Q> {
     process: Process,
     /// The number of the op in this run.
@@ -71,7 +71,7 @@ struct Open<Q> {
     /// The last attempt, and the node that it was sent to.
     call: CallId,
     node: NodeId,
-    /// The process that it was sent to.
+    /// The server process that the last attempt was sent to, as a node ID and boot count.
     at: (raft::NodeId, u32),
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Clients<M: Machine> {
     open: Vec<Option<Open<M::Query>>>,
     /// The session of each client, in runs with sessions.
     sessions: Option<Vec<Session>>,
-    /// The nodes that they talk to.
+    /// The nodes that the clients talk to.
     nodes: Vec<NodeId>,
     last_call: u64,
     /// Time 0 of the history, on the cluster's clock.
@@ -105,7 +105,7 @@ pub(crate) enum Issued {
 }
 
 impl<M: Machine> Clients<M> {
-    /// This many clients, who talk to nodes 1 to `nodes`, with or without sessions.
+    /// Creates `concurrency` clients that talk to nodes 1 to `nodes`.
     pub(crate) fn new(ops: Box<dyn Ops<M>>, nodes: u16, concurrency: usize, sessions: bool) -> Clients<M> {
         let session = |number| Session::of(Process(number));
         Clients {
@@ -272,7 +272,7 @@ impl<M: Machine> Clients<M> {
         }
     }
 
-    /// The process of a node has ended: its clients lose their connections.
+    /// Breaks the client connections to a node whose process has exited.
     pub(crate) fn disconnected(&mut self, cluster: &mut SimCluster<M>, node: NodeId) {
         let theirs = self.open.iter().flatten().filter(|open| open.node == node).map(|open| open.call);
         for call in theirs.collect::<Vec<_>>() {
@@ -286,7 +286,7 @@ impl<M: Machine> Clients<M> {
         self.ended(cluster, open);
     }
 
-    /// The end of an op was recorded.
+    /// Traces the outcome that was just recorded, and counts it if it is `info`.
     fn ended(&mut self, cluster: &mut SimCluster<M>, open: &Open<M::Query>) {
         let (outcome, is_unknown) = self.ops.history().last();
         cluster.trace_line(|| format!("process {} receives {outcome:?}", open.process.0));
@@ -300,12 +300,12 @@ impl<M: Machine> Clients<M> {
         self.open[client].take()
     }
 
-    /// Adds a line of the nemesis to the history.
+    /// Records a nemesis event in the history.
     pub(crate) fn nemesis(&mut self, now: u64, f: &str, value: serde_json::Value) {
         self.ops.history_mut().nemesis(now - self.start, f, value);
     }
 
-    /// From now on there are only final reads, and clients talk to these nodes: the previous ones may be down for good.
+    /// Switches to the final reads and sends them to `nodes`, since other nodes may be permanently down.
     pub(crate) fn conclude(&mut self, nodes: Vec<NodeId>) {
         self.ops.history_mut().conclude(nodes.iter().map(|node| history::NodeId(node.0)).collect());
         if !nodes.is_empty() {
@@ -313,7 +313,7 @@ impl<M: Machine> Clients<M> {
         }
     }
 
-    /// The state of the clients with regard to these nodes.
+    /// Returns the op counts, overall and for these nodes.
     pub(crate) fn progress(&self, nodes: &Nodes) -> ClientProgress {
         let open = self.open.iter().flatten();
         let on_nodes = open.clone().filter(|open| nodes.contains(&open.node));
@@ -326,21 +326,21 @@ impl<M: Machine> Clients<M> {
     }
 }
 
-/// The alarms of a run.
+/// A timer event in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Alarm {
     /// Check whether there is something to do.
     Check,
     /// The timeout of an op expires.
     Timeout(u64),
-    /// An attempt has had no reply for long.
+    /// An attempt has timed out without a reply.
     NoReply(CallId),
-    /// A call is to be sent again.
+    /// A call is due to be retried.
     Retry(CallId),
     /// Clients of this node lose their connections.
     Disconnected(NodeId),
     /// The operator acts.
     Operator,
-    /// A long value is to be written.
+    /// The next large value is due to be written.
     Value,
 }

@@ -27,7 +27,7 @@ use replica::{Call, Outcome, Unknown};
 /// How long a client with a session waits for a response before it asks the next node, in nanoseconds. Slow nodes on
 /// slow links may take longer: then two attempts are under way, which sessions must handle.
 pub(crate) const REPLY_TIMEOUT: u64 = 250_000_000;
-/// How long it waits after an attempt that ended, in nanoseconds.
+/// The delay before a retry, in nanoseconds.
 pub(crate) const RETRY_PAUSE: u64 = 20_000_000;
 
 /// The session of one process, and the next request ID.
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    /// There was a result: the next write gets another ID.
+    /// Advances to the next request ID after a write has returned a result.
     pub(crate) fn replied(&mut self) {
         self.seq += 1;
     }
@@ -69,7 +69,7 @@ pub(crate) enum Response<R> {
     Reply(Outcome<R>),
     /// The node had no running process.
     Refused,
-    /// There is no reply, and there will be none, for this reason.
+    /// No reply will arrive. The string gives the reason.
     Lost(&'static str),
 }
 
@@ -79,13 +79,13 @@ impl<R> Response<R> {
         matches!(self, Response::Reply(Outcome::Unknown(_)) | Response::Lost(_))
     }
 
-    /// Whether sending the request again would show nothing more.
+    /// True if a retry can't reveal anything more about the outcome.
     fn is_final(&self) -> bool {
         matches!(self, Response::Reply(Outcome::Done(_) | Outcome::Unknown(Unknown::Forgotten)))
     }
 }
 
-/// A call, and what is known of its attempts.
+/// A call and its retry state.
 #[derive(Clone, Debug)]
 pub(crate) struct Request<Q> {
     call: Call<Q>,
@@ -99,7 +99,7 @@ impl<Q: Clone> Request<Q> {
         Request { call, in_doubt: false, attempts: 0 }
     }
 
-    /// The call for the next attempt.
+    /// Counts a new attempt and returns the call to send.
     pub(crate) fn attempt(&mut self) -> Call<Q> {
         self.attempts += 1;
         self.call.clone()
@@ -110,12 +110,12 @@ impl<Q: Clone> Request<Q> {
         &self.call
     }
 
-    /// How often it was sent.
+    /// Returns the number of times that the call was sent.
     pub(crate) fn attempts(&self) -> u64 {
         self.attempts
     }
 
-    /// Whether it has a request ID, and so may be repeated.
+    /// True if the call has a request ID, which makes it safe to retry.
     pub(crate) fn has_id(&self) -> bool {
         matches!(self.call, Call::Write { request: Some(_), .. })
     }

@@ -1,6 +1,6 @@
-//! A client of each process that keeps the values which it has read, until the process says that they are outdated.
+//! A simulated client that uses client-side caching: it caches values until its server invalidates them.
 //!
-//! Its connection has no delay, so after each pass, what it keeps is what the process holds.
+//! The connection has no latency, so after each pass, every cached value must match the server's value.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use rand_chacha::ChaCha8Rng;
 const CLIENT: ClientId = 1;
 /// The time between two reads, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 10..200;
-/// How many keys that others have used last it knows.
+/// The number of recently used keys that the client chooses its reads from.
 const KNOWN: usize = 16;
 
-/// The client, and what the process knows of it.
+/// A caching client, together with the server's tracking state for that client.
 pub(super) struct Keeper {
     rng: ChaCha8Rng,
     next: Duration,
     known: VecDeque<Bytes>,
     tracking: Tracking,
-    /// The answers that may not be sent yet, in order.
+    /// Responses that the server can't send yet, oldest first.
     held: VecDeque<(Bytes, Kept, Wait)>,
-    /// How many were released so far.
+    /// The number of responses that have left `held`.
     released: u64,
     repeats: Repeats,
     kept: LiteMap<Bytes, Kept>,
@@ -38,7 +38,7 @@ pub(super) struct Keeper {
 struct Kept {
     answer: Vec<u8>,
     shard: usize,
-    /// The primary term in which it was read.
+    /// The primary term in which the value was read.
     since: Index,
 }
 
@@ -59,19 +59,20 @@ impl Keeper {
         }
     }
 
-    /// Other nodes may have replaced this process.
+    /// Invalidates the client's whole cache, because other nodes may have replaced this process.
     pub(super) fn doubts(&mut self) {
         self.tracking.clear();
         self.tell();
     }
 
-    /// This process does not serve a shard any more, or not in the same primary term.
+    /// Invalidates the values of a shard after this process's term as its primary has ended.
     pub(super) fn move_away(&mut self, shard: usize) {
         self.tracking.move_away(shard);
         self.tell();
     }
 
-    /// Tells the client at once what is outdated, and again behind each answer that waits.
+    /// Delivers pending invalidations immediately. If responses are being held, the invalidations are
+    /// repeated after them, because those responses may contain stale values.
     fn tell(&mut self) {
         for notice in self.tracking.take(CLIENT) {
             if !self.held.is_empty() {
@@ -88,7 +89,7 @@ impl Keeper {
         }
     }
 
-    /// Another client uses a key.
+    /// Records a key that another client used, as a candidate for later reads.
     pub(super) fn knows(&mut self, key: &Bytes) {
         self.known.push_back(key.clone());
         if self.known.len() > KNOWN {
@@ -96,7 +97,7 @@ impl Keeper {
         }
     }
 
-    /// Reads a key, if it is time.
+    /// Reads a random known key if the next read is due.
     pub(super) fn read(&mut self, node: &mut Node, now: (Duration, Millis)) {
         if now.0 < self.next {
             return;
@@ -114,7 +115,7 @@ impl Keeper {
         }
     }
 
-    /// Takes note of what commands have changed, and time. Returns whether a kept value has expired by itself.
+    /// Invalidates the keys that have changed or expired. Returns true if a cached value expired.
     pub(super) fn changed(&mut self, node: &mut Node) -> bool {
         let changes = node.take_changes();
         let has_expired = changes.gone.iter().any(|key| self.kept.contains_key(key));
@@ -123,10 +124,10 @@ impl Keeper {
         has_expired
     }
 
-    /// Sends what may be sent, and checks what the client keeps.
+    /// Delivers the responses that are ready, and checks the client's cache.
     ///
     /// # Errors
-    /// It keeps a value that the process does not have.
+    /// Fails if a cached value differs from the server's value.
     pub(super) fn release(&mut self, node: &mut Node, now: Duration) -> Result<(), String> {
         let before = self.released;
         while let Some((key, value, wait)) = self.held.pop_front() {
@@ -154,7 +155,7 @@ impl Keeper {
         })
     }
 
-    /// The shards of which the client keeps values, and the primary terms from which these are.
+    /// Returns the shard of each cached value, and the primary term in which the value was read.
     pub(super) fn kept(&self) -> impl Iterator<Item = (usize, Index)> {
         self.kept.iter().map(|(_, kept)| (kept.shard, kept.since))
     }

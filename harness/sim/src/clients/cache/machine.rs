@@ -1,4 +1,4 @@
-//! The map of the cache as a replicated state machine, with a check of every change.
+//! The cache's cluster map as a replicated state machine that checks every change.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) struct Cluster {
     violation: Option<String>,
 }
 
-/// What can be asked.
+/// A query to a cache node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Query {
     /// A client's command, for the second core.
@@ -34,9 +34,9 @@ pub(crate) enum Query {
 /// The reply to a call.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Reply {
-    /// The answer to a client's command, as bytes.
+    /// The encoded response to a client's command.
     Answer(Bytes),
-    /// The connection was closed without an answer.
+    /// The connection was closed without a response.
     Closed,
     /// Whether a proposal changed the map.
     Changed(bool),
@@ -77,7 +77,7 @@ impl StateMachine for Cluster {
 
     fn query(&self, query: &Query) -> Reply {
         match query {
-            // The second core answers it.
+            // The second core handles commands, so they don't reach the state machine.
             Query::Command(_) => Reply::Closed,
             Query::Status => {
                 let mode = &self.map().async_mode;
@@ -134,14 +134,14 @@ impl Machine for Cluster {
         Call::Write { request: None, command: vec![0; length].into() }
     }
 
-    /// A key that expires soon.
+    /// Writes a key with a short TTL.
     fn other_write(length: usize) -> Call<Query> {
         let (key, time) = (format!("expires-{}", length % 20), (length * 7).to_string());
         let words = ["SET", &key, "x", "PX", &time].map(|word| Bytes::copy_from_slice(word.as_bytes()));
         Call::Read(Query::Command(Asked { words: words.into(), changes: true }))
     }
 
-    /// The map must have forgotten the node: it first hands over what it holds.
+    /// A node must hand over its shards and leave the map before it is removed from Raft.
     fn removal(&self, member: NodeId, is_lost: bool) -> Removal<Query> {
         if self.map().forgotten.contains(&member) {
             Removal::Due
@@ -171,8 +171,8 @@ impl Machine for Cluster {
     }
 }
 
-/// The rule of the map (C1 to C4) that this change breaks, in words. It is written apart from the map's own code, which
-/// may have a bug.
+/// Describes the map rule (C1 to C4) that this change violates, if any. The check is independent of the map's
+/// own code, which may have a bug.
 fn broken_rule(before: &Map, proposal: &Proposal, after: &Map) -> Option<String> {
     let (by, is_forced) = match proposal {
         Proposal::Change { by, .. } => (by, false),

@@ -1,8 +1,8 @@
-//! The calls of simulated clients of `cache-server`.
+//! Simulated clients of `cache-server`.
 //!
-//! A client sends a command of Redis to a node, which executes it, refuses it, or names the node that serves the key. Its
-//! data is not in the replicated log, but in the [second core](process) of each process. The log has only the map of the
-//! cluster.
+//! A client sends a Redis command to a node, which executes it, rejects it, or redirects the client to the
+//! node that serves the key. The data lives in the [second core](process) of each process. The replicated log
+//! contains only the cluster map.
 
 mod collections;
 mod databases;
@@ -31,12 +31,12 @@ pub use settings::CacheSettings;
 /// How many shards a simulated cluster has, unless it is unsharded.
 const SHARDS: usize = 8;
 
-/// A command of a client.
+/// A client command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Asked {
-    /// Its name and its arguments.
+    /// The command name and arguments.
     words: Vec<Bytes>,
-    /// Whether it could change something.
+    /// True if the command may modify data.
     changes: bool,
 }
 
@@ -69,7 +69,7 @@ impl<W: Commands + Clone, const DRAINS: bool> CacheWorkload<W, DRAINS> {
 
 impl<W: Commands + Clone, const DRAINS: bool> Simulated for CacheWorkload<W, DRAINS> {
     type Machine = Cluster;
-    /// How many nodes were asked.
+    /// The number of nodes that the client has tried.
     type Open = usize;
     const ENDS_WITH_DRAIN: bool = DRAINS;
 

@@ -1,12 +1,15 @@
 //! Checks the cache after every pass of a process, and at the end of a run.
 //!
-//! * Once the primary of a later term has answered, no earlier primary answers a command that it executes afterwards.
-//! * When an answer is sent, every member of the shard has all records that it depends on, in its table or in its tail.
-//! * No shard loses its last copy: faults end a process only if others hold all that it holds.
-//! * No client keeps values of a shard that another node has long served.
-//! * In the end, all members of a shard have the same data.
+//! * Once the primary of a later term has responded, no earlier primary responds to a command that it
+//!   executes afterwards.
+//! * When a response is sent, every member of the shard has all the records that the response depends on, in
+//!   its table or in its tail.
+//! * No shard loses its last copy. Faults only kill a process if its data is also on other processes.
+//! * No client still caches a value long after another node has taken over its shard.
+//! * At the end of the run, all members of a shard have the same data.
 //!
-//! The first two do not hold in async mode. There, the workload compares what is lost with what the cluster has counted.
+//! The first two invariants don't hold in async mode. In that mode, the workload compares the lost writes
+//! with the losses that the cluster reports.
 
 use std::sync::Arc;
 
@@ -19,15 +22,16 @@ use super::machine::Cluster;
 use super::process::{Answered, CacheProcess};
 use crate::cluster::node::Node;
 
-/// For how long a client may keep a value when another node serves its shard, in nanoseconds. The nodes' clocks can be wrong.
-const OUTDATED: u64 = 2_000_000_000;
+/// How long a client may cache a value after another node takes over its shard, in nanoseconds. The limit
+/// allows for clock errors.
+const MAX_STALENESS: u64 = 2_000_000_000;
 
-/// What is remembered of all processes.
+/// The state that the invariant checks keep across passes and processes.
 #[derive(Default)]
 pub(crate) struct Observer {
-    /// By shard and primary term: when the first answer was sent.
+    /// The time of the first response for each shard and primary term.
     first: LiteMap<(usize, Index), u64>,
-    /// When the passes of each process began.
+    /// The start time of every pass, by process.
     passes: LiteMap<(NodeId, Incarnation), Vec<u64>>,
 }
 
@@ -45,7 +49,7 @@ impl Observer {
         if let Some(keeper) = &process.keeper {
             for (shard, since) in keeper.kept() {
                 let is_later = |(other, term): (usize, Index)| other == shard && term > since;
-                if self.first.iter().any(|(of, first)| is_later(*of) && first + OUTDATED < now) {
+                if self.first.iter().any(|(of, first)| is_later(*of) && first + MAX_STALENESS < now) {
                     return Err(format!(
                         "a client still caches a value of shard {shard}, long after another node took that shard over"
                     ));
@@ -68,7 +72,7 @@ impl Observer {
                 ));
             }
             self.first.entry((shard, since)).or_insert(now);
-            is_kept(nodes, &map, answer)?;
+            check_replicated(nodes, &map, answer)?;
         }
         if map.losses > 0 {
             return Err("a shard has lost its last copy".to_owned());
@@ -77,11 +81,11 @@ impl Observer {
     }
 }
 
-/// Whether all members of a shard have the records on which an answer depends.
-fn is_kept(nodes: &[Node<Cluster>], map: &Map, answer: &Answered) -> Result<(), String> {
+/// Checks that all members of a shard have the records that a response depends on.
+fn check_replicated(nodes: &[Node<Cluster>], map: &Map, answer: &Answered) -> Result<(), String> {
     let Answered { shard, record, .. } = *answer;
     for node in nodes.iter().filter(|node| map.shards[shard].members.contains(&node.id)) {
-        // A process that has restarted is no member, though the map may not know it yet.
+        // A restarted process is not a member, even if the map doesn't reflect that yet.
         let Some(process) = process(node).filter(|process| is_registered(process, map)) else { continue };
         let held = process.node.held(shard);
         if held.is_none_or(|held| held < record) {
@@ -109,29 +113,29 @@ fn is_registered(process: &CacheProcess, map: &Map) -> bool {
     map.incarnation(process.node.id()) == Some(process.node.incarnation())
 }
 
-/// Whether a node has a registered process that no fault is about to end.
+/// True if the node has a registered process that isn't about to halt or be removed.
 fn is_safe(node: &Node<Cluster>, map: &Map) -> bool {
-    // After a refused request, the process is about to halt.
+    // After a disk request fails, the process is about to halt.
     let will_halt = node.has_disk_trouble || node.disk.refused() > node.refused_at_start;
-    // One that is to be removed may lose its copies at any time.
+    // A node that is being removed may lose its copies at any time.
     let leaves = node.is_leaving || map.leaving.contains(&node.id);
     !will_halt && !leaves && process(node).is_some_and(|process| is_registered(process, map))
 }
 
-/// Whether the process of this node can end without a loss. The rule is that of real runs: the cluster knows all other
-/// processes, and every shard has at least two members.
+/// True if this node's process can be killed without losing data. As in real runs, all other processes must
+/// be registered, and every shard must have at least two members.
 pub(super) fn can_end(nodes: &[Node<Cluster>], index: usize) -> bool {
     let map = newest(nodes);
     let is_safe = |id: &NodeId| {
         *id == nodes[index].id || nodes.iter().any(|node| node.id == *id && is_safe(node, &map))
     };
     let has_copies = |shard: &Shard| shard.members.len() >= 2 && shard.members.iter().all(is_safe);
-    // Also a node that is no member: a change that makes it one may be under way.
+    // Check non-members too, because a change that adds them to a shard may be in flight.
     nodes.iter().all(|node| is_safe(&node.id)) && map.shards.iter().all(has_copies)
 }
 
-/// What is missing until all shards are served, and have all copies where they belong. Before that they still move, and a
-/// client can be redirected several times.
+/// Explains why the cluster hasn't converged. Returns `None` once every shard is served and has all its
+/// copies on the assigned nodes. Until then, a client can be redirected several times.
 pub(super) fn missing(nodes: &[Node<Cluster>]) -> Option<String> {
     let map = newest(nodes);
     let running: Vec<&CacheProcess> = nodes.iter().filter_map(process).collect();

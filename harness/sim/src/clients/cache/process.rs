@@ -1,8 +1,8 @@
-//! A process of `cache-server` without sockets: the replication of its shards, its policy, its clients and its streams.
+//! A `cache-server` process without sockets: shard replication, policy, clients and peer streams.
 //!
-//! `cache-server` does the same in `cluster.rs`, `turn.rs` and `connection.rs`: a pass begins with a new map, then come
-//! the messages of the other processes, then the commands of clients. It ends with one message to each process, and with
-//! the answers that may be sent.
+//! This mirrors `cluster.rs`, `turn.rs` and `connection.rs` in `cache-server`. A pass adopts the latest map,
+//! handles messages from peers, and executes client commands. It then sends one message to each peer, and
+//! sends the responses that are ready.
 
 use std::mem;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ use crate::run::variant::Placement;
 
 /// How long a command waits for the handover of its shard.
 const PARKED: Duration = Duration::from_secs(5);
-/// A client's connection is closed when its answer has waited for this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// A client's connection is closed once its response has been held for this long.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two proposals to select the placement, or to enable collections.
 const SELECT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -52,24 +52,24 @@ pub(crate) struct CacheProcess {
     enables_collections_at: Duration,
     outgoing: LiteMap<NodeId, Outgoing>,
     incoming: Incoming,
-    /// The number of the last connection that it opened, counted over all processes of the node.
+    /// The ID of the last connection that this process opened. IDs keep increasing across restarts.
     connections: u64,
     held: Vec<Held>,
     parked: Vec<(CallId, Command, Duration)>,
     /// The blocking commands that wait for an element, oldest first.
     blocked: Vec<Blocked>,
-    /// The answers that were sent in the last pass.
+    /// The responses that were sent in the last pass.
     pub(super) answered: Vec<Answered>,
     pass: u64,
     proposals: Option<RandomProposals>,
     situations: Situations,
-    /// A client that keeps values, in some runs.
+    /// A caching client, which only some runs have.
     pub(super) keeper: Option<Keeper>,
-    /// Whether it may exit, after it was asked to stop.
+    /// True if the process was asked to stop and is now ready to exit.
     has_left: bool,
 }
 
-/// An answer that may not be sent yet.
+/// A response that can't be sent yet.
 struct Held {
     call: CallId,
     wait: Wait,
@@ -78,20 +78,20 @@ struct Held {
     of: Answered,
 }
 
-/// What an answer says about its shard.
+/// The shard state that a response depends on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answered {
     pub(super) shard: usize,
     /// The primary term in which the command was executed.
     pub(super) since: Index,
-    /// The last record of the shard after that.
+    /// The shard's last record at the end of the pass that executed the command.
     pub(super) record: u64,
-    /// The pass in which it was executed.
+    /// The pass in which the command was executed.
     pub(super) pass: u64,
 }
 
 impl CacheProcess {
-    /// Processes the messages that have arrived, up to those that have to wait for a newer map.
+    /// Processes received messages. Each stream stops at the first message that needs a newer map.
     fn hear(&mut self, close: &mut Vec<(NodeId, u64)>) -> Result<(), String> {
         for from in self.incoming.nodes() {
             while let Some(stream) = self.incoming.stream(from) {
@@ -116,7 +116,7 @@ impl CacheProcess {
         Ok(())
     }
 
-    /// Adopts the newest map, and begins streams to new processes.
+    /// Adopts the latest map, and creates streams to new processes.
     fn learn(&mut self, cluster: &Cluster) -> Result<(), String> {
         if let Some(why) = cluster.violation() {
             return Err(why.to_owned());
@@ -195,7 +195,7 @@ impl CacheProcess {
                 if let Some(wait) = wait {
                     self.held.push(Held { call, wait, answer, since: now, of });
                 } else {
-                    // A refusal concerns no data.
+                    // An error response doesn't depend on any data.
                     self.answered.extend(since.filter(|_| !answer.starts_with(b"-")).map(|_| of));
                     out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
                 }
@@ -204,7 +204,7 @@ impl CacheProcess {
         }
     }
 
-    /// Executes the commands that wait for the end of a handover.
+    /// Retries parked commands, and fails those that have waited too long.
     fn retry(&mut self, now: (Duration, Millis), out: &mut Output<Cluster>) {
         for (call, command, since) in mem::take(&mut self.parked) {
             if now.0.saturating_sub(since) > PARKED {
@@ -232,7 +232,7 @@ impl CacheProcess {
         }
     }
 
-    /// Sends the answers that may be sent.
+    /// Sends the held responses that are ready. Closes the connection if a response is void or timed out.
     fn release(&mut self, now: Duration, out: &mut Output<Cluster>) {
         for held in mem::take(&mut self.held) {
             let reply = match self.node.release(&held.wait, now) {
@@ -240,7 +240,7 @@ impl CacheProcess {
                     self.answered.push(held.of);
                     Reply::Answer(held.answer)
                 }
-                Progress::Waiting if now.saturating_sub(held.since) <= PATIENCE => {
+                Progress::Waiting if now.saturating_sub(held.since) <= HOLD_TIMEOUT => {
                     self.held.push(held);
                     continue;
                 }
@@ -301,7 +301,7 @@ impl CacheProcess {
                 Input::Applied => is_new = true,
                 Input::Call(call, asked) => commands.push((call, asked)),
                 Input::Message(from, connection, said) => {
-                    // A stream for another process of this node is refused.
+                    // Reject a stream that is addressed to a different incarnation of this node.
                     let own = (self.node.id(), self.node.incarnation());
                     let is_meant = !matches!(&said, Said::Hello(hello) if hello.to != own);
                     if !is_meant || !self.incoming.push(from, connection, said) {
@@ -354,7 +354,7 @@ impl CacheProcess {
             keeper.read(&mut self.node, now);
         }
         let mut sent = self.timers.finish_pass(&mut self.node, &mut self.policy, now.0, now.1);
-        // Now the records of this pass have numbers.
+        // The records of this pass only have sequence numbers after `finish_pass`.
         for held in self.held.iter_mut().filter(|held| held.of.pass == self.pass) {
             held.of.record = self.node.held(held.of.shard).unwrap_or_default();
         }
@@ -390,7 +390,7 @@ impl CacheProcess {
     }
 }
 
-/// The shards that differ between two maps, each in a few words.
+/// Summarizes the differences between two maps for the trace.
 fn changes(before: &Map, now: &Map) -> impl Iterator<Item = String> {
     let changed = before.shards.iter().zip(&now.shards).enumerate().filter(|(_, (old, new))| old != new);
     let (version, shard) = (now.version, |(shard, (_, new)): (usize, (&Shard, &Shard))| {
@@ -434,7 +434,7 @@ impl SecondCore<Cluster> for CacheProcess {
         node.watch(keeps_values);
         node.record_events(Classes::UNBLOCKING);
         let shards = if placement == Placement::Unsharded { 1 } else { SHARDS };
-        // Only the founders name the placement. Nodes that join later learn it from the map.
+        // Only the initial nodes are configured with a placement. Later nodes learn it from the map.
         let placement = (id.0 <= nodes).then_some(placement);
         let policy = Policy::new(id.0.to_string(), nodes.into())
             .with_window(window)

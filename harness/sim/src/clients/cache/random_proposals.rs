@@ -1,5 +1,7 @@
-//! Random and late proposals for the map. Any node may propose any change at any time, so safety must not depend on the policy,
-//! which makes only sensible ones. And any proposal may arrive late, or twice.
+//! Injects random, delayed and duplicate proposals for the cluster map.
+//!
+//! Any node may propose any change at any time, so safety must not depend on the policy making only sensible
+//! proposals. A proposal may also arrive late or twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,16 +17,17 @@ use super::situations::Situations;
 
 /// The time between two random proposals of a process, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 300..6_000;
-/// How probable it is in each pass that a shard gets another new primary before the losses of the last one are counted.
+/// The probability per pass of proposing another failover for a shard before the losses of its previous
+/// failover are counted.
 const AGAIN: f64 = 0.3;
-/// How much later a late proposal arrives, in milliseconds.
+/// The delay of a late proposal, in milliseconds.
 const LATE: std::ops::Range<u64> = 10..5_000;
 
 /// The random proposals of one process.
 pub(super) struct RandomProposals {
     rng: ChaCha8Rng,
     next: Duration,
-    /// The proposals that are still under way, and when they arrive; `None` if none is late.
+    /// Delayed proposals and their arrival times, or `None` if this run doesn't delay proposals.
     late: Option<Vec<(Duration, Proposal)>>,
     /// For each shard, the epoch of the last proposal. Only one proposal for an epoch can succeed. Each causes passes at
     /// all nodes, so repeating it in each pass would flood a slow log.
@@ -32,7 +35,7 @@ pub(super) struct RandomProposals {
 }
 
 impl RandomProposals {
-    /// Every other process makes some, and every process in async mode.
+    /// Creates a proposer with probability 1/2, or always in async mode.
     pub(super) fn of(seed: u64, are_late: bool, is_async: bool) -> Option<RandomProposals> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let next = Duration::from_millis(rng.random_range(PAUSE));
@@ -44,7 +47,7 @@ impl RandomProposals {
         })
     }
 
-    /// Delays some proposals of the policy, sends others a second time, and adds a random one if that is due.
+    /// Delays or duplicates some of the policy's proposals, and adds a random proposal if one is due.
     pub(super) fn change(
         &mut self,
         sent: &mut Vec<Proposal>,
@@ -70,8 +73,8 @@ impl RandomProposals {
         sent.extend(self.next(node, now));
     }
 
-    /// The next random proposal, if it is due: another primary for a shard, and some of its members. In async mode, it often comes
-    /// while the losses of the last replacement are not counted.
+    /// Returns a random proposal if one is due. It picks a primary and a subset of the members for one shard.
+    /// In async mode, it often targets a shard whose last failover still has uncounted losses.
     fn next(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         if !node.is_registered() {
             return None;
@@ -93,8 +96,8 @@ impl RandomProposals {
         let mut members: BTreeSet<_> = all.into_iter().filter(|_| self.rng.random_bool(0.7)).collect();
         members.insert(primary);
         if known.primary == Some(node.id()) && primary != node.id() {
-            // To remain a member, it would have to pause the shard first (D7). In async mode it always has to: the map relies
-            // on it that a primary which hands over has lost nothing.
+            // To remain a member, this primary would have to pause the shard first (D7). In async mode it
+            // must always pause, because the map assumes that a voluntary handover loses no writes.
             if node.map().async_mode.window.is_some() {
                 return None;
             }

@@ -1,4 +1,4 @@
-//! The environment of a simulated cache, beside that of its Raft cluster.
+//! Settings for a simulated cache, in addition to the settings of its Raft cluster.
 
 use nemesis::Span;
 use rand::RngExt;
@@ -6,26 +6,26 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use workload::Name;
 
-/// What only the cache has.
+/// Simulation settings that are specific to the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CacheSettings {
-    /// The size of the pieces in which a shard is copied, in bytes. With 1, each piece has one key, and clients write between
-    /// two pieces.
+    /// The chunk size for copying a shard, in bytes. With a size of 1, each chunk has one key, so clients
+    /// write between chunks.
     pub piece: usize,
-    /// Whether processes propose again, late, what they have proposed for the map before.
+    /// Whether proposals for the map are randomly delayed and duplicated.
     #[serde(default)]
     pub late_proposals: bool,
-    /// Whether each process has a client that keeps values.
+    /// Whether each process has a client that uses client-side caching.
     #[serde(default)]
     pub keeps_values: bool,
-    /// In async mode: how far the replicas may be behind when an answer leaves.
+    /// The maximum replication lag at which a response may be sent. Only set in async mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub window: Option<Span>,
 }
 
 impl CacheSettings {
-    /// Those of replay files that do not have any.
+    /// The defaults for replay files that have no cache settings.
     pub(crate) const DEFAULT: CacheSettings =
         CacheSettings { piece: 60, late_proposals: false, keeps_values: false, window: None };
 

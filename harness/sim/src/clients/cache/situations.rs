@@ -1,4 +1,4 @@
-//! Situations in which the cache would lose data if a rule were broken, and that need several events in a row.
+//! Tracks coverage of multi-step situations in which a broken rule would make the cache lose data.
 
 use cache::map::{Change, Map, Proposal};
 use cache::replication::{Action, Frame, Parcel, Update};
@@ -7,15 +7,15 @@ use raft::NodeId;
 
 /// A shard was copied in several pieces, with confirmed writes between them, and the copy serves clients.
 const COPIED_DURING_WRITES: &str = "copied during writes";
-/// A primary adds a node to a shard, and the proposal arrives after a change of the shard, or when the node has restarted.
+/// A primary's proposal to add a node arrives after the shard has changed or the node has restarted.
 const LATE_ADDITION: &str = "late addition";
-/// In async mode, a shard gets another new primary before the losses of the first are counted.
+/// In async mode, a shard fails over again before the losses of the previous failover are counted.
 const REPLACED_TWICE: &str = "replaced twice";
 
-/// A key has expired by itself of which a client keeps the value.
+/// A key expired while a client was caching its value.
 pub(super) const KEPT_VALUE_EXPIRED: &str = "kept value expired";
 
-/// The situations of the cache. Some need async mode, and some exclude it.
+/// Returns the situations that can occur in the given replication mode.
 pub(super) fn all(is_async: bool) -> &'static [&'static str] {
     if is_async {
         &[COPIED_DURING_WRITES, LATE_ADDITION, REPLACED_TWICE]
@@ -24,12 +24,12 @@ pub(super) fn all(is_async: bool) -> &'static [&'static str] {
     }
 }
 
-/// What a process has seen.
+/// Detects the situations that one process encounters.
 #[derive(Debug, Default)]
 pub(super) struct Situations {
     /// The last copy of each shard that this process received.
     copies: LiteMap<usize, Copy>,
-    /// What has occurred since this was last asked.
+    /// The situations that have occurred during the current pass.
     pub(super) occurred: Vec<&'static str>,
 }
 
@@ -44,7 +44,7 @@ struct Copy {
 }
 
 impl Situations {
-    /// This process has received a message.
+    /// Tracks the progress of incoming shard copies.
     pub(super) fn received(&mut self, from: NodeId, message: &Frame) {
         let Frame::Batch(Parcel { number, confirmed, parts, .. }) = message else { return };
         for Update { shard, what, .. } in parts {
@@ -64,7 +64,7 @@ impl Situations {
         }
     }
 
-    /// This process has read another map.
+    /// Records the situations that occur when a new map makes this process a primary.
     pub(super) fn learned(&mut self, own: NodeId, before: &Map, now: &Map) {
         for (shard, (was, is)) in before.shards.iter().zip(&now.shards).enumerate() {
             if is.primary != Some(own) || was.since == is.since {
@@ -80,7 +80,7 @@ impl Situations {
         }
     }
 
-    /// A late proposal of this process arrives.
+    /// Records a late addition if this delayed proposal adds a node and is now out of date.
     pub(super) fn arrives_late(&mut self, proposal: &Proposal, now: &Map) {
         let Proposal::Change { shards, .. } = proposal else { return };
         let is_late = |Change { shard, epoch, added, .. }: &Change| {

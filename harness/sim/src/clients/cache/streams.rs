@@ -1,4 +1,5 @@
-//! The streams between the processes of a cache, without sockets: what `cache-server` does with its connections.
+//! Replication streams between cache processes. Mirrors the connection handling of `cache-server`, without
+//! sockets.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,7 +17,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// A connection is replaced when nothing was acknowledged over it for this long.
 const STUCK: Duration = Duration::from_secs(2);
 
-/// What a connection carries.
+/// A message on a connection between two processes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Said {
     Hello(Hello),
@@ -81,7 +82,7 @@ fn effect_of(mutation: &Mutation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-/// The stream to another process: the batches that it has not acknowledged yet. A new connection sends all of them again.
+/// The stream to a peer. It keeps unacknowledged batches, and resends them on each new connection.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) incarnation: Incarnation,
@@ -89,7 +90,7 @@ pub(super) struct Outgoing {
     /// The number of the current connection.
     connection: Option<u64>,
     dialled: Option<Duration>,
-    /// The oldest batch, and since when it is the oldest.
+    /// The number of the oldest unacknowledged batch, and the time at which it became the oldest.
     oldest: Option<(u64, Duration)>,
 }
 
@@ -98,12 +99,12 @@ impl Outgoing {
         Outgoing { incarnation, batches: VecDeque::new(), connection: None, dialled: None, oldest: None }
     }
 
-    /// Adds a message, and returns it with the connection over which it is sent now, if there is one.
+    /// Adds a message to the stream. If connected, returns the connection and the message to send on it.
     pub(super) fn push(&mut self, message: Frame) -> Option<(u64, Said)> {
         if let Frame::Batch(batch) = &message {
             self.batches.push_back((batch.number, message.clone()));
         }
-        // Without a connection, the next greeting acknowledges what an acknowledgement would.
+        // An ack can be dropped while disconnected, because the next `Hello` carries the same information.
         self.connection.map(|connection| (connection, Said::Message(message)))
     }
 
@@ -112,12 +113,12 @@ impl Outgoing {
         while self.batches.pop_front_if(|(batch, _)| *batch <= number).is_some() {}
     }
 
-    /// The connections up to this number are broken.
+    /// Drops the current connection if its number is at most `upto`.
     pub(super) fn broken(&mut self, upto: u64) {
         self.connection = self.connection.filter(|connection| *connection > upto);
     }
 
-    /// Whether it is time to connect. Gives up a connection over which nothing is acknowledged any more.
+    /// True if it is time to connect. Drops the current connection first if acks have stopped arriving.
     pub(super) fn is_due(&mut self, now: Duration) -> bool {
         let oldest = self.batches.front().map(|(number, _)| *number);
         if oldest != self.oldest.map(|(number, _)| number) {
@@ -131,7 +132,7 @@ impl Outgoing {
         self.connection.is_none() && self.dialled.is_none_or(|dialled| now.saturating_sub(dialled) >= RETRY)
     }
 
-    /// Opens a connection of this number: the greeting, and all batches.
+    /// Opens a connection. Returns the messages to send: `Hello`, then every unacknowledged batch.
     pub(super) fn dial(&mut self, connection: u64, hello: Hello, now: Duration) -> Vec<Said> {
         (self.connection, self.dialled) = (Some(connection), Some(now));
         let batches = self.batches.iter().map(|(_, batch)| Said::Message(batch.clone()));
@@ -147,14 +148,15 @@ pub(super) struct Incoming(LiteMap<NodeId, Stream>);
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) connection: u64,
-    /// The sender, by its greeting.
+    /// The sender's incarnation, from its `Hello`.
     pub(super) from: Incarnation,
     /// Messages that were not processed yet: the first may have to wait for a newer map (D1).
     pub(super) waiting: VecDeque<Frame>,
 }
 
 impl Incoming {
-    /// A message has arrived. Returns whether the connection can go on: one that begins without a greeting cannot.
+    /// Queues a received message. Returns false if the connection must be closed, because it has been
+    /// superseded or didn't start with `Hello`.
     pub(super) fn push(&mut self, from: NodeId, connection: u64, said: Said) -> bool {
         let known = self.0.get_mut(&from);
         match said {
@@ -162,7 +164,7 @@ impl Incoming {
                 if known.is_some_and(|known| known.connection > connection) {
                     return false;
                 }
-                // The greeting acknowledges, too.
+                // `Hello` also serves as an ack.
                 let ack = Frame::Ack { number: hello.taken, map: hello.map };
                 let stream = Stream { connection, from: hello.from.1, waiting: [ack].into() };
                 self.0.insert(from, stream);

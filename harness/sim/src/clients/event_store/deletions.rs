@@ -16,7 +16,7 @@ const REPEATED: &str = "old append repeated";
 /// A read of a whole stream begins after its first event.
 const HIDDEN: &str = "events hidden";
 
-/// The situations of this module.
+/// The situations that this module detects.
 pub(super) const ALL: [&str; 3] = [WRITTEN_AGAIN, REPEATED, HIDDEN];
 
 fn name(key: Option<&Key>) -> &str {
@@ -46,7 +46,7 @@ pub(super) fn described(key: Option<&Key>, event: u64, metadata: Metadata) -> Ap
     }
 }
 
-/// Which of [`ALL`] occur in a history, each as often as it does.
+/// Returns one entry for each time that a situation in [`ALL`] occurs in the history.
 pub(super) fn situations(lines: &[Line<Op, Ret>]) -> Vec<&'static str> {
     let mut open: BTreeMap<Process, (&Key, &Op, Option<u64>)> = BTreeMap::new();
     // The position of the last known deletion of each stream.

@@ -1,5 +1,5 @@
-//! The calls of simulated clients of the event store: those that `event-store` makes to its replica, without the
-//! network.
+//! Simulated clients of the event store. They skip the network protocol, and make the same calls that
+//! `event-store` makes to its replica.
 
 mod consumers;
 mod deletions;
@@ -52,7 +52,7 @@ impl Machine for Store {
         }
     }
 
-    /// Where snapshots are frequent, event files are small as well.
+    /// Runs with frequent snapshots also use small event files.
     fn initial(settings: &Settings, bugs: raft::Bugs) -> Store {
         let limits = settings.snapshots.map(|(events, ..)| Limits { events, bytes: settings.segment_size });
         limits.map_or_else(Store::new, Store::with).with_bugs(Bugs(bugs))
@@ -86,7 +86,7 @@ impl Machine for Store {
 fn to_log(append: Append) -> Call<()> {
     let number = append.writes[0].events.first().map_or(0, |event| u128::from_be_bytes(event.id.0));
     let command = Command::Append(append);
-    // Now and then, the size of the event files changes.
+    // Occasionally change the size limit of event files.
     let command = match u64::try_from(number) {
         Ok(number) if number % 16 == 3 => {
             command.encode_with(Limits { events: 8 + number % 64, ..Limits::default() })
@@ -96,14 +96,15 @@ fn to_log(append: Append) -> Call<()> {
     Call::Write { request: None, command }
 }
 
-/// What a client remembers while a call is under way.
+/// The client's state while a call is in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Open {
-    /// The op itself.
+    /// The call executes the op itself.
     Asked,
-    /// The state for checking what an append expects, with `Bug::ExpectationBeforeLog`.
+    /// The call reads local state to check an append's expected revision (`Bug::ExpectationBeforeLog`).
     Checking,
-    /// After a refused append: a read that shows whether it had been done before, and what the refusal said.
+    /// The call checks whether a rejected append had already been applied. The fields come from the
+    /// rejection.
     Looking { last: Option<u64>, since: u64 },
 }
 
@@ -138,7 +139,7 @@ fn seen(event: &Event, is_of_all: bool) -> Result<Seen, InvalidResponse> {
     let (number, stream) = (u128::from_be_bytes(event.sent.id.0), String::from_utf8_lossy(&event.stream));
     let number = match u64::try_from(number) {
         Ok(number) => number,
-        // The store itself has written it, when a deleted stream was written again.
+        // The store wrote this metadata event itself when a deleted stream was recreated.
         Err(_) if stream.starts_with("$$") => 0,
         Err(_) => return Err(InvalidResponse(format!("unexpected event {number}"))),
     };
@@ -150,7 +151,7 @@ fn seen(event: &Event, is_of_all: bool) -> Result<Seen, InvalidResponse> {
     })
 }
 
-/// Whether clients of this workload have written to a stream, or have changed its metadata.
+/// True for user streams and their metadata streams, and false for other system streams.
 fn is_known(stream: &[u8]) -> bool {
     !stream.starts_with(b"$") || stream.starts_with(b"$$")
 }
@@ -191,7 +192,7 @@ fn read(
     }
 }
 
-/// What a subscription sends until it has caught up.
+/// Returns the events that a subscription delivers until it has caught up.
 fn follow(
     view: &View,
     archive: &Archive<OnDisk>,
@@ -253,7 +254,7 @@ impl Simulated for Events {
         let is_look = matches!(open, Open::Looking { .. });
         let reply = match outcome {
             replica::Outcome::Done(reply) => reply,
-            // A failed read after a refusal changes nothing, but the outcome of the append stays unknown.
+            // If the read after a rejected append fails, the outcome of the append is still unknown.
             replica::Outcome::Failed(why) if !is_look => {
                 return Ok(Next::Over(Outcome::Fail(why.to_string())));
             }
@@ -263,7 +264,7 @@ impl Simulated for Events {
             }
             other => return Err(InvalidResponse(format!("{other:?}"))),
         };
-        // The process would have read the events from its files now, but it has ended.
+        // The process exited before it could read the events from its files.
         if matches!(reply, Reply::View(_)) && responder.is_none() {
             return Ok(Next::Over(unanswered(changes || is_look, "the connection broke".to_owned())));
         }
@@ -320,7 +321,8 @@ impl Simulated for Events {
     }
 }
 
-/// A refused append may have been done before. Another read shows it.
+/// Handles a rejected write. After a revision mismatch, a read checks whether the append had already been
+/// applied.
 fn refused(refusal: &Refusal) -> Result<Next<Events>, InvalidResponse> {
     match refusal {
         Refusal::Unexpected { last, since, .. } => {

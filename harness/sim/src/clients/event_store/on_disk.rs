@@ -21,7 +21,7 @@ pub(super) struct OnDisk {
     sums: RefCell<LiteMap<u64, Rc<Sums>>>,
     /// The files with a missing part or a wrong checksum.
     unreadable: RefCell<Vec<u64>>,
-    /// The files of the index. They can be lost at any time, so they are only in memory.
+    /// The index files. The store tolerates losing them at any time, so they are only kept in memory.
     index: RefCell<BTreeMap<String, Bytes>>,
 }
 

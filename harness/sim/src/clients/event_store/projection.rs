@@ -1,7 +1,7 @@
-//! The workload `projection` in the simulator: transfers, and a projection of balances that is written in Rust.
+//! The simulated `projection` workload: transfers, and a Rust projection that computes balances.
 //!
-//! It also has what real runs lack: events of an old version, two emitted events for each transfer, and new versions of the
-//! projection, again and again.
+//! Unlike real runs, it also upcasts events from an old schema version, emits two events per transfer, and
+//! repeatedly replaces the projection with a new version.
 
 use checker::projection::{ALL, Op, Ret, Transfer};
 use events::{Append, Archive, Command, Event, EventId, Expected, NewEvent, Reply, Store, View, Write};
@@ -18,16 +18,17 @@ use super::on_disk::{OnDisk, Trouble};
 use super::read_models::ReadModels;
 use crate::system::{Next, Responder, Simulated};
 
-/// The projection's name, and how its definition begins.
+/// The projection's name, and the first line of its definition.
 pub(super) const NAME: (&str, &str) = ("balances", "name = 'balances'\n");
-/// A projection by rules, which emits nothing.
+/// A rule-based projection that emits no events.
 const SUMS: &str = "name = 'sums'
 [[rule]]
 type = 'transferred'
 key = 'data.0'
 sum.paid = 'data.2'
 count = 'payments'";
-/// Another definition of it. The second rule skips transfers without metadata, after it has added their amount.
+/// An alternative definition of `sums`. Its second rule skips transfers without metadata, but only after it
+/// has added their amount.
 pub(super) const SKIPPING: &str = "name = 'sums'
 [[rule]]
 type = 'transferred'
@@ -39,18 +40,18 @@ on_error = 'skip'
 key = 'data.0'
 sum.paid = 'data.2'
 append.versions = 'metadata'";
-/// The type of transfers.
+/// The event type of a transfer.
 pub(super) const TRANSFERRED: &str = "transferred";
-/// The metadata of transfers in an old version: their amounts lack a fee of 1.
+/// The metadata that marks a transfer in the old schema, whose amount excludes a fee of 1.
 const OLD: &str = "1";
 
-/// One answer in so many makes the client change the projection. Each new version applies all events again.
+/// About one in this many queries also changes a projection. Each new version replays all events.
 const CHANGED_EVERY: u64 = 25;
 
 /// The projection of balances.
 struct Balances;
 
-/// The projections in Rust that the simulated servers have.
+/// Returns the Rust projections that are registered on simulated servers.
 pub(super) fn codes() -> Codes {
     Codes::default().with(NAME.0, Balances)
 }
@@ -87,21 +88,21 @@ pub(super) fn transfer_of(event: &Event) -> Option<Transfer> {
     Some(Transfer { event: u64::try_from(u128::from_be_bytes(event.sent.id.0)).ok()?, from, to, amount })
 }
 
-/// The position of the transfer that a receipt is for, and whether it is that of the payer.
+/// Returns the position of a receipt's transfer, and whether it is the payer's receipt.
 pub(super) fn receipt_of(event: &Event) -> Option<(u64, bool)> {
     Some((serde_json::from_slice(&event.sent.data).ok()?, event.sent.kind == "payer-receipt"))
 }
 
-/// What a client remembers while a call is under way.
+/// The client's state while a call is in flight.
 #[derive(Clone, Debug)]
 pub(crate) enum Open {
-    /// The op itself.
+    /// The call executes the op itself.
     Asked,
-    /// The projection is being created, or changed so that it answers. Then the query begins again.
+    /// The call creates the projection, or changes it so that it can serve queries. The query then restarts.
     Creating,
     /// A query waits until the projection includes this position.
     Waiting(u64),
-    /// A query has its answer. The projection is being changed.
+    /// The query already has its result, and the call changes a projection.
     Changing(Ret),
 }
 
@@ -109,14 +110,15 @@ fn to_log(append: Append) -> Call<()> {
     Call::Write { request: None, command: Command::Append(append).encode() }
 }
 
-/// The append that makes a change, after those that the registry knows.
+/// Builds the append for a registry change. It only succeeds if `registry` is still up to date.
 fn change(registry: &Registry, change: &Change) -> Call<()> {
     let expected = registry.next().checked_sub(1).map_or(Expected::NoStream, Expected::Exactly);
     let id = EventId((1 << 100 | u128::from(registry.next())).to_be_bytes());
     to_log(change.append(id, expected))
 }
 
-/// A definition. Each number makes another one. `from` is the first event for which it emits others, if it says so.
+/// Creates a definition of `balances`, which `number` makes unique. `from` sets `emit_from`, the first
+/// position for which the projection emits events.
 fn defined(number: u64, from: Option<u64>) -> Change {
     Change::Created(format!("{}code = '{}' # {number}", beginning(from), NAME.0))
 }
@@ -145,7 +147,7 @@ fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
     Ok(Ret::Transfers(all.into()))
 }
 
-/// The answer to a query, or what it has to wait for.
+/// Queries an account's balance. Returns the result, or the next call that the client must make.
 fn balance(
     account: &Key,
     wanted: u64,
@@ -162,7 +164,7 @@ fn balance(
     let runner = &models.runner;
     let entry = runner.registry().entries().get(NAME.0).filter(|_| runner.position() >= wanted);
     if let Some(paused) = entry.filter(|entry| entry.is_paused) {
-        // It answers no queries until it continues, or until another version replaces it.
+        // A paused projection serves no queries until it is resumed or replaced.
         let named = Named { name: NAME.0.to_owned(), version: paused.current.number };
         let todo = match models.queries % 4 {
             0 => Some(Change::Resumed(named)),
@@ -194,7 +196,7 @@ fn balance(
     })
 }
 
-/// The next change of the projections.
+/// Chooses the next change to the projections.
 fn todo(models: &ReadModels, turn: u64, last: u64) -> Option<Change> {
     let registry = models.runner.registry();
     let named =
@@ -211,13 +213,14 @@ fn todo(models: &ReadModels, turn: u64, last: u64) -> Option<Change> {
     })
 }
 
-/// The next step towards a new version of the balances. After a pause, it emits events from there on.
+/// Returns the next step in replacing `balances` with a new version. If the projection is paused, the new
+/// version emits events from the position of the pause.
 fn replacement(models: &ReadModels, balances: &Entry, last: u64) -> Option<Change> {
     let from = balances.paused_at.map(|position| position + 1);
     let Some(next) = &balances.next else { return Some(defined(models.runner.registry().next(), from)) };
     let named = Named { name: NAME.0.to_owned(), version: next.number };
     if !next.definition.text().starts_with(&format!("{}code", beginning(from))) {
-        // It was begun before the pause, or before the end of it.
+        // The projection was paused or resumed after this version was created, so `emit_from` is wrong.
         return Some(Change::Deleted(named));
     }
     let is_built = models.runner.fold(&next.id()).is_some_and(|fold| fold.position() >= last);
@@ -255,9 +258,9 @@ impl Simulated for Transfers {
     ) -> Result<Next<Self>, InvalidResponse> {
         let is_transfer = matches!(op, Op::Transfer(_));
         let reply = match (outcome, open) {
-            // Whatever has become of the change: the query has its answer.
+            // The query already has its result, whether or not the change succeeded.
             (_, Open::Changing(ret)) => return Ok(Next::Over(Outcome::Ok(ret))),
-            // If it has failed, the next read shows what is left to do.
+            // If the change failed, the next read shows what is left to do.
             (_, Open::Creating) => {
                 return Ok(Next::Again(Call::Read(()), Open::Asked));
             }

@@ -1,7 +1,7 @@
-//! The workload `queue`, on a consumer group.
+//! The `queue` workload on a consumer group.
 //!
-//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category of orders, and
-//! check that each order has its payment. They ask a node for the leader, and connect to that.
+//! An enqueue atomically writes an order and its payment to two new streams. Consumers share the order
+//! category, and check that each order has its payment. A follower redirects consumers to the leader.
 
 use checker::Checker;
 use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
@@ -17,7 +17,7 @@ use workload::{Generator, Workload};
 use super::id;
 use crate::system::{Next, Responder, Simulated};
 
-/// The workload `queue`, whose ops are known here in the form that histories have.
+/// Adapts the `queue` workload to a consumer group. Ops are inspected in their serialized history form.
 #[derive(Clone)]
 pub(crate) struct OnGroup<W>(pub(crate) W);
 
@@ -34,14 +34,15 @@ impl<W: Workload> Workload for OnGroup<W> {
     }
 }
 
-/// What a client remembers while a call is under way.
+/// The client's state while a call is in flight.
 #[derive(Clone, Debug)]
 pub(crate) enum Open {
-    /// An entry of an enqueue, with those after it, and whether one came before.
+    /// Writing one log entry of an enqueue. `rest` holds the remaining entries, and `is_begun` is true if an
+    /// earlier entry was written.
     Enqueuing { rest: Vec<MultiAppend>, is_begun: bool },
-    /// A call of a consumer, and whether a node has sent it here.
+    /// Making a consumer call. A call follows at most one redirect.
     Consuming { is_redirected: bool },
-    /// A change of the group, after which the consumer asks again.
+    /// Changing the group. The consumer then retries its call.
     Changing,
 }
 
@@ -49,7 +50,7 @@ fn group_id() -> GroupId {
     GroupId::new("$ce-order", "workers")
 }
 
-/// A group whose checkpoints follow closely, so that a failover shows a wrong one.
+/// Creates a group that checkpoints often, so that a failover exposes an incorrect checkpoint.
 fn new_group(rng: &mut impl RngExt) -> Change {
     let strategies = [Strategy::RoundRobin, Strategy::DispatchToSingle, Strategy::Pinned];
     let mut settings = Settings::default();
@@ -142,7 +143,7 @@ fn fail<W: Simulated>(why: &str) -> Next<W> {
     Next::Over(Outcome::Fail(why.to_owned()))
 }
 
-/// Carries out a consumer's op at the node that has answered.
+/// Executes a consumer's op on the node that responded.
 fn consume<W: Simulated<Machine = Store, Open = Open>>(
     op: &W::Op,
     is_redirected: bool,

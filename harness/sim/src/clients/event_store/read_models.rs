@@ -1,4 +1,4 @@
-//! The projections of a simulated node: the code of `event-store`, without its thread.
+//! Runs a simulated node's projections with the same code as `event-store`, but without a thread.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -22,20 +22,20 @@ use crate::cluster::disk::SimDisk;
 use crate::run::settings::Settings;
 use crate::system::Background;
 
-/// State files are due after at least this many events, so that every run has some.
+/// The minimum number of events between state files. It is low so that every run writes some.
 const FILES_EVERY: u64 = 40;
 /// How many pages of events a projection reads before other work is done.
 const PAGES: u32 = 2;
-/// How many appends of emitted events can be under way at once.
+/// The maximum number of concurrent appends of emitted events.
 const APPENDS: usize = 2;
 const SUFFIX: &str = ".state";
 
 /// The projections of a process.
 pub(crate) struct ReadModels {
     pub(super) runner: Runner<SecondDisk>,
-    /// How many attempts to answer a query there were.
+    /// The number of attempts to serve a query.
     pub(super) queries: u64,
-    /// Whether the projection by rules skips some transfers.
+    /// Whether the rule-based projection skips some transfers.
     pub(super) skips: bool,
 }
 
@@ -58,7 +58,7 @@ fn file_name((name, version): &Id, position: u64) -> String {
     format!("{name}.{version}.{position}{SUFFIX}")
 }
 
-/// The parts of a file's name.
+/// Parses a state file name into the projection name, version and position.
 fn parts(file: &str) -> Option<(&str, u64, u64)> {
     let mut parts = file.strip_suffix(SUFFIX)?.split('.');
     Some((parts.next()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
@@ -100,7 +100,7 @@ impl Storage for SecondDisk {
         for file in self.0.list().unwrap_or_default() {
             if parts(&file).is_some_and(|(name, version, _)| is_gone(name, version)) {
                 let removed = disk.remove(&file);
-                // What cannot be removed now is removed after the next change.
+                // If the removal fails, it is retried after the next change.
                 let _ = disk.wait(removed);
             }
         }
@@ -108,7 +108,7 @@ impl Storage for SecondDisk {
 }
 
 impl ReadModels {
-    /// Applies some events.
+    /// Applies a limited number of new events to the projections.
     pub(super) fn advance(&mut self, view: &View, disk: &SimDisk, now: Wall) {
         let (archive, mut pages) = (Archive::new(OnDisk::new(Some(disk))), PAGES);
         let goes_on = || {
@@ -183,7 +183,8 @@ pub(super) fn all_events(view: &View, archive: &Archive<OnDisk>) -> Result<Vec<E
     }
 }
 
-/// Compares a projection that skips transfers with one that is computed here, without rules. Returns how many it has skipped.
+/// Checks the `SKIPPING` projection against an independent computation. Returns the number of skipped
+/// transfers.
 fn check_skipping(fold: &Fold, all: &[Event]) -> Result<usize, String> {
     let (mut expected, mut skipped) = (BTreeMap::<String, Record>::new(), 0);
     let transfers =
@@ -220,8 +221,8 @@ fn check_skipping(fold: &Fold, all: &[Event]) -> Result<usize, String> {
     ))
 }
 
-/// Each transfer after the creation of the projection has two receipts: that of the payer, then that of the receiver. All of
-/// them are in order. It does not matter how often the projection was replaced meanwhile.
+/// Checks that each transfer between the projection's creation and `paused_at` has two receipts: first the
+/// payer's, then the receiver's. Receipts must be in order, however often the projection was replaced.
 fn check_emitted(all: &[Event], paused_at: Option<u64>) -> Result<(), String> {
     let is_creation = |event: &&Event| {
         event.sent.kind == "$projection-created" && event.sent.data.starts_with(NAME.1.as_bytes())
@@ -246,14 +247,14 @@ fn check_emitted(all: &[Event], paused_at: Option<u64>) -> Result<(), String> {
 }
 
 impl ReadModels {
-    /// Compares answers about the past with a fold of all events up to there.
+    /// Checks temporal queries against a fold of all events up to the queried position.
     fn check_past(
         &self,
         live: &Fold,
         all: &[Event],
         (view, archive): (&View, &Archive<OnDisk>),
     ) -> Result<(), String> {
-        // An answer with an event too many shows only if that event changes something.
+        // Query just before transfers, because an extra event is only detectable if it changes the state.
         let changing =
             all.windows(2).filter(|pair| pair[1].sent.kind == TRANSFERRED).map(|pair| pair[0].position);
         let changing: Vec<u64> = changing.collect();

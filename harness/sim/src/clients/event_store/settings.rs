@@ -1,18 +1,18 @@
-//! What clients of a simulated event store do only in some runs.
+//! Optional client behavior in event store simulations.
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 use workload::Name;
 
-/// What only the event store has.
+/// Simulation settings that are specific to the event store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EventStoreSettings {
     /// Whether there is a projection that skips events which lack one of several fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips: bool,
-    /// Whether clients delete streams and set their metadata, and repeat appends from before.
+    /// Whether clients delete streams, set stream metadata and repeat earlier appends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deletes: bool,
 }

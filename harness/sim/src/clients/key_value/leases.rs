@@ -1,8 +1,8 @@
-//! The audit of leases: none expires early, in true time.
+//! Checks that no lease expires early, measured in true time rather than on a node's clock.
 //!
-//! A lease must get its whole time after its last renewal, and again after each election, since its client cannot renew
-//! it without a leader. Clients can check only the first of these. The audit replays the log to see which entry ends which
-//! lease, and counts the situations in which leases were.
+//! A lease must last for its full TTL after its last renewal. The TTL also restarts after each election,
+//! because a client can't renew without a leader. Clients can only check the first rule. This audit replays
+//! the log to find the entry that ends each lease, and counts situations for the coverage report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::checks::failure::Failure;
 
 const RENEWED: &str = "lease renewed";
 const EXPIRED: &str = "lease expired";
-/// A lease has expired in a later term than that of its last renewal.
+/// A lease was last renewed in one term and expired in a later term.
 const INHERITED: &str = "inherited lease ended";
 /// A renewal has entered the log between the leader's decision to end the lease and its proposal.
 const OVERTAKEN: &str = "renewal beat expiry";
@@ -79,7 +79,7 @@ impl Auditor<'_> {
         }
     }
 
-    /// Whether it is a transaction that, if it succeeds, takes a key from one lease to another.
+    /// True if the command is a transaction whose success branch takes a key away from its current lease.
     fn would_move_key(&self, command: &Command) -> bool {
         let Command::Txn(txn) = command else { return false };
         txn.success.iter().any(|step| {
@@ -95,7 +95,7 @@ impl Auditor<'_> {
         self.count(EXPIRED, true);
         self.count(INHERITED, started.term != term);
 
-        // The clock of the leader may run as fast as a fault can make it.
+        // Allow for the leader's clock running fast by the maximum drift that a fault can inject.
         let seconds = started.lease.seconds;
         let shortest =
             Duration::from_secs(seconds) * 100 / (100 + u32::from(Skew::MOST_DRIFT.unsigned_abs()));

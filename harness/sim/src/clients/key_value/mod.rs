@@ -1,4 +1,4 @@
-//! The calls of simulated clients of the key-value store.
+//! Simulated clients of the key-value store.
 //!
 //! A [workload](workload::store) describes its requests independently of the protocol. Real clients send them through a
 //! socket; simulated ones make a [`Call`] to the replica, and get an [`Outcome`](replica::Outcome). Replies mean the
@@ -31,7 +31,7 @@ pub(crate) use workload::store::Asking;
 /// A call to a replica.
 pub(crate) type Call = replica::Call<Query>;
 
-/// Translates a request. What could change something goes through the log.
+/// Translates a request into a replica call. Requests that may modify the store go through the log.
 pub(crate) fn call(request: Request) -> Call {
     if let Some(lease) = request.renewed() {
         return write(&Command::Lease(LeaseCommand::Renew(LeaseId(lease.0))));
@@ -48,7 +48,7 @@ pub(crate) fn call(request: Request) -> Call {
         }
         Request::Revoke(lease) => write(&Command::Lease(LeaseCommand::Revoke(LeaseId(lease.0)))),
         Request::Compact(revision) => write(&Command::Compact(kv::Revision(revision.0))),
-        // Any call shows whether the node runs. Its `server` has the events.
+        // This call only checks that the node is running. The events come from the `server` module.
         Request::Watch(_) => Call::Stale(Query::Size),
     }
 }

@@ -1,4 +1,4 @@
-//! The workloads that need more of a node than its store: `watch` and `lock`.
+//! The `watch` and `lock` workloads, which need a node's background tasks as well as its store.
 
 use checker::{lock, watch};
 use history::{Key, Line, Outcome};
@@ -53,7 +53,7 @@ impl Simulated for Watches {
     }
 }
 
-/// The simulated workload `lock`, which is the workload `lease` of real runs.
+/// The simulator's `lock` workload, which is called `lease` in real runs.
 impl Simulated for Leases {
     type Machine = Store;
     type Open = <Leases as Asking>::Open;

@@ -1,4 +1,4 @@
-//! What `raft-node` does beside its store, with the same code: it serves watches, and ends leases.
+//! Serves watches and expires leases on a simulated node, using the same code as `raft-node`.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -17,12 +17,13 @@ use crate::cluster::disk::SimDisk;
 use crate::run::settings::Settings;
 use crate::system::Background;
 
-/// How many streams stay open.
+/// The maximum number of open watch streams.
 const STREAMS: usize = 6;
-/// The time between two rounds of periodic progress notes.
+/// The interval between periodic progress notifications.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-/// The task that ends leases is not the event loop, so it can stall between its decision and its proposal: once in so many
-/// times, for so many milliseconds. A stall ends early at the worst moment, which is when the next leader is known.
+/// The lease expiry task runs outside the event loop, so it can stall between deciding on an expiry and
+/// proposing it. One in `STALL_EVERY` expiries stalls, for `STALL` milliseconds. A stall ends early at the
+/// worst moment, which is when the next leader is known.
 const STALL_EVERY: u32 = 2;
 const STALL: Range<u64> = 0..4000;
 
@@ -30,9 +31,9 @@ const STALL: Range<u64> = 0..4000;
 struct Stream {
     id: StreamId,
     keys: Keys,
-    /// The revision at which its client goes on.
+    /// The revision at which the client resumes.
     next: Revision,
-    /// The last periodic progress note, if the client has not read it.
+    /// The last periodic progress notification, if the client hasn't read it.
     note: Option<Revision>,
 }
 
@@ -41,12 +42,12 @@ pub(crate) struct Server {
     /// The store, as of the last step.
     store: Store,
     watchers: Watchers,
-    /// The stream that was used last is at the end.
+    /// The open streams, least recently used first.
     streams: VecDeque<Stream>,
     opened: u64,
     next_notes: Mono,
     timers: LeaseTimers,
-    /// The command that ends leases, and when it is proposed.
+    /// The pending command that expires leases, and the time to propose it.
     expiry: Option<(Command, Mono)>,
 }
 
@@ -82,13 +83,13 @@ impl Background<Store> for Server {
 }
 
 impl Server {
-    /// The command that is to be proposed now, if any.
+    /// Returns a command that expires leases, if one is due to be proposed.
     fn end_leases(&mut self, replica: &Replica<Store, SimDisk>, now: Mono) -> Option<Command> {
         let status = replica.status();
         if self.expiry.is_none() {
             let leadership = Leadership { node: status.id, term: status.term, leader: status.leader };
             let command = self.timers.tick(replica.machine(), leadership, now)?;
-            // The times of steps are random, and follow from the seed of the run.
+            // The current time works as a seed: it is random, but determined by the run's seed.
             let mut rng = ChaCha8Rng::seed_from_u64(now.0);
             let stall = if rng.random_ratio(1, STALL_EVERY) { rng.random_range(STALL) } else { 0 };
             self.expiry = Some((command, now.after(Duration::from_millis(stall))));
@@ -105,7 +106,8 @@ impl Server {
         }
     }
 
-    /// What a client receives from the stream that is at this revision, or from a new one. It reads up to a progress note.
+    /// Reads a watch's events up to the next progress notification. Reuses the open stream for these keys and
+    /// this revision, or opens a new stream.
     pub(crate) fn watch(&mut self, watch: &Watch) -> Reply {
         let known =
             self.streams.iter().position(|open| open.keys == watch.keys && Some(open.next) == watch.from);
@@ -124,7 +126,7 @@ impl Server {
                 }
                 Notice::Progress(_, revision) => got.progress = Some(Revision(revision.0)),
                 Notice::Compacted(_, oldest) => {
-                    // The checker cannot tell: it allows for automatic compaction.
+                    // The checker can't detect this, because it allows for automatic compaction.
                     assert!(oldest <= self.store.compacted().next(), "a watch skips only compacted events");
                     self.watchers.close(stream.id);
                     return Reply { revision: Revision(oldest.0), answer: Answer::Compacted };

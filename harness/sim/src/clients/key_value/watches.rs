@@ -1,4 +1,4 @@
-//! The situations in which watchers were, as their history shows them.
+//! Finds the situations that watchers encountered in a history, for the coverage report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use workload::store::{Asking as _, Request, Watch};
 
 use super::run;
 
-/// Events have arrived for a range that is no prefix, for one without an end, and for a single key.
+/// Events arrived for a range that isn't a prefix. The next two cover unbounded ranges and single keys.
 const RANGE: &str = "range watched";
 const OPEN_RANGE: &str = "open range watched";
 const ONE_KEY: &str = "single key watched";
-/// A watcher has got a progress note that it had not requested.
+/// A watcher received a progress notification that it hadn't requested.
 const PERIODIC: &str = "periodic progress";
-/// A watch has begun at a compacted revision, and got a deletion there.
+/// A watch started exactly at a compaction revision, and received a deletion at that revision.
 const DELETION: &str = "compacted at deletion";
 
 pub(super) const SITUATIONS: &[&str] = &[RANGE, OPEN_RANGE, ONE_KEY, PERIODIC, DELETION];
@@ -51,7 +51,7 @@ pub(super) fn situations(lines: &[Line<Op, Ret>]) -> Vec<&'static str> {
     situations
 }
 
-/// The situation of a watch whose keys are not a prefix.
+/// Classifies a watch by its key range. Returns `None` for a prefix watch.
 fn shape(watch: Watch) -> Option<&'static str> {
     match run(watch.keys) {
         kv::Keys::One(_) => Some(ONE_KEY),

@@ -18,7 +18,7 @@ use workload::{Generator, Next, Now};
 use crate::clients::key_value::{Asking, Call, answered, call};
 use crate::system::Machine as _;
 
-/// A bug of the store, which has an effect now and then.
+/// A planted store bug that triggers at random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum StoreBug {
     None,
@@ -53,27 +53,27 @@ impl TestStore {
         self.bug == bug && self.one_in(one_in)
     }
 
-    /// The outcome of a call.
+    /// Handles a call, occasionally rejecting it or losing its reply.
     fn outcome(&mut self, call: &Call) -> replica::Outcome<Reply> {
         if self.calm {
-            return replica::Outcome::Done(self.carry_out(call));
+            return replica::Outcome::Done(self.execute(call));
         }
         match self.rng.random_range(0..100) {
             0..3 => return replica::Outcome::Failed(Failed::Busy),
             3..6 => {}
-            _ => return replica::Outcome::Done(self.carry_out(call)),
+            _ => return replica::Outcome::Done(self.execute(call)),
         }
         if let Call::Write { command, .. } = call {
             match self.rng.random_range(0..3) {
                 0 => {}
-                1 => drop(self.carry_out(call)),
+                1 => drop(self.execute(call)),
                 _ => self.late.push(kv::codec::decode(command.clone()).unwrap()),
             }
         }
         replica::Outcome::Unknown(Unknown::Timeout)
     }
 
-    fn carry_out(&mut self, call: &Call) -> Reply {
+    fn execute(&mut self, call: &Call) -> Reply {
         match call {
             Call::Read(query) => {
                 assert_eq!(kv::check::query(query), Ok(()), "the request is valid");
@@ -113,7 +113,7 @@ impl TestStore {
     }
 }
 
-/// An open op.
+/// An op in progress.
 struct Underway<W: Asking> {
     process: Process,
     key: Option<Key>,
