@@ -1,10 +1,11 @@
-//! Registers whose clients keep values and use them for a while: a read may be outdated, but not for long.
+//! Checks bounded staleness for registers with client-side caching.
 //!
-//! The ops and their JSON are those of a [register](super::register), and every value is written once. A read is wrong if its value was
-//! certainly replaced more than [`CachedReads::most`] before the read began. Certainly replaced means: another write began
-//! after the write of this value had ended, and ended itself.
+//! The ops and their JSON are the same as for a [register](super::register), and written values must be
+//! unique. A read is invalid if its value was definitely overwritten more than [`CachedReads::most`] before
+//! the read began. A value is definitely overwritten once another write, invoked after the value's own write
+//! completed, has also completed.
 //!
-//! Time during which a node was paused does not count. A server that stands still cannot tell its clients anything.
+//! Time during which a node was paused doesn't count, because a paused server can't send invalidations.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::Verdict;
 
-/// Checks that reads are not outdated for longer than allowed.
+/// Checks that no read exceeds the staleness bound.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CachedReads {
     /// How long a value may be read after it was replaced.
@@ -32,7 +33,7 @@ pub struct CachedReads {
 }
 
 impl Default for CachedReads {
-    /// `cache-server` promises a tenth of a second. Busy machines get some more.
+    /// `cache-server` guarantees 100 ms. The default adds a margin for busy machines.
     fn default() -> CachedReads {
         CachedReads { most: Duration::from_millis(250) }
     }
@@ -72,7 +73,7 @@ impl Checker<Op, Ret> for CachedReads {
     }
 }
 
-/// The time without pauses.
+/// A clock that stops while any node is paused.
 struct Clock {
     /// The beginning and the end of each pause, in order and without overlaps.
     pauses: Vec<(u64, u64)>,
@@ -80,7 +81,8 @@ struct Clock {
 
 impl Clock {
     fn of(history: &History<Op, Ret>) -> Clock {
-        // A process stands still from some time after the first line of a pause until some time before the last one.
+        // The process stops after the first `pause` line and resumes before the last `heal-pause` line, so
+        // the interval between these lines covers the whole pause.
         let mut all: Vec<(u64, u64)> = Vec::new();
         let mut open: Vec<(Fault, u64, u64)> = Vec::new();
         for line in &history.nemesis {
@@ -110,17 +112,17 @@ impl Clock {
         Clock { pauses }
     }
 
-    /// How much time has passed until `time` while no node was paused.
+    /// Returns the time elapsed up to `time`, excluding pauses.
     fn at(&self, time: u64) -> u64 {
         let before = self.pauses.iter().take_while(|(from, _)| *from < time);
         time - before.map(|(from, to)| (*to).min(time) - from).sum::<u64>()
     }
 }
 
-/// A write that ended, by the time of its end.
+/// An entry in the list of acknowledged writes, which is sorted by completion time.
 struct Ended {
     time: u64,
-    /// Of all writes up to this one, the one that began last: the line of its beginning, and its number.
+    /// The invocation line and span index of the last-invoked write, among the entries up to this one.
     latest: (u64, usize),
 }
 
@@ -200,7 +202,7 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    /// A history in which ops follow each other: the time of each in milliseconds, the op and its answer.
+    /// Checks a sequential history. Each entry has a time in milliseconds, an op and its result.
     fn verdict(ops: &[(u64, Op, Ret)], pause: Option<(u64, u64)>) -> String {
         let mut lines = Vec::new();
         for (time, op, ret) in ops {

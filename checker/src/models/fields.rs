@@ -1,14 +1,15 @@
-//! Refuses the parts of an answer that a model would otherwise drop.
+//! Rejects response fields that a model would otherwise silently ignore.
 //!
-//! A write is acknowledged by the type of its line, and a read has its answer in `value`. But recorders also put
-//! answers into `result`. If that were skipped, a write that says `false` would count as done.
+//! A write is acknowledged by its line's type, and a read returns its data in `value`. However, some
+//! recorders put the outcome in `result`. If that field were ignored, a write with `"result":false` would
+//! count as successful.
 
 use history::{Answered, Operation, Unreadable, meant_by, only_confirms};
 use serde_json::Value;
 
 use super::{bad, bad_value};
 
-/// For ops that either happen or fail. The result may repeat the argument.
+/// Checks that `result`, if present, only confirms success or echoes the argument.
 pub(super) fn no_result(op: &impl Operation, answered: &Answered) -> Result<(), Unreadable> {
     let Some(result) = answered.result.as_ref().filter(|result| !only_confirms(result)) else {
         return Ok(());
@@ -20,7 +21,7 @@ pub(super) fn no_result(op: &impl Operation, answered: &Answered) -> Result<(), 
     Err(bad("result", &asked.f, "true or absent (a rejected op ends with `fail`)", result))
 }
 
-/// For ops whose answer is their value. The result may repeat it.
+/// Checks that `result`, if present, only confirms success or repeats `value`.
 pub(super) fn answer_in_value(f: &str, answered: &Answered) -> Result<(), Unreadable> {
     match &answered.result {
         Some(result) if !only_confirms(result) && *result != answered.value => {
@@ -30,7 +31,7 @@ pub(super) fn answer_in_value(f: &str, answered: &Answered) -> Result<(), Unread
     }
 }
 
-/// For ops whose answer repeats their argument, or leaves it out.
+/// Checks that the response's `value` is null or echoes the op's argument.
 pub(super) fn same_argument<O: Operation + PartialEq>(op: &O, answered: &Answered) -> Result<(), Unreadable> {
     if answered.value.is_null() {
         return Ok(());
@@ -39,7 +40,7 @@ pub(super) fn same_argument<O: Operation + PartialEq>(op: &O, answered: &Answere
     if repeated.value == answered.value {
         return Ok(());
     }
-    // The same op may be written in another way, or with descriptive fields.
+    // The response may encode the same op differently, or add descriptive fields.
     repeated.value = answered.value.clone();
     if O::read_ask(&repeated).is_ok_and(|repeated| repeated == *op) {
         return Ok(());

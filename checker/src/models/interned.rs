@@ -1,11 +1,10 @@
-//! JSON values as numbers of 64 bits.
+//! Interns JSON values as 64-bit IDs.
 //!
-//! Models only compare the values of registers, sets and logs, and never calculate with them. As numbers, ops
-//! are small, rules can use tables, and a history of texts is checked as fast as one of integers. An integer
-//! from 0 stands for itself. Any other value gets a number from a range that no client counts up to.
+//! The register, set and log models only compare values, and never do arithmetic on them. IDs keep ops small,
+//! let rules use tables, and make strings as fast to check as integers. A non-negative integer is its own ID.
+//! Other values get IDs from a reserved range that is far above any client's counter.
 //!
-//! Clients often write 3 and read "3", since many systems store texts. So a text of digits is the same as its
-//! number.
+//! Many systems store strings, so clients often write 3 and read "3". These two values get the same ID.
 
 use std::fmt;
 
@@ -14,11 +13,11 @@ use serde_json::{Value, json};
 
 static OTHERS: Interner = Interner::new();
 
-/// The first and the last number for other values.
+/// The start of the ID range reserved for interned values, which ends at `LAST`.
 const FIRST: u64 = 0xDA7A_0000_0000_0000;
 const LAST: u64 = FIRST | 0xFFFF_FFFF_FFFF;
 
-/// The number of a value; `None` if it is null, an array or an object.
+/// Returns the ID of a value, or `None` for null, an array or an object.
 pub(crate) fn number(value: &Value) -> Option<u64> {
     let digits = match value {
         Value::Null | Value::Array(_) | Value::Object(_) => return None,
@@ -36,24 +35,24 @@ pub(crate) fn number(value: &Value) -> Option<u64> {
     }
 }
 
-/// The value of a number.
+/// Returns the value with this ID.
 pub(crate) fn value(number: u64) -> Value {
     let other = number.checked_sub(FIRST).filter(|_| number <= LAST);
     let other = other.and_then(|other| OTHERS.text(usize::try_from(other).ok()?));
     other.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_else(|| number.into())
 }
 
-/// A number that no value has. It stands for a second occurrence of this one in a list.
+/// Returns an ID that represents a duplicate of `number` in a list. No real value has this ID.
 pub(crate) fn again(number: u64) -> u64 {
     FIRST + OTHERS.number(&json!([number]).to_string()) as u64
 }
 
-/// The reverse of [`again`]; `None` for the number of a value.
+/// The inverse of [`again`]. Returns `None` for the ID of a real value.
 pub(crate) fn repeated(number: u64) -> Option<u64> {
     value(number).get(0)?.as_u64()
 }
 
-/// The value of a number as text for people.
+/// Displays the value with this ID, escaping control characters.
 #[derive(Clone, Copy)]
 pub(crate) struct Shown(pub(crate) u64);
 

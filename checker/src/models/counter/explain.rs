@@ -1,4 +1,4 @@
-//! Explains in words what contradicts a read of a counter.
+//! Explains why a counter read is invalid.
 
 use super::bounds::{OutOfBounds, first_out_of_bounds};
 use crate::counter::{Counter, Op, Ret};
@@ -6,7 +6,7 @@ use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
 use crate::evidence::explain_states::few_ops_or_states;
 use crate::span::Span;
 
-/// Explains why no order explains the reads of a counter.
+/// Explains why a counter history is not linearizable.
 pub(super) fn explain(refuted: &Refuted<'_, Counter>) -> Explanation {
     match first_out_of_bounds(refuted.initial, &refuted.spans) {
         Some(found) if found.read as usize == refuted.culprit => match found.earlier {
@@ -17,7 +17,7 @@ pub(super) fn explain(refuted: &Refuted<'_, Counter>) -> Explanation {
     }
 }
 
-/// Explains a sum that is below the least or above the greatest one that the adds allow.
+/// Explains a sum outside the bounds that the adds allow.
 fn contradicts_adds(refuted: &Refuted<'_, Counter>, found: &OutOfBounds) -> Explanation {
     let OutOfBounds { certain, least, greatest, .. } = found;
     let initial = if refuted.initial == 0 { "" } else { "the initial value and " };
@@ -71,7 +71,7 @@ fn contradicts_read(refuted: &Refuted<'_, Counter>, found: &OutOfBounds, earlier
     }
 }
 
-/// Such as "process 3 read 17 from n1 (index 41)".
+/// Describes an op and its result, for example "process 3 read 17 from n1 (index 41)".
 fn statement(span: &Span<'_, Op>) -> String {
     match span.ret() {
         Some(Ret::Value(sum)) => {
@@ -83,7 +83,7 @@ fn statement(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// Such as "process 1's add of 3 to n2 (index 37)".
+/// Names an op, for example "process 1's add of 3 to n2 (index 37)".
 fn op_name(span: &Span<'_, Op>) -> String {
     let (process, index) = (span.attempt.process, index(span));
     match span.attempt.op {

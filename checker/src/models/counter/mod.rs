@@ -1,12 +1,12 @@
 //! A counter: numbers are added to it, and a read returns the sum.
 //!
-//! It starts at 0. Numbers may be negative. The order of the adds never matters, so a read only tells the sum
-//! of those adds in flight that had taken effect. Errors that can be found: a sum without an acknowledged
-//! add, a sum with more than was added, and two reads that do not fit together.
+//! The counter starts at 0, and deltas may be negative. Adds commute, so a read reveals only the total of the
+//! adds that have taken effect. The checker detects a sum that is missing an acknowledged add, a sum that
+//! includes more than was added, and reads that contradict each other.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | add | `"f":"add","value":3` | `"value":3` |
 //! | read | `"f":"read","value":null` | `"value":17` |
@@ -38,10 +38,10 @@ pub enum Op {
     Read,
 }
 
-/// An answer of a counter.
+/// The result of a counter op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// An add was carried out.
+    /// The add was applied.
     Added,
     /// The sum that was read.
     Value(i64),
@@ -103,7 +103,7 @@ impl Operation for Op {
     }
 }
 
-/// The model of a counter. An add whose sum does not fit into 64 bits has to fail.
+/// The model of a counter. An add that would overflow an `i64` must fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Counter;
 
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(check_lines(&format!("{add}0 add 1\n0 x\n1 read\n1 ! {most}")), "valid");
     }
 
-    /// Each unanswered add doubles the number of possible sums.
+    /// Each pending add doubles the number of subsets that a search would have to try.
     #[test]
     fn sum_out_of_bounds_is_found_among_many_unanswered_adds() {
         let adds: Vec<String> = (0..60).map(|process| format!("{process} add {}", process + 1)).collect();

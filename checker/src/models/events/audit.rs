@@ -1,4 +1,4 @@
-//! What the checker assumes about the ops: each names its stream, and an event is known by its number.
+//! Validates the checker's assumptions: every op names its stream, and event IDs are unique.
 
 use history::{Attempt, History};
 use rustc_hash::FxHashMap;
@@ -7,7 +7,7 @@ use super::facts::is_of_all;
 use super::{ALL, Op, Ret};
 use crate::interface::Caveat;
 
-/// The first op that breaks an assumption.
+/// Reports the first op that violates an assumption.
 pub(super) fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
     let mut added_by: FxHashMap<u64, &Attempt<Op, Ret>> = FxHashMap::default();
     history.attempts.iter().find_map(|attempt| {
@@ -26,7 +26,7 @@ pub(super) fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
     })
 }
 
-/// Why an op does not fit its key, if so.
+/// Returns the reason if the op's key is missing, or inconsistent with the op or its response.
 fn misplaced(attempt: &Attempt<Op, Ret>) -> Option<String> {
     let Some(key) = &attempt.key else { return Some("needs its stream as its key".to_owned()) };
     if is_of_all(key) {

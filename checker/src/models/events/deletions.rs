@@ -1,12 +1,14 @@
-//! Explains answers about streams that clients delete, or whose events they hide by metadata.
+//! Checks responses for streams that clients delete, or whose events they hide with metadata.
 //!
-//! There, it does not follow from the last event of a stream which others a read returns. But a read of all events has
-//! everything, so the longest one tells [the states](super::states) of these streams. As in [`order`](super::order), each op
-//! is assigned the first state that its answer allows.
+//! The last event of such a stream doesn't determine which events a read returns. A full read of `$all`
+//! includes hidden events, though, so the longest such read gives [the states](super::states) of these
+//! streams. As in [`order`](super::order), each op is assigned the earliest state that is consistent with its
+//! response.
 //!
-//! An answer can also show a later state than that read, if it is not older, and if a client has begun to change the stream
-//! meanwhile. Then it is not known what the answer must be. In a complete run, that read is the last op. Without any such read,
-//! answers about these streams are not checked: see [`proof`](crate::proof).
+//! A response may reflect a state beyond that read, if it arrived after the read began and a client had
+//! started another change to the stream. The correct response is then unknown. In a complete run, the read of
+//! `$all` is the last op. If the history has no such read, responses for these streams are not checked (see
+//! [`proof`](crate::proof)).
 
 use rustc_hash::FxHashMap;
 
@@ -16,14 +18,14 @@ use super::states::{State, Stream, states};
 use super::{Clash, Expected, Op, Ret, Seen};
 use crate::span::Span;
 
-/// What is known of the streams that clients delete, or whose metadata they set.
+/// The reconstructed states of the streams that clients delete or set metadata on.
 #[derive(Default)]
 pub(super) struct Deletions<'a> {
-    /// The longest read of all events, and its last position.
+    /// The span index and last position of the longest read of `$all`.
     whole: Option<(usize, u64)>,
-    /// The states according to that read.
+    /// The states of each stream, according to the `whole` read.
     streams: FxHashMap<&'a str, Stream>,
-    /// The line that began the first op that may have changed a stream after that read.
+    /// For each stream, the invocation line of the first op that may have changed it after the `whole` read.
     later: FxHashMap<&'a str, u64>,
 }
 
@@ -60,8 +62,9 @@ impl<'a> Deletions<'a> {
         Ok(Deletions { whole: Some((by, last)), streams: states(spans, facts, events, by)?, later })
     }
 
-    /// The first state from `began` on that explains the answer of an op. `None` if the op is on another stream, or its answer
-    /// tells the position.
+    /// Returns the earliest state, at or after `began`, that is consistent with the op's response. Returns
+    /// `None` if the stream has no deletions or metadata, or if the response is `Appended`, which includes
+    /// its position.
     pub(super) fn first_state(
         &self,
         spans: &[Span<'_, Op>],
@@ -115,7 +118,7 @@ impl<'a> Deletions<'a> {
     }
 }
 
-/// Whether an op on a stream has this answer in this state. The facts agree already which event has which revision.
+/// True if `op` can return `ret` in `state`. `Facts` has already checked each event's revision.
 fn explains(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
     // A soft delete is only a `$tb` in the metadata. Stores differ in whether later metadata can lower it.
     explains_exactly(facts, state, op, ret) || explains_exactly(facts, &state.with_lasting_delete(), op, ret)
@@ -123,11 +126,11 @@ fn explains(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
 
 fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
     let is_unexpected = |expected, last| {
-        // A store may take a stream that only has metadata for a missing one.
+        // A store may treat a stream that has only metadata as nonexistent.
         let may_refuse = !state.allows(expected) || expected == Expected::Exists && state.last.is_none();
         last == state.last && !state.is_gone(expected) && may_refuse
     };
-    // Some of the oldest events may be too old.
+    // With `$maxAge`, the oldest events may have expired.
     let fits = |count: u64, most: u64| count == most || count < most && state.has_age();
     match (op, ret) {
         (Op::Read { last }, Ret::Events(events)) => {
@@ -152,7 +155,8 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
                 && are(events, end - count..end)
         }
         (Op::Append { expected, events }, Ret::Refused { last }) => {
-            // If the events are there, directly after what was expected, the answer is their place.
+            // Appends are idempotent: if the events are already stored right after the expected revision, the
+            // store must return their position instead of rejecting the append.
             let is_there = facts.position.get(&events[0]).is_some_and(|at| at.value <= state.position);
             let place = facts.revision.get(&events[0]).filter(|_| is_there);
             let is_found = match expected {
@@ -167,7 +171,7 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
         }
         (Op::Append { expected, .. } | Op::Delete { expected, .. }, Ret::Gone) => state.is_gone(*expected),
         (Op::SetMetadata { .. }, Ret::Gone) => state.is_over,
-        // It was deleted already.
+        // The stream was already deleted.
         (Op::Delete { expected, is_final: false, .. }, Ret::Changed { .. }) => {
             state.is_deleted && state.allows(*expected)
         }
@@ -175,7 +179,7 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
     }
 }
 
-/// Whether these are the events with these revisions.
+/// True if `events` have exactly these revisions, in order.
 fn are(events: &[Seen], revisions: impl Iterator<Item = u64>) -> bool {
     events.iter().map(|seen| seen.revision).eq(revisions)
 }
@@ -229,7 +233,7 @@ mod tests {
         (Op::Read { last: None }, Ret::Events(Arc::new(events.to_vec())))
     }
 
-    /// A stream is written, deleted, written again, and then shows one event only.
+    /// A valid history in which a stream is written, deleted, recreated, and then limited to one event.
     fn valid() -> Vec<(&'static str, (Op, Ret))> {
         let all = [
             seen(1, 0, 1, "k"),
@@ -259,7 +263,7 @@ mod tests {
         ]
     }
 
-    /// Ops that follow each other.
+    /// Builds a sequential history.
     fn history(ops: Vec<(&str, (Op, Ret))>) -> History<Op, Ret> {
         let attempts = (0..).zip(ops).map(|(number, (key, (op, ret)))| Attempt {
             process: Process(number),
@@ -275,7 +279,7 @@ mod tests {
         History { attempts, nemesis: Vec::new(), lines, torn: None }
     }
 
-    /// What the checker says about ops that follow each other. Empty if they are valid.
+    /// Checks a sequential history. Returns the explanation, or an empty string if the history is valid.
     fn sentence(ops: Vec<(&str, (Op, Ret))>) -> String {
         match Events.check(&history(ops), &Budget::default()) {
             Verdict::Valid { .. } => String::new(),
@@ -331,7 +335,7 @@ mod tests {
         }
     }
 
-    /// These ops after an append to `k` at position 1, and its deletion at position 2.
+    /// Prefixes `ops` with an append to `k` at position 1 and a deletion of `k` at position 2.
     fn after_deletion(ops: Vec<(&'static str, (Op, Ret))>) -> Vec<(&'static str, (Op, Ret))> {
         let first = ("k", (append(1, Expected::Any), appended(0, 1)));
         [first, ("k", (delete(2), Ret::Changed { position: 2 }))].into_iter().chain(ops).collect()
@@ -341,7 +345,7 @@ mod tests {
         Ret::Appended { revision, position }
     }
 
-    /// A read of all events that begins with those of [`after_deletion`].
+    /// A read of `$all` that returns the two events from [`after_deletion`], followed by `others`.
     fn read_all(others: &[Seen]) -> (&'static str, (Op, Ret)) {
         (ALL, read(&[&[seen(1, 0, 1, "k"), seen(2, 0, 2, "$$k")], others].concat()))
     }
@@ -414,7 +418,7 @@ mod tests {
                 read_last(1, &[seen(2, 0, 2, "$$k")]),
                 read_last(9, &[seen(2, 0, 2, "$$k"), seen(1, 0, 1, "k")]),
             ],
-            // A client may give an event the number 0, and a store adds its own events with that number.
+            // A client may use event ID 0, even though store-generated events have that ID too.
             vec![add(0, Expected::Any, 3), read_all(&[seen(3, 0, 0, "m")])],
             vec![set.clone(), add(4, Expected::Exists, 4), read_all(&both)],
             vec![
@@ -422,7 +426,7 @@ mod tests {
                 ("m", (append(4, Expected::Exists), Ret::Refused { last: None })),
                 read_all(&both[..1]),
             ],
-            // A repeated deletion is answered with the last position of the store.
+            // A repeated deletion returns the store's last position.
             vec![
                 add(3, Expected::Any, 3),
                 ("k", (delete(2), Ret::Changed { position: 3 })),

@@ -1,4 +1,4 @@
-//! The revisions and positions of single events according to the answers, which must all agree.
+//! Collects each event's revision and position from the responses, and checks that the responses agree.
 
 use std::fmt;
 
@@ -8,24 +8,24 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{ALL, Clash, Op, Ret, Seen};
 use crate::span::Span;
 
-/// How the name of the stream with the metadata of another one begins.
+/// The name prefix of metadata streams.
 const METADATA: &str = "$$";
 
-/// A fact about an event, and the op whose answer shows it.
+/// A fact about an event, and the op whose response revealed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Known<T> {
     pub(super) value: T,
     pub(super) by: usize,
 }
 
-/// A stream, or the one with its metadata.
+/// The name of a stream or of its metadata stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Name<'a> {
     pub(super) stream: &'a str,
     pub(super) is_metadata: bool,
 }
 
-/// An op that adds events: its attempts, and the events.
+/// An op that adds events, together with its retries.
 #[derive(Clone, Debug)]
 pub(super) struct Append<'a> {
     pub(super) attempts: Vec<usize>,
@@ -33,15 +33,15 @@ pub(super) struct Append<'a> {
     pub(super) events: &'a [u64],
 }
 
-/// All that is known of single events.
+/// The facts that the history reveals about individual events.
 #[derive(Default)]
 pub(super) struct Facts<'a> {
     pub(super) appends: Vec<Append<'a>>,
-    /// For each event, its append, and its place there.
+    /// Maps each event to its index in `appends` and its offset within that append.
     pub(super) of: FxHashMap<u64, (usize, usize)>,
-    /// The streams that clients delete, or whose metadata they set: what their reads return depends on that.
+    /// The streams that clients delete or set metadata on. Reads of these streams may omit events.
     pub(super) changed: FxHashSet<&'a str>,
-    /// The positions of the events that the store itself has added, with their streams. All have the number 0.
+    /// Maps the position of each store-generated event to its stream. These events all have ID 0.
     pub(super) own: FxHashMap<u64, Name<'a>>,
     /// The event with each revision.
     revisions: FxHashMap<(Name<'a>, u64), Known<u64>>,
@@ -50,8 +50,8 @@ pub(super) struct Facts<'a> {
     /// The event at each position, and the position of each event.
     positions: FxHashMap<u64, Known<u64>>,
     pub(super) position: FxHashMap<u64, Known<u64>>,
-    /// The last position that a read of all events showed; and an answer about an event that no read showed.
-    /// Such an event can only be after that position.
+    /// The highest position that a full read of `$all` returned. An event that no read returned must come
+    /// after it. `unseen` is the first rejected op whose response implies such an event.
     pub(super) shown: u64,
     pub(super) unseen: Option<usize>,
 }
@@ -67,7 +67,7 @@ impl<'a> Name<'a> {
         Name { stream: described.unwrap_or(name), is_metadata: described.is_some() }
     }
 
-    /// Where an op on this stream adds its events.
+    /// Returns the stream that receives the events of `op`: either `key` or its metadata stream.
     fn changed_by(op: &Op, key: &'a Key) -> Name<'a> {
         match op {
             Op::Delete { is_final: false, .. } | Op::SetMetadata { .. } => {
@@ -93,7 +93,7 @@ impl fmt::Display for Name<'_> {
 }
 
 impl<'a> Facts<'a> {
-    /// Collects the facts, if all answers agree.
+    /// Collects the facts. Fails if the responses contradict each other.
     pub(super) fn gather(spans: &[Span<'a, Op>]) -> Result<Facts<'a>, Clash> {
         let mut facts = Facts::default();
         for (number, span) in spans.iter().enumerate() {
@@ -158,7 +158,7 @@ impl<'a> Facts<'a> {
         Ok(facts)
     }
 
-    /// Records that an answer shows this event at that position.
+    /// Records that op `by` observed `event` at `position`. Fails if that contradicts a known fact.
     fn has_position(
         &mut self,
         spans: &[Span<'a, Op>],
@@ -192,7 +192,8 @@ impl<'a> Facts<'a> {
         Ok(())
     }
 
-    /// Records that an answer shows this event with that revision.
+    /// Records that op `by` observed `event` at `revision` of `stream`. Fails if that contradicts a known
+    /// fact.
     fn has_revision(
         &mut self,
         spans: &[Span<'a, Op>],
@@ -247,8 +248,8 @@ impl<'a> Facts<'a> {
         self.revisions.get(&(stream, revision)).map(|known| known.value)
     }
 
-    /// The position from which on an event is visible: that of the last event of its append, since an append
-    /// is never visible in part.
+    /// Returns the position at which an event becomes visible. Appends are atomic, so this is the position of
+    /// the last event in its append.
     pub(super) fn visible_from(&self, event: u64) -> Option<Known<u64>> {
         let (append, _) = self.of.get(&event)?;
         self.position.get(self.appends[*append].events.last()?).copied()
@@ -279,7 +280,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Whether an op reads all events.
+/// True if `key` is `$all`.
 pub(super) fn is_of_all(key: &Key) -> bool {
     key.as_str() == ALL
 }

@@ -1,30 +1,31 @@
-//! An event store: streams of events in one order.
+//! An event store: streams of events with a global order.
 //!
-//! Clients append events to streams, on a condition about the stream. They read streams, either from the
-//! beginning, or the last events backwards. And they read the stream `$all`, which has every event in the
-//! order in which the store took them. Since `$all` puts all streams into one order, the store must be
-//! linearizable as a whole, not only stream by stream.
+//! Clients append events to a stream, with a precondition such as its expected revision. They read a stream
+//! forwards from the start or backwards from the end. They can also read `$all`, which contains every event
+//! in commit order. Because `$all` orders events across streams, the store must be linearizable as a whole,
+//! not only per stream.
 //!
 //! As JSON, with the name of the stream as the key:
 //!
-//! | Op | `value` | Answer |
+//! | Op | `value` | Response |
 //! |---|---|---|
 //! | `append` | `{"expected":"any","events":[7,8]}`; or `"no-stream"`, `"exists"`, the last revision | `"result":{"revision":4,"position":19}` of the last event; or `{"last":3}`, the last revision, if that was not as expected (`null` if there is none) |
 //! | `read` | `null`, or `{"last":5}` for the last five, backwards | `"value"`: for each event `[position,revision,event]`, in `$all` followed by the stream |
-//! | `read` | `{"after":7}`: what a subscription sends that begins after this revision, in `$all` this position; `null` for the start. `"prefix":"k1"` selects streams in `$all` by the beginning of their names | the same, and `"result":{"upto":9,"caught-up":true}`: everything up to this place was sent, and whether there was no more |
+//! | `read` | `{"after":7}`: subscribes after this revision (a position in `$all`), or from the start if `null`. In `$all`, `"prefix":"k1"` filters by stream name | as above, plus `"result":{"upto":9,"caught-up":true}`: how far the subscription got, and whether it had caught up |
 //! | `delete` | `{"event":9,"expected":"any","final":false}`: hides all events; if `final`, the stream can never be written again | `"result":{"position":23}`; or `{"last":3}` as above |
 //! | `set-metadata` | `{"event":10,"$maxCount":3}`; also `$maxAge` and `$tb` | as for `append` |
 //!
-//! Where a stream was deleted, the answer to these ops and to `append` can also be `"result":{"deleted":true}`.
+//! On a deleted stream, `delete`, `set-metadata` and `append` can also return `"result":{"deleted":true}`.
 //!
-//! Deletions and metadata are events themselves: a read of `$all` returns them in the stream `$$NAME`, and a permanent deletion
-//! as the last event of its stream. When a deleted stream is written again, the store adds an event to `$$NAME`, which has the
-//! number 0 here. So ops that delete streams or set metadata have numbers from 1 on.
+//! Deletions and metadata changes are events too. A read of `$all` returns them in the stream `$$NAME`,
+//! except that a permanent deletion is the last event of the stream itself. When a deleted stream is
+//! recreated, the store adds an event to `$$NAME`, which is recorded with ID 0. The event IDs of `delete` and
+//! `set-metadata` therefore start at 1.
 //!
-//! An append that is repeated with the same events is one append: the second attempt must get the answer of
-//! the first.
+//! Appends are idempotent: a retry with the same events must get the same response as the first attempt.
 //!
-//! No search is needed, since the positions are the order; see `order`, and `deletions` for streams that clients delete.
+//! The positions determine the order, so no search is needed. See `order` for the algorithm, and `deletions`
+//! for deleted streams.
 
 mod audit;
 mod deletions;
@@ -51,29 +52,28 @@ pub const ALL: &str = "$all";
 /// An op on a stream.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Appends events if the stream is as expected. No other append has the same events, unless it repeats
-    /// this one.
+    /// Appends events if the precondition holds. Only a retry of this append may use the same events.
     Append {
         /// The condition on the stream.
         expected: Expected,
         /// The events.
         events: Arc<[u64]>,
     },
-    /// Reads the stream from its first event on, or only its last events, the last one first.
+    /// Reads the whole stream forwards, or its latest events backwards.
     Read {
-        /// How many of the last events; `None` for all from the first on.
+        /// The maximum number of events to read backwards. `None` reads the whole stream forwards.
         last: Option<u64>,
     },
     /// Subscribes to the stream, and stops after a while.
     Follow {
-        /// The last known revision, in `$all` the last known position. `None` begins at the start.
+        /// The revision to start after, or the position for `$all`. `None` starts at the beginning.
         after: Option<u64>,
-        /// For `$all`: only events of streams whose names begin like this.
+        /// Restricts a subscription to `$all` to streams whose names have this prefix.
         prefix: Option<Arc<str>>,
     },
     /// Deletes the stream.
     Delete {
-        /// The id of the event that records it.
+        /// The ID of the event that records the deletion.
         event: u64,
         /// The condition on the stream.
         expected: Expected,
@@ -94,14 +94,14 @@ pub enum Op {
 pub struct Metadata {
     /// `$tb`: only events from this revision on are visible.
     pub truncate_before: Option<u64>,
-    /// `$maxCount`: only so many of the last events are visible.
+    /// `$maxCount`: the maximum number of visible events. Older events are hidden.
     pub max_count: Option<u64>,
     /// `$maxAge`: only events younger than this are visible, in seconds.
     pub max_age: Option<u64>,
 }
 
 impl Op {
-    /// The ids of the events that it adds.
+    /// The IDs of the events that this op adds.
     pub(crate) fn events(&self) -> &[u64] {
         match self {
             Op::Append { events, .. } => events,
@@ -112,14 +112,14 @@ impl Op {
 }
 
 impl Metadata {
-    /// The metadata as an event store reads it.
+    /// Returns the metadata in the event store's JSON format.
     pub fn value(self) -> Value {
         let Metadata { truncate_before, max_count, max_age } = self;
         let all = [("$tb", truncate_before), ("$maxCount", max_count), ("$maxAge", max_age)];
         all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), Value::from(value?)))).collect()
     }
 
-    /// `None` if one of the values is no number, or a name is misspelt.
+    /// Parses metadata. Returns `None` if a value is not an unsigned integer or a field name is misspelled.
     fn read(value: &Value) -> Option<Metadata> {
         if fields::is_misspelt(value, &["event", "$tb", "$maxCount", "$maxAge"]) {
             return None;
@@ -136,10 +136,10 @@ impl Metadata {
     }
 }
 
-/// The condition of an append.
+/// The precondition of an append or a deletion.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Expected {
-    /// None.
+    /// No precondition.
     Any,
     /// The stream has no events.
     NoStream,
@@ -149,7 +149,7 @@ pub enum Expected {
     Exactly(u64),
 }
 
-/// An answer of an event store.
+/// The result of an event store op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
     /// The events were appended.
@@ -159,7 +159,7 @@ pub enum Ret {
         /// The position of the last event.
         position: u64,
     },
-    /// The stream was not as expected, and nothing was appended.
+    /// The precondition failed, and nothing was appended.
     Refused {
         /// The revision of the stream's last event, if it has any.
         last: Option<u64>,
@@ -169,7 +169,7 @@ pub enum Ret {
         /// The position of the last event of the store.
         position: u64,
     },
-    /// The stream is deleted, and nothing has changed.
+    /// The op was rejected because the stream is deleted.
     Gone,
     /// The events that were read.
     Events(Arc<Vec<Seen>>),
@@ -177,23 +177,23 @@ pub enum Ret {
     Followed {
         /// The events.
         events: Arc<Vec<Seen>>,
-        /// Everything selected up to this place was sent. `None` if there was nothing.
+        /// The revision (or position in `$all`) up to which all matching events were sent, if any.
         upto: Option<u64>,
-        /// Whether there were no more events at that moment.
+        /// Whether the subscription had reached the end of the stream.
         caught_up: bool,
     },
 }
 
-/// An event in an answer.
+/// An event in a response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Seen {
-    /// Its place in the order of all events.
+    /// The event's position in the global order.
     pub position: u64,
-    /// Its place in its stream, from 0.
+    /// The event's zero-based index in its stream.
     pub revision: u64,
     /// The id of the event.
     pub event: u64,
-    /// Its stream, in answers about `$all`.
+    /// The event's stream. Set in responses for `$all`.
     pub stream: Option<Key>,
 }
 
@@ -249,12 +249,12 @@ impl Seen {
     }
 }
 
-/// The number of the event that records a change of a stream. The store's own events have the number 0.
+/// Parses the event ID of a deletion or metadata change. ID 0 is reserved for store-generated events.
 fn recorded(value: &Value) -> Option<u64> {
     value["event"].as_u64().filter(|event| *event > 0)
 }
 
-/// A read of the last events, or a subscription. `None` if it has fields of both.
+/// Parses a backward read or a subscription. Returns `None` if `value` is malformed or has fields of both.
 fn partial_read(value: &Value) -> Option<Op> {
     if fields::is_misspelt(value, &["last", "after", "prefix"]) {
         return None;
@@ -273,7 +273,7 @@ fn partial_read(value: &Value) -> Option<Op> {
     }
 }
 
-/// The answer to an op that adds events. `None` unless it says exactly one thing.
+/// Parses the result of an op that adds events. Returns `None` if it is malformed or ambiguous.
 fn outcome_of_change(op: &Op, result: &Value) -> Option<Ret> {
     let is_gone = match &result["deleted"] {
         Value::Null => false,
@@ -424,7 +424,8 @@ impl Operation for Op {
     }
 }
 
-/// Checks that an event store kept all its events, in one order, and gave no wrong answer.
+/// Checks that an event store kept all its events in one global order, and that its responses match that
+/// order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Events;
 

@@ -1,12 +1,14 @@
-//! Checks whether the answers fit into one order: that of the positions.
+//! Checks that all responses are consistent with the global order of event positions.
 //!
-//! Let *state* p be the store after it took all events up to position p. Each answer is possible in a range
-//! of states: a read whose last event has revision r, in those from the position of r to the one before the
-//! position of r + 1. Each op is assigned the first state that its answer allows, and that is not before the
-//! state of any op that ended before it began. If there is no such state, the answers contradict each other.
-//! If there is one for every op, the ops sorted by state are an order that explains all results.
+//! Let *state* p be the store after it committed all events up to position p. Each response is possible in a
+//! range of states. For example, a read that ends at revision r is possible from the position of r until just
+//! before the position of r + 1.
 //!
-//! Answers about a stream that clients delete, or whose metadata they set, are explained by `deletions`.
+//! Each op is assigned the earliest state in its range that doesn't precede the state of any op that
+//! completed before it began. If an op has no such state, the responses contradict each other. Otherwise,
+//! sorting the ops by state gives a linearization.
+//!
+//! See `deletions` for streams that clients delete or set metadata on.
 
 use rustc_hash::FxHashMap;
 
@@ -15,7 +17,7 @@ use super::facts::{Facts, Known, Name, index, is_of_all};
 use super::{ALL, Clash, Op, Ret, Seen};
 use crate::span::Span;
 
-/// The range of states in which an answer is possible, and the ops whose answers tell its bounds.
+/// The range of states in which a response is possible, and the ops that establish its bounds.
 pub(super) struct States {
     from: Known<u64>,
     to: Option<Known<u64>>,
@@ -41,7 +43,7 @@ fn explain(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
         lines.extend(span.to().map(|to| (to, op)));
     }
     lines.sort_unstable();
-    // The latest state that an answer has shown so far, with its op; and what that was when each op began.
+    // `seen` is the latest state that any op has observed so far. `began` records it at each invocation.
     let mut seen = Known { value: 0, by: usize::MAX };
     let mut began = vec![seen; spans.len()];
     for (line, op) in lines {
@@ -71,8 +73,7 @@ fn explain(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     Ok(())
 }
 
-/// Checks that appends took effect only if the stream was as expected, and completely, and not if they were
-/// refused.
+/// Checks that each append that took effect was atomic, met its precondition and was not rejected.
 fn appends(spans: &[Span<'_, Op>], facts: &Facts<'_>) -> Result<(), Clash> {
     for asked in &facts.appends {
         // If one event of an append was seen, the revisions of the others follow from it.
@@ -152,9 +153,9 @@ fn appended_in_time(
     seen: Known<u64>,
 ) -> Result<(), Clash> {
     let asked = &facts.appends[append];
-    // The position of the first event for which it is known.
+    // Use the first event whose position is known.
     let Some(first) = asked.events.iter().find_map(|event| facts.position.get(event)) else { return Ok(()) };
-    // Before the first answer, no op has seen a position, not even 0.
+    // Before the first response, no op has observed a position, not even 0.
     if first.value > seen.value || seen.by >= spans.len() {
         return Ok(());
     }
@@ -169,7 +170,7 @@ fn appended_in_time(
     Err(Clash { sentence, ops: vec![asked.attempts[0], first.by, seen.by] })
 }
 
-/// The range of states in which the answer of an op is possible.
+/// Returns the range of states in which the op's response is possible.
 fn states(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
@@ -200,8 +201,8 @@ fn states(
                 return Err(Clash { sentence, ops: vec![op] });
             }
             let mut states = between(spans, facts, span, op, *last)?;
-            // Once its own events are in the store, an append is answered with their place instead of a
-            // refusal.
+            // Once an append's events are stored, a retry must return their position instead of being
+            // rejected.
             let done = facts.visible_from(events[0]).map(|known| Known { value: known.value - 1, ..known });
             states.to = match (states.to, done) {
                 (Some(one), Some(other)) => Some(if other.value < one.value { other } else { one }),
@@ -255,7 +256,7 @@ fn states(
                 match (caught_up, events.is_empty()) {
                     (false, _) => any,
                     (true, false) => between(spans, facts, span, op, upto)?,
-                    // There is nothing after that place. Whether the place itself exists is not known.
+                    // No event follows the starting revision, but that revision itself may not exist.
                     (true, true) => {
                         let next =
                             facts.at(Name::of(stream), first).and_then(|event| facts.visible_from(event));
@@ -273,8 +274,7 @@ fn states(
     }
 }
 
-/// A subscription to all events must send every selected one after its starting point, up to the last place
-/// that it reports.
+/// Checks that a subscription to `$all` sent exactly the matching events after `after`, up to `upto`.
 fn subscription(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
@@ -367,7 +367,7 @@ fn between(
     Ok(States { from, to })
 }
 
-/// A read of all events must return every one up to its last.
+/// Checks that a full read of `$all` returned every event up to its last position, in order.
 pub(super) fn all_events(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
@@ -416,7 +416,7 @@ pub(super) fn all_events(
         *next += 1;
     }
     for pair in events.windows(2) {
-        // The events of an append are next to each other. The store adds its own directly before an append.
+        // The events of an append are contiguous. A store-generated event immediately precedes an append.
         let is_next = if let Some(own) = facts.own.get(&pair[0].position) {
             facts.stream(pair[1].position, pair[1].event) == Some(Name { is_metadata: false, ..*own })
         } else {
@@ -436,7 +436,7 @@ pub(super) fn all_events(
     Ok(States { from: Known { value: last, by: op }, to: next })
 }
 
-/// A read of the last events of all must return the newest ones, the last one first.
+/// Checks that a backward read of `$all` returned the latest events, newest first.
 fn last_events(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,
@@ -459,7 +459,7 @@ fn last_events(
     Ok(States { from: Known { value: last, by: op }, to: next })
 }
 
-/// The last event of a read of all events must be the last one of its append.
+/// Checks that a read of `$all` doesn't end in the middle of an append.
 fn ends_whole(facts: &Facts<'_>, last: Option<&Seen>, op: usize, at: u64) -> Result<(), Clash> {
     let is_part = |last: &&Seen| facts.own.contains_key(&last.position) || !facts.is_whole(last.event);
     let Some(Seen { event, .. }) = last.filter(is_part) else { return Ok(()) };
@@ -470,7 +470,7 @@ fn ends_whole(facts: &Facts<'_>, last: Option<&Seen>, op: usize, at: u64) -> Res
     Err(Clash { sentence, ops: append.into_iter().chain([op]).collect() })
 }
 
-/// The contradiction of an op that shows a state which had ended before the op began.
+/// Reports a stale response: the op observed a state that was superseded before the op began.
 fn outdated(spans: &[Span<'_, Op>], facts: &Facts<'_>, op: usize, past: Known<u64>, to: Known<u64>) -> Clash {
     let (span, stream) = (&spans[op], spans[op].attempt.key.as_ref());
     let stream = stream.map_or_else(String::new, |stream| format!(" of {stream}"));

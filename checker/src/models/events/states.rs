@@ -1,7 +1,7 @@
-//! The states that streams had, computed from a read of all events.
+//! Reconstructs the states of streams from a full read of `$all`.
 //!
-//! Such a read has hidden events, deletions and changes of metadata too, each at its position. So it tells which events of a
-//! stream were visible at any time.
+//! That read includes hidden events, deletions and metadata changes, each with its position. It therefore
+//! determines which events of a stream were visible at any point.
 
 use rustc_hash::FxHashMap;
 
@@ -9,7 +9,7 @@ use super::facts::{Facts, Name, index};
 use super::{Clash, Expected, Metadata, Op, Seen};
 use crate::span::Span;
 
-/// The state of a stream from a position on.
+/// The state of a stream, starting at `position`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct State {
     pub(super) position: u64,
@@ -17,16 +17,16 @@ pub(super) struct State {
     pub(super) last: Option<u64>,
     /// The first revision after the last deletion.
     pub(super) since: u64,
-    /// It was deleted, and can be written again.
+    /// True if the stream is soft-deleted, so it can be recreated.
     pub(super) is_deleted: bool,
-    /// It was deleted permanently.
+    /// True if the stream is permanently deleted.
     pub(super) is_over: bool,
-    /// Its metadata was set, so an op that expects that the stream exists can find it so, even without events.
+    /// True if metadata was set. `Expected::Exists` may then hold even if the stream has no events.
     has_metadata: bool,
     metadata: Metadata,
 }
 
-/// All states of a stream in order, without the first one, in which it is empty.
+/// The states of a stream in order, excluding the initial empty state.
 #[derive(Default)]
 pub(super) struct Stream(Vec<State>);
 
@@ -35,7 +35,7 @@ impl State {
         self.last.map_or(0, |last| last + 1)
     }
 
-    /// Whether an op that expects this can change the stream.
+    /// True if an op with this precondition may change the stream.
     pub(super) fn allows(&self, expected: Expected) -> bool {
         let shown = self.last.filter(|_| !self.is_deleted);
         let holds = match expected {
@@ -46,12 +46,12 @@ impl State {
         holds && !self.is_over
     }
 
-    /// Whether an op that expects this is told that the stream is deleted.
+    /// True if an op with this precondition returns `Ret::Gone`.
     pub(super) fn is_gone(&self, expected: Expected) -> bool {
         self.is_over || self.is_deleted && expected == Expected::Exists
     }
 
-    /// The visible revisions. Subscriptions also get the event that has deleted the stream permanently.
+    /// The visible revisions. Subscriptions (`follows`) also see the tombstone of a permanent deletion.
     pub(super) fn visible(&self, follows: bool) -> std::ops::Range<u64> {
         let next = self.next();
         if self.is_over && !follows {
@@ -69,7 +69,7 @@ impl State {
         self
     }
 
-    /// Whether the first of the visible events may be too old by now.
+    /// True if `$maxAge` is set, so the oldest events may have expired.
     pub(super) fn has_age(&self) -> bool {
         self.metadata.max_age.is_some()
     }
@@ -84,7 +84,7 @@ impl Stream {
     }
 }
 
-/// The states of all streams that clients delete, or whose metadata they set. `by` is the read of all events.
+/// Computes the states of the streams that clients delete or set metadata on. `by` is the read of `$all`.
 pub(super) fn states<'a>(
     spans: &[Span<'a, Op>],
     facts: &Facts<'a>,
@@ -94,7 +94,8 @@ pub(super) fn states<'a>(
     let mut streams: FxHashMap<&str, Stream> = FxHashMap::default();
     for Seen { position, event, stream, .. } in events {
         let Some(name) = stream.as_ref().map(Name::of) else { continue };
-        // When a deleted stream is written again, the store's own event and the next one take effect together.
+        // When a deleted stream is recreated, the store-generated event takes effect together with the
+        // append.
         if !facts.changed.contains(name.stream) || facts.own.contains_key(position) {
             continue;
         }
@@ -118,7 +119,7 @@ pub(super) fn states<'a>(
     Ok(streams)
 }
 
-/// What an op expects of a stream, and the state after it.
+/// Returns the op's precondition and the state of the stream after the op.
 fn after(before: State, op: &Op) -> (Expected, State) {
     match op {
         Op::Append { expected, events } => {

@@ -7,10 +7,10 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// The first number of events that record deletions.
+/// The lowest event ID used for deletions.
 const DELETIONS: u64 = 1000;
 
-/// A plain implementation of the store: all events in their order.
+/// A reference implementation of the store: a list of all events in order.
 #[derive(Clone, Default)]
 struct Store(Vec<(Key, u64, u64)>);
 
@@ -49,7 +49,8 @@ impl Store {
                 if is_deleted && *expected == Expected::Exists {
                     return Ret::Gone;
                 }
-                // An append that expects no stream is only known since the last deletion, unless the stream is still deleted.
+                // A `NoStream` append is deduplicated only against events since the last deletion, unless the
+                // stream is still deleted.
                 let is_known =
                     |at: &usize| is_as_expected || *expected != Expected::NoStream || self.0[*at].1 >= since;
                 if let Some(at) = there.filter(is_known) {
@@ -100,8 +101,8 @@ impl Store {
                         && prefix.as_ref().is_none_or(|prefix| name.starts_with(&prefix[..]))
                 };
                 let events: Vec<Seen> = all.iter().filter(is_wanted).cloned().collect();
-                // A real server may report a later place, since it may have events of its own there. That
-                // says nothing about ours.
+                // A real server may report a later position because of its internal events. That reveals
+                // nothing about the clients' events.
                 let upto = events.last().map(place).max(*after);
                 Ret::Followed { events: Arc::new(events), upto, caught_up: true }
             }
@@ -123,7 +124,7 @@ fn metadata_of(stream: &Key) -> Key {
     Key::new(format!("$${}", stream.as_str()))
 }
 
-/// Whether the remaining ops can follow in some order.
+/// True if the remaining ops can be linearized, starting from `store`.
 fn can_follow(store: &Store, left: &BTreeSet<usize>, all: &[Attempt<Op, Ret>]) -> bool {
     if left.iter().all(|op| all[*op].ret().is_none()) {
         return true;
@@ -142,7 +143,7 @@ fn can_follow(store: &Store, left: &BTreeSet<usize>, all: &[Attempt<Op, Ret>]) -
     })
 }
 
-/// Turns two random numbers into the op with this number, and its stream. Appends with the same events are always the same.
+/// Builds an op and its stream from two random numbers. Appends with the same events are always identical.
 fn asked((stream, kind): (usize, u64), number: usize) -> (Key, Op) {
     let key = |name: &str| Key::new(name);
     match kind {
@@ -166,7 +167,7 @@ fn asked((stream, kind): (usize, u64), number: usize) -> (Key, Op) {
     }
 }
 
-/// A history in which each op takes effect at some moment between its lines; then one answer may be changed.
+/// Generates a linearizable history, and then corrupts one response if `lie` is set.
 fn history(steps: &[((usize, u64), u8, u8)], lie: Option<(usize, u64)>) -> History<Op, Ret> {
     let (mut store, mut attempts, mut line) = (Store::default(), Vec::new(), 0);
     let mut open: Vec<usize> = Vec::new();
@@ -189,12 +190,12 @@ fn history(steps: &[((usize, u64), u8, u8)], lie: Option<(usize, u64)>) -> Histo
             let key = attempt.key.clone().unwrap();
             let ret = (*fate != 9).then(|| store.apply(&key, &attempt.op));
             attempt.completed = Some(moment(line));
-            // Some ops take effect, but their answers are lost.
+            // Some ops take effect, but their responses are lost.
             attempt.outcome = ret.filter(|_| *fate < 7).map_or(Outcome::Info(String::new()), Outcome::Ok);
             line += 1;
         }
     }
-    // Without a read of all events, it is not known what a stream lacks.
+    // The checker needs a final read of `$all` to know which events other reads missed.
     let key = Key::new(ALL);
     attempts.push(Attempt {
         process: Process(steps.len() as u64),
@@ -215,7 +216,7 @@ fn history(steps: &[((usize, u64), u8, u8)], lie: Option<(usize, u64)>) -> Histo
                     Ret::Appended { revision: revision + 1, position }
                 }
                 Ret::Appended { revision, position } => Ret::Appended { revision, position: position + 1 },
-                // A later position could be that of an event of the store itself.
+                // Decrement the position, because a later one could belong to a store-generated event.
                 Ret::Changed { position } => Ret::Changed { position: position - 1 },
                 Ret::Refused { last } => {
                     Ret::Refused { last: last.map_or(Some(0), |last| last.checked_sub(1)) }
@@ -259,7 +260,7 @@ proptest! {
         lines in 0..16_u64,
     ) {
         let mut history = history(&steps, None);
-        // Ops in progress at that line have no answer, and no read shows all events.
+        // Truncate the history. Ops in flight lose their responses, and the final read may be cut off.
         history.attempts.retain(|attempt| attempt.invoked.index < lines);
         for attempt in &mut history.attempts {
             if attempt.completed.is_some_and(|end| end.index >= lines) {

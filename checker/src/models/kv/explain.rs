@@ -1,11 +1,11 @@
-//! Explains in words what contradicts the text of a get.
+//! Explains why the result of a get is invalid.
 //!
-//! Only a put removes text, and the text of a get begins with that of the last put. Take a get, and an op
-//! that ended before it. If all puts of texts that the get's text begins with came before that op, no put
-//! came between the two. Then everything that was present after the op is also present for the get: its text
-//! begins with the text that was put or got by the op, or contains the text that was appended by it. A get
-//! without that text is a contradiction between two ops. And two appends, one after the other, are in that
-//! order in the text; this takes three ops.
+//! Only a put removes data, and a get's result starts with the value of the last put. Consider a get and an
+//! op that completed before it began. If every put of a prefix of the result precedes that op, then no put
+//! took effect between the two. The result must then start with the string that the op put or read, or
+//! contain the string that it appended. Otherwise, these two ops contradict each other.
+//!
+//! Two sequential appends must also appear in the result in order. That contradiction involves three ops.
 
 use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
 use crate::kv::{Kv, Op, Ret};
@@ -13,14 +13,14 @@ use crate::span::Span;
 
 type Prefix<'r, 'a> = &'r Refuted<'a, Kv>;
 
-/// Explains why no order explains the text that was got.
+/// Explains why a get can't be linearized.
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let culprit = refuted.culprit();
     let Some(Ret::Value(text)) = culprit.ret() else { return in_general(refuted) };
     contradiction(refuted, text).unwrap_or_else(|| left_with(refuted))
 }
 
-/// A contradiction between two or three ops. There is none in a history that can be explained.
+/// Finds a contradiction between two or three ops. A linearizable history has none.
 fn contradiction(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
     let puts = Puts::of(refuted, text);
     never_asked(refuted, text)
@@ -30,7 +30,7 @@ fn contradiction(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
 
 // --- the contradictions ---------------------------------------------------------------------------
 
-/// The text ends with something that no op wrote.
+/// Detects a result that ends with a string that no op wrote.
 fn never_asked(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
     let ends_so = |span: &Span<'_, Op>| writes(span).is_some_and(|written| text.ends_with(written));
     if text.is_empty() || refuted.spans.iter().any(|span| ends_so(span) && !span.attempt.failed()) {
@@ -55,7 +55,7 @@ fn never_asked(refuted: Prefix<'_, '_>, text: &str) -> Option<Explanation> {
     Some(Explanation { sentence: format!("{answer}, but {why}"), named: also(refuted, other) })
 }
 
-/// A text is missing that was present and that no put replaced.
+/// Detects a lost write: the result lacks a string that was present earlier and that no put replaced.
 fn lost(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanation> {
     let from = refuted.culprit().from();
     let other = refuted.last_before(|span| {
@@ -79,13 +79,13 @@ fn lost(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanation>
     })
 }
 
-/// Two appends, one after the other, are in the text in reverse order.
+/// Detects two sequential appends that appear in the result in reverse order.
 fn swapped(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanation> {
     let from = refuted.culprit().from();
     let places = refuted.spans.iter().enumerate().filter(|(_, span)| span.end() < from);
     let places: Vec<Place<'_, '_>> = places.filter_map(|all| Place::of(all, text)).collect();
-    // For each index, the place that comes first in the text among those from there on. They are in the order
-    // of their invocations.
+    // `places` is in invocation order. For each of its suffixes, find the append with the lowest
+    // `last_start`.
     let mut earliest: Vec<usize> = (0..places.len()).collect();
     for number in (1..places.len()).rev() {
         if places[earliest[number]].last_start < places[earliest[number - 1]].last_start {
@@ -104,7 +104,7 @@ fn swapped(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanati
     })
 }
 
-/// Where the text of an append may be in a longer one.
+/// The location of an appended string in a get's result.
 struct Place<'s, 'a> {
     number: usize,
     span: &'s Span<'a, Op>,
@@ -126,7 +126,7 @@ impl<'s, 'a> Place<'s, 'a> {
     }
 }
 
-/// The general explanation: the states that all earlier ops together allow.
+/// The fallback explanation, which lists the states that are possible after all earlier ops.
 fn left_with(refuted: Prefix<'_, '_>) -> Explanation {
     let last = refuted.last_before(|_| true);
     let (Some(states), Some(other)) = (refuted.possible_states(), last) else { return in_general(refuted) };
@@ -147,7 +147,8 @@ fn is_put_after(refuted: Prefix<'_, '_>, op: &Span<'_, Op>) -> bool {
     refuted.spans.iter().filter(later).any(|span| matches!(span.attempt.op, Op::Put(_)))
 }
 
-/// Of the puts of texts that a longer one begins with, the two that end last, by their first and last lines.
+/// The invocation and completion lines of the last two puts to complete, among those that wrote a prefix of
+/// the get's result.
 struct Puts([Option<(u64, u64)>; 2]);
 
 impl Puts {
@@ -165,7 +166,7 @@ impl Puts {
         Puts(last.map(|put| put.map(|(end, from)| (from, end))))
     }
 
-    /// Whether none of them, except this op itself, can have taken effect after it.
+    /// True if none of these puts, other than `op` itself, can have taken effect after `op`.
     fn none_after(&self, op: &Span<'_, Op>) -> bool {
         let others = self.0.iter().flatten().filter(|&&(from, _)| from != op.from());
         others.max_by_key(|&&(_, end)| end).is_none_or(|&(_, end)| end <= op.from())
@@ -178,7 +179,7 @@ fn also(refuted: Prefix<'_, '_>, other: Option<usize>) -> Vec<usize> {
 
 // --- phrases --------------------------------------------------------------------------------------
 
-/// The text that an op writes.
+/// The string that an op writes.
 fn writes<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
     match &span.attempt.op {
         Op::Get => None,
@@ -186,7 +187,7 @@ fn writes<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
     }
 }
 
-/// Such as "process 3 got "ab" from n1 (index 41)".
+/// Describes an op and its result, for example `process 3 got "ab" from n1 (index 41)`.
 fn statement(span: &Span<'_, Op>) -> String {
     match span.ret() {
         Some(Ret::Value(text)) => {
@@ -198,7 +199,7 @@ fn statement(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// Such as "process 1's append of "b" to n2 (index 37)".
+/// Names an op, for example `process 1's append of "b" to n2 (index 37)`.
 fn op_name(span: &Span<'_, Op>) -> String {
     let (process, index) = (span.attempt.process, index(span));
     let (f, text) = match &span.attempt.op {
@@ -209,12 +210,12 @@ fn op_name(span: &Span<'_, Op>) -> String {
     format!("process {process}'s {f} of {}{} {index}", shown(text), place("to", span))
 }
 
-/// How much of a long text is shown: a little of its beginning and more of its end, where growing texts
-/// differ.
+/// The number of leading characters shown of a long string. `END` is larger, because strings that grow by
+/// appends differ at the end.
 const START: usize = 12;
 const END: usize = 36;
 
-/// A text for people: quoted, and without its middle if it is long.
+/// Quotes a string for display, eliding the middle if it is long.
 pub(crate) fn shown(text: &str) -> String {
     let length = text.chars().count();
     if length <= START + END {

@@ -1,20 +1,19 @@
-//! A map of texts: a key is got, put and appended to.
+//! A key-value store of strings, with get, put and append.
 //!
-//! A key that is not there reads as the empty text. An append adds to the end of the text, so the text shows
-//! the order of all appends since the last put. That is why such histories say more than those of registers:
-//! a get of `ab` tells more than a read of 2.
+//! A missing key reads as the empty string. A key's value shows the order of all appends since the last put,
+//! so these histories reveal more than register histories. For example, a get of `ab` identifies two writes
+//! and their order, while a register read identifies only the last write.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
-//! | get | `"f":"get","value":null` | `"value":"ab"`, or `"value":""` when not there |
+//! | get | `"f":"get","value":null` | `"value":"ab"`, or `"value":""` if the key is missing |
 //! | put | `"f":"put","value":"a"` | `"value":"a"` |
 //! | append | `"f":"append","value":"b"` | `"value":"b"` |
 //!
-//! Where each append has a text of its own, one get shows the order of all appends before it, and a rule
-//! decides without a search. For histories in which texts repeat, [`Kv`] makes the general search faster in a
-//! similar way.
+//! If the appended strings are unique, a get gives the order of the appends before it, and a rule decides
+//! without a search. If strings repeat, [`Kv`] uses the results of gets to speed up the general search.
 
 mod explain;
 
@@ -36,20 +35,20 @@ use crate::verdict::Verdict;
 /// An op on a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Returns the text.
+    /// Returns the value.
     Get,
-    /// Replaces the text.
+    /// Replaces the value.
     Put(Arc<str>),
-    /// Adds to the end of the text.
+    /// Appends a string to the value.
     Append(Arc<str>),
 }
 
-/// An answer of a key.
+/// The result of an op on a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// The text that was got.
+    /// The string that a get returned.
     Value(Arc<str>),
-    /// A put or an append was carried out.
+    /// A put or an append was applied.
     Done,
 }
 
@@ -118,34 +117,36 @@ impl Operation for Op {
 /// The content of a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Text {
-    /// This text.
+    /// An exact value.
     Known(Arc<String>),
-    /// A text that no get's answer begins with. It makes no difference which one.
+    /// Any string that is not a prefix of a get's result. All such strings are equivalent.
     Unseen,
 }
 
 /// The model of a key.
 ///
-/// With 10 appends open there are 3 628 800 orders of them, each of which leaves another text. Almost all of
-/// these texts are irrelevant: if no get's answer begins with a text, no get can follow before the next put,
-/// whatever is appended. So all such texts are one state, [`Text::Unseen`], and the search need not
-/// distinguish their orders. This loses nothing. Appending to such a text leaves such a text, a put replaces
-/// it whatever it was, and no answered get returned it.
+/// Ten concurrent appends have 3,628,800 orders, and each order produces a different string. Almost all of
+/// these strings are irrelevant: if a string is not a prefix of any get's result, no get can be linearized
+/// until the next put. The model merges all such strings into one state, [`Text::Unseen`], so the search
+/// doesn't have to distinguish their orders.
+///
+/// This doesn't affect the verdict. An unseen string stays unseen after an append, a put replaces it
+/// regardless of its content, and no get returned it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Kv {
-    /// All texts that were got; `None` to distinguish all texts.
+    /// The results of all gets, or `None` to distinguish all strings.
     pub(crate) got: Option<Vec<Arc<str>>>,
-    /// The same texts, sorted when they are first needed.
+    /// A sorted copy of `got`, built on first use.
     sorted: OnceLock<Vec<Arc<str>>>,
 }
 
 impl Kv {
-    /// The model that distinguishes all texts. Both models must give the same verdicts.
+    /// Creates a model that distinguishes all strings. It must give the same verdicts as [`Kv::of`].
     pub fn plain() -> Kv {
         Kv { got: None, sorted: OnceLock::new() }
     }
 
-    /// The model that distinguishes only the texts that matter in this history.
+    /// Creates a model that distinguishes only the strings that matter in this history.
     pub fn of(history: &History<Op, Ret>) -> Kv {
         let answers = history.attempts.iter().filter_map(Attempt::ret);
         let got = answers.filter_map(|ret| match ret {
@@ -163,7 +164,7 @@ impl Kv {
                 sorted.dedup();
                 sorted
             });
-            // Sorted, the texts that begin with it are neighbours, and it would come directly before them.
+            // In sorted order, the strings with this prefix are contiguous and start at its insertion point.
             let place = sorted.partition_point(|other| **other < *text);
             sorted.get(place).is_some_and(|other| other.starts_with(&*text))
         });
@@ -171,7 +172,7 @@ impl Kv {
     }
 }
 
-/// An unanswered text is compared with the texts that were got only if these are no more than this.
+/// The maximum number of gets for which `thin` compares indeterminate writes with their results.
 const FEW_GOT: usize = 16;
 
 impl Model for Kv {
@@ -179,7 +180,7 @@ impl Model for Kv {
     type State = Text;
 
     fn init(&self) -> Text {
-        // Every text begins with the empty one.
+        // The empty string is a prefix of every result.
         Text::Known(Arc::default())
     }
 
@@ -194,7 +195,7 @@ impl Model for Kv {
         next.push(after);
     }
 
-    /// Along a single order, all texts can be kept.
+    /// Keeps the exact string, because replaying a single order doesn't need to merge states.
     fn advance(&self, state: &mut Text, op: &Op, ret: Option<&Ret>, _: Interval) -> Option<bool> {
         let Text::Known(text) = state else { return None };
         match (op, ret) {
@@ -210,8 +211,9 @@ impl Model for Kv {
         *op == Op::Get
     }
 
-    /// An unanswered text is of no use if no get's answer contains it: until the next put, every get would
-    /// return it. Where there are many gets, this is not worth the comparisons.
+    /// Drops indeterminate writes whose string appears in no get's result. Had such a write taken effect,
+    /// every get until the next put would include it. With many gets, the comparisons aren't worth their
+    /// cost.
     fn thin(&self, ops: &mut Vec<Span<'_, Op>>) {
         let got: Vec<&str> = ops
             .iter()
@@ -247,19 +249,19 @@ impl Model for Kv {
     }
 }
 
-/// The checker for maps of texts.
+/// The linearizability checker for key-value stores of strings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KvChecker {
     setup: Setup,
 }
 
-/// Checks maps of texts.
+/// Returns a checker for key-value stores of strings.
 pub fn kv() -> KvChecker {
     KvChecker::default()
 }
 
 impl KvChecker {
-    /// The same checker with another engine or other reductions.
+    /// Sets the engine and the reductions to use.
     #[must_use]
     pub fn with(self, setup: Setup) -> KvChecker {
         KvChecker { setup }
@@ -271,7 +273,7 @@ impl Checker<Op, Ret> for KvChecker {
         "kv"
     }
 
-    /// Distinguishes all texts, since it is not known yet which ones will be got.
+    /// Distinguishes all strings, because the results of future gets aren't known yet.
     fn watch(
         &self,
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,

@@ -1,16 +1,16 @@
-//! What fencing promises: each holder gets a greater number than those before it, and a write is accepted exactly if no
-//! greater number has been seen.
+//! The model of fencing tokens. Each holder gets a higher token than all earlier holders, and a write is
+//! accepted if and only if the resource hasn't seen a higher token.
 
 use crate::evidence::explain::{self, Explanation, Refuted, index};
 use crate::interface::{Interval, Model};
 use crate::models::lock::{Op, Ret};
 
-/// The numbers of one lock.
+/// The token state of one lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Numbers {
-    /// The last one that a holder got.
+    /// The last token issued to a holder.
     given: u64,
-    /// The greatest one that was seen in a write, or more. What was written before the first op is not known.
+    /// A lower bound on the highest token written. Writes from before the history began are unknown.
     seen: u64,
     /// Whether `seen` is exact.
     is_known: bool,

@@ -1,21 +1,22 @@
-//! A lock. Each client holds it alone.
+//! Checks mutual exclusion for a lock.
 //!
-//! A client holds a lock from the answer to its `acquire` until it sends a `release`. If that certainly did not happen
-//! (`fail`), it still holds the lock. If the end of any of its ops is unknown (`info`), the client is gone, and holds nothing
-//! any more. Two clients must never hold one lock at the same time. That is all, so locks may expire, and a client may get
-//! a lock that it holds already.
+//! A client holds a lock from the completion of its `acquire` until it invokes `release`. If the release
+//! definitely didn't happen (`fail`), the client still holds the lock. If any of its ops has an unknown
+//! outcome (`info`), the client counts as crashed and holds no locks. The only rule is that two clients never
+//! hold the same lock at the same time. Locks may therefore expire, and a client may acquire a lock that it
+//! already holds.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
-//! | acquire | `"f":"acquire","value":7`, the number of the hold, or null | the same; with `"result":false` if it is held by another client |
+//! | acquire | `"f":"acquire","value":7`, an ID for this acquisition, or null | the same; with `"result":false` if another client holds the lock |
 //! | release | `"f":"release","value":7` | the same; with `"result":false` if the client no longer held it |
-//! | write | `"f":"write","value":3`, the number that `acquire` returned as its `result` | the same; with `"result":false` if it was refused |
+//! | write | `"f":"write","value":3`, the fencing token that `acquire` returned as its `result` | the same; with `"result":false` if it was rejected |
 //!
-//! *Fencing*: each holder gets a greater number than those before it, and sends it with each write to what the lock is to
-//! protect, which refuses smaller numbers than it has seen. Then two clients may hold the lock, and no harm is done. So of a
-//! lock with such numbers and writes, only the numbers are checked.
+//! With *fencing*, each holder gets a higher token than all earlier holders and sends it with every write.
+//! The protected resource rejects a token if it has seen a higher one, which makes overlapping holders
+//! harmless. So if a lock has both tokens and writes, only the tokens are checked.
 //!
 //! A [mutex](super::mutex) has the same ops, and anyone may release it.
 
@@ -42,30 +43,30 @@ use crate::verdict::{By, Verdict, Witness};
 
 const HELD_TWICE: &str = "lock held twice";
 
-/// An op on a lock, with the number of the hold: 0 without one.
+/// An op on a lock. `Acquire` and `Release` carry the acquisition's ID, or 0 if it has none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Op {
-    /// Asks for the lock.
+    /// Tries to acquire the lock.
     Acquire(u64),
-    /// Gives it back.
+    /// Releases the lock.
     Release(u64),
-    /// Writes to what the lock protects, with the number from the answer to `acquire`.
+    /// Writes to the protected resource, with the fencing token that `acquire` returned.
     Write(u64),
 }
 
-/// An answer.
+/// The result of a lock op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// It was done.
+    /// The op succeeded.
     Done,
     /// Another client held the lock, or this one no longer held it.
     Refused,
-    /// The client has the lock, with a greater number than all clients that had it before.
+    /// The client acquired the lock with this fencing token, which must exceed all earlier tokens.
     Token(u64),
 }
 
 impl Ret {
-    /// Whether it was done.
+    /// Returns `Done` if `done` is true, and `Refused` otherwise.
     pub fn of(done: bool) -> Ret {
         if done { Ret::Done } else { Ret::Refused }
     }
@@ -105,7 +106,7 @@ impl Operation for Op {
         Answered { value: self.ask().value, result }
     }
 
-    /// Other data in the answer, such as a lease, is skipped.
+    /// Ignores extra data in the response, such as a lease.
     fn read_answer(&self, answered: &Answered) -> Result<Ret, Unreadable> {
         if answered.value == Value::Bool(false) {
             return match &answered.result {
@@ -129,7 +130,7 @@ impl Operation for Op {
         }
     }
 
-    /// Releases and writes show nothing unless a client has got the lock.
+    /// Only acquires count, because releases and writes prove nothing unless a client acquired the lock.
     fn is_write(&self) -> bool {
         matches!(self, Op::Acquire(_))
     }
@@ -139,7 +140,8 @@ impl Operation for Op {
     }
 }
 
-/// Checks that no two clients hold a lock at the same time, or, with fencing, that none can do harm.
+/// Checks that no two clients hold a lock at the same time. For a lock with fencing, checks the tokens
+/// instead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lock;
 
@@ -179,7 +181,7 @@ impl Checker<Op, Ret> for Lock {
     }
 }
 
-/// Writes are checked only for locks whose holders get numbers.
+/// Reports a write that can't be checked because no `acquire` of its lock returned a fencing token.
 fn writes_without_numbers(history: &History<Op, Ret>) -> Option<Caveat> {
     let numbered = history.attempts.iter().filter(|one| matches!(one.ret(), Some(Ret::Token(_))));
     let numbered: HashSet<Option<&Key>> = numbered.map(|one| one.key.as_ref()).collect();
@@ -192,7 +194,8 @@ fn writes_without_numbers(history: &History<Op, Ret>) -> Option<Caveat> {
     )))
 }
 
-/// The same for clients that use a lock at most for this time from when they asked for it, since its lease may end then.
+/// Checks mutual exclusion for locks with a lease of this duration. A client stops holding the lock when the
+/// lease may have expired, measured from the invocation of its `acquire`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leased(pub Duration);
 
@@ -214,7 +217,7 @@ impl Checker<Op, Ret> for Leased {
     }
 }
 
-/// Checks that no lock has two holders, except locks with fencing. No hold is longer than `most`.
+/// Checks mutual exclusion for all locks that are not in `fenced`. `most` is the lease duration.
 fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, most: Duration) -> Verdict {
     const SINCE: &str = "a lock has one holder";
     let order = Order::from_history(history);
@@ -276,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    /// The verdict on lines such as `1 acquire`, `1 ok`, `1 write 7`, `1 refused`.
+    /// Checks a history given as lines such as `1 acquire`, `1 ok`, `1 write 7` and `1 refused`.
     fn verdict(lines: &[&str]) -> String {
         let mut pairing = Pairing::default();
         for (index, line) in (0..).zip(lines) {
@@ -335,7 +338,7 @@ mod tests {
             "process 1's write with the number 1 (index 7) was accepted, though process 2 had written with 2 (index 5)"
         );
         assert!(is_invalid(&["2 write 2", "2 ok", "2 write 2", "2 refused"]));
-        // Only the open write explains the refusal, so it has happened.
+        // Only the pending write explains the rejection, so it must have taken effect.
         assert!(is_invalid(&[
             "1 write 1",
             "1 ok",

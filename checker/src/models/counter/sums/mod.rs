@@ -50,10 +50,10 @@ const REPAIRS: [Effort; 7] = [
     Effort { back: 2048, width: 256, subsets: 16 },
 ];
 
-/// About how many bytes the search needs for an op.
+/// The estimated memory use per op, in bytes.
 const BYTES: usize = 96;
 
-/// Uses at most half of the remaining budget.
+/// Searches for a linearization, using at most half of the remaining budget.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "a search is given a model and a state, however small")]
 pub(super) fn decide(_: &Counter, initial: &i64, spans: &[Span<'_, Op>], meter: &Meter) -> Ruling {
     let order = meter.lend(2).and_then(|lent| find_order(*initial, spans, lent.meter()));
