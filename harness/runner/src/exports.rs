@@ -43,7 +43,7 @@ pub mod etcd {
 }
 
 pub mod redis {
-    //! The client for Redis, our own cache, and their benchmarks.
+    //! The Redis client, the bundled cache, and their benchmarks.
 
     #[cfg(feature = "bench")]
     pub use crate::benchmarks::redis as bench;
@@ -56,7 +56,7 @@ pub mod redis {
 }
 
 pub mod kurrent {
-    //! The client for the streams of Kurrent, our own event store, and their benchmarks.
+    //! The Kurrent streams client, the bundled event store, and their benchmarks.
 
     #[cfg(feature = "bench")]
     pub use crate::benchmarks::kurrent as bench;

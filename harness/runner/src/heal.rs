@@ -12,20 +12,20 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::registry;
 
-/// Heals the faults and removes the data that the run with this folder has left. `tell` gets a line for each, and
-/// for each run beside it that has left something, too.
+/// Heals the faults and removes the data that a run left behind. Calls `tell` with a line for each item, and
+/// for each neighboring run that also needs cleanup.
 ///
-/// It runs the commands that are recorded in the folder.
+/// This executes the commands that are recorded in the run directory.
 ///
 /// # Errors
-/// The folder is not that of a run that has ended, or something is still left.
+/// Fails if the directory doesn't belong to a run that has ended, or if the cleanup is incomplete.
 pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(), Error> {
     let cleanup = Cleanup::read(Folder::open(run_folder)?, registry::client)?;
     if cleanup.is_empty() {
         tell("this run left nothing to heal or remove");
     }
     cleanup.undo_all(Duration::ZERO, tell).await;
-    // `latest` may have moved on since the run that was killed.
+    // `latest` may now point to a newer run than the one that was killed.
     for line in cleanup.of_other_runs() {
         tell(&line);
     }

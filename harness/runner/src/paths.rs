@@ -1,4 +1,4 @@
-//! Where programs and system files are found.
+//! Finds programs, and recognizes the paths of system files.
 
 use std::env;
 use std::ffi::OsStr;
@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use system_url::is_url;
 
-/// The path of a program. A bare name is searched in `PATH`, as when it is started.
+/// Returns the path of a program. A bare name is looked up in `PATH`, as it is when the program is started.
 pub(crate) fn find_program_of(program: &Path) -> PathBuf {
     let is_bare = program.components().count() == 1;
     let found = program.to_str().filter(|_| is_bare).and_then(find_program);
     found.unwrap_or_else(|| program.to_owned())
 }
 
-/// The path of the program with this name in a folder of `PATH`.
+/// Searches `PATH` for an executable with this name.
 fn find_program(name: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
     env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| is_program(path))
@@ -30,7 +30,8 @@ pub fn is_compose_file(system: &str) -> bool {
     Path::new(system).extension().is_some_and(is_yaml) && !is_url(system)
 }
 
-/// Whether this is the path of a system file or a Compose file, existing or not, and not the name or the URL of a system.
+/// True if `system` is the path of a system file or a Compose file, rather than a name or a URL. The file
+/// need not exist.
 pub fn is_file(system: &str) -> bool {
     let is_path =
         system.contains('/') || Path::new(system).extension().is_some_and(|ending| ending == "toml");

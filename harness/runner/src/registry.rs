@@ -76,7 +76,7 @@ mod tests {
 
     use workload::Name;
 
-    /// Programs of earlier releases read `workloads`, and a run asks `serves`.
+    /// Callers written for earlier releases use `workloads`, but a run uses `serves`, so the two must agree.
     #[test]
     fn clients_serve_the_workloads_that_they_list() {
         let of_systems =

@@ -27,7 +27,7 @@ use crate::execution::recorder::{PlainLine, Recorder, Tally};
 
 #[doc(hidden)]
 impl<'a> Drive<'a> {
-    /// Clients with `concurrency` slots, spread over the nodes.
+    /// Creates a driver with `concurrency` client slots, spread over the nodes.
     pub fn new<W, G>(
         workload: &'a W,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
@@ -62,7 +62,7 @@ impl Recorder {
         self.complete(process, invalid_outcome(&response), Some(response))
     }
 
-    /// The whole history and its figures. Nothing may be recorded afterwards.
+    /// Returns the whole history and its statistics. Nothing may be recorded afterwards.
     ///
     /// # Panics
     /// The recorded ops are not of type `O`.
@@ -74,7 +74,7 @@ impl Recorder {
     }
 }
 
-/// The same attempt with the types of its workload.
+/// Converts an attempt to the workload's types.
 fn typed<O: Operation>(attempt: Attempt<Plain, Answered>) -> Result<Attempt<O, O::Ret>, Unreadable> {
     let Attempt { process, node, key, op, invoked, completed, outcome } = attempt;
     let op = O::read_ask(&op.0)?;
@@ -86,12 +86,12 @@ fn typed<O: Operation>(attempt: Attempt<Plain, Answered>) -> Result<Attempt<O, O
     Ok(Attempt { process, node, key, op, invoked, completed, outcome })
 }
 
-/// In release 0.1.2, the name of a system decides how its members are replaced, whatever its protocol. That still
-/// holds for a protocol that does not replace members itself.
+/// In release 0.1.2, a system's name determined how its members were replaced, regardless of its protocol.
+/// This is still the fallback for a protocol that doesn't implement membership changes.
 impl DefaultMembership for Cluster {
     fn default_membership(&self) -> Option<&'static dyn Membership> {
         match self.system.name() {
-            // It can have any name.
+            // A user-defined system may have the same name as a built-in one.
             _ if self.system.is_user_defined() => None,
             "raft" | "event-store" | "etcd" => Some(&etcd::membership::Members),
             "cache" => Some(&redis::cache::membership::Members),

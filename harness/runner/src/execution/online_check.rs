@@ -1,11 +1,11 @@
-//! Checks the history while the run goes on, so that the run can end at the first violation.
+//! Checks the history during the run, so that the run can end at the first violation.
 //!
-//! Every line also goes to the threads of this check. They lag behind by the longest open op, and end the run as
-//! soon as a result cannot be explained. The verdict of the run comes from the whole history afterwards, with
-//! all the evidence, as without this check.
+//! Each history line is also sent to the checker threads. They lag behind by the longest open op, and end the
+//! run as soon as they find a violation. The verdict still comes from a check of the whole history after the
+//! run.
 //!
-//! Lines wait in a queue of bounded length. If the check cannot keep up, recording waits for it: that slows the
-//! clients down and loses nothing.
+//! Lines wait in a bounded queue. If a checker can't keep up, recording blocks. This slows the clients down,
+//! but loses no lines.
 
 use std::any::Any;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 use checker::{Verdict, Witness};
 use tokio_util::sync::CancellationToken;
 
-/// How many lines may wait to be checked.
+/// The capacity of each checker's queue, in lines.
 const WAITING: usize = 1 << 16;
 
 /// A line of any workload. Erasing its type avoids compiling the channel code once per workload.
@@ -33,17 +33,17 @@ impl Feeds {
     }
 }
 
-/// One thread for each checker of the workload.
+/// Runs each checker that can detect a violation early on its own thread.
 pub(crate) struct OnlineCheck {
     /// Cancelled at the first violation.
     ending: CancellationToken,
-    /// That violation.
+    /// The first violation.
     found: Arc<OnceLock<Witness>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl OnlineCheck {
-    /// No check so far. The first violation will cancel `ending`.
+    /// Creates an empty set of checks. The first violation will cancel `ending`.
     pub(crate) fn new(ending: CancellationToken) -> OnlineCheck {
         OnlineCheck { ending, found: Arc::default(), threads: Vec::new() }
     }
@@ -66,7 +66,7 @@ impl OnlineCheck {
         }));
     }
 
-    /// Is cancelled at the first violation, and when the run is.
+    /// Returns a token that is cancelled at the first violation, or when the run is cancelled.
     pub(crate) fn ending(&self) -> &CancellationToken {
         &self.ending
     }
@@ -76,7 +76,8 @@ impl OnlineCheck {
         self.found.get()
     }
 
-    /// Waits until the last lines are checked. All senders of lines must be gone.
+    /// Waits for the checks to finish, and describes the first violation. The [`Feeds`] must be dropped
+    /// first.
     pub(crate) fn conclude(self) -> Option<String> {
         for thread in self.threads {
             thread.join().expect("checkers do not panic");

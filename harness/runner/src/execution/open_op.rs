@@ -1,4 +1,4 @@
-//! An op that a client is carrying out, in the terms of each protocol that its workload supports.
+//! An op that a client is executing, translated to each protocol that its workload supports.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -19,34 +19,34 @@ use crate::settings::secrets::Secrets;
 
 const IS_SERVED: &str = "a client gets only the ops of workloads that it serves";
 
-/// An op without an outcome so far.
+/// An op in progress.
 pub(super) struct Open<W: Workload> {
     workload: Arc<W>,
     translations: Translations<W>,
     key: Option<Key>,
     pub(super) op: W::Op,
-    /// When it began.
+    /// The time at which the op was invoked.
     pub(super) since: Instant,
     timeout: Duration,
     sql: Option<Terms>,
-    /// Those of an application. The op has their stand-ins, and only the client sees their values.
+    /// The application's secrets. The op contains placeholders, and only the client sees the real values.
     pub(super) secrets: Option<Arc<Secrets>>,
-    /// Its calls to a store, once the first one was made.
+    /// The state of the op's calls to a store. `None` before the first call.
     exchange: Option<Box<dyn Exchange<W>>>,
     pub(super) outcome: Option<Outcome<W::Ret>>,
     pub(super) cause: Option<Cause>,
 }
 
-/// Why an op did not succeed, if its client knows more than an error.
+/// The reason why an op didn't succeed, if the client can classify the error.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// Concurrent ops.
+    /// The op conflicted with concurrent ops.
     Conflict,
-    /// The data.
+    /// The system rejected the op because of the current data.
     Refusal,
-    /// The end of a login.
+    /// The client's login session ended.
     Logout,
-    /// A check in the client, with its message.
+    /// A check in the client failed with this message.
     Doubt(String),
 }
 
@@ -75,7 +75,7 @@ impl<W: Workload> Open<W> {
         }
     }
 
-    /// An answer as the history records it.
+    /// Replaces the secrets in a response with placeholders, so that it can be recorded in the history.
     fn concealed<'a>(&self, answer: &'a Answered) -> Cow<'a, Answered> {
         let Some(secrets) = &self.secrets else { return Cow::Borrowed(answer) };
         let mut answer = answer.clone();
@@ -210,7 +210,7 @@ impl<W: Workload> PendingOp for Open<W> {
     }
 }
 
-/// Lets a client carry out one op, and returns the outcome. For SQL databases, it is about a register.
+/// Executes one op with `client` and returns the outcome. SQL clients use the table of registers.
 #[cfg(test)]
 pub(crate) async fn ask<W: workload::Askable>(
     client: &mut dyn crate::protocol::Client,

@@ -498,7 +498,7 @@ mod tests {
     fn loss_is_excused_only_if_nothing_was_wrong_before() {
         let read = |key, read: Option<u64>| (key, Op::Read, Ret::Value(read));
         let wrote = |key| (key, Op::Write(1), Ret::Written);
-        // Line 3 is wrong, and line 7, whose key comes first.
+        // Lines 3 and 7 are both stale reads. The key of line 7 sorts first.
         let all = [wrote("b"), read("b", None), wrote("a"), read("a", None)];
         let check = |may_lose_from| {
             let recorder = Recorder::without_copy(tempfile::tempfile().unwrap());

@@ -1,4 +1,4 @@
-//! What the course of a run hands to the report.
+//! The data that a finished run passes to the report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,31 +20,32 @@ pub(crate) struct Outcome {
     pub(crate) checked: Checked,
 }
 
-/// What is known at the end of a run, beside its history.
+/// Everything that was observed during a run, apart from its history.
 #[derive(Default)]
 pub(crate) struct Ending {
     pub(crate) program: Program,
     pub(crate) failings: Failings,
     pub(crate) leaders: Vec<LeaderChange>,
-    /// Which node led from which time on, also the first one; none while no leader was known.
+    /// Each observed leader, including the first, with its start time. `None` marks a period with no known
+    /// leader.
     pub(crate) leadership: Observations,
-    /// Facts for the user, which no checker considers.
+    /// Notes for the user. Checkers ignore them.
     pub(crate) notes: Vec<String>,
     /// Notes on what the run has not tested.
     pub(crate) coverage_notes: Vec<String>,
-    /// What clients sent for the ops that contradict each other.
+    /// The requests that clients sent for the ops that contradict each other.
     pub(crate) sent: Vec<Sent>,
     /// The record of each invariant, by its name.
     pub(crate) queries: BTreeMap<String, QueryRecord>,
     /// The links on which one node has called another.
     pub(crate) calls: Vec<nemesis::Link>,
-    /// The faults.
+    /// The faults that were injected or skipped.
     pub(crate) played: Played,
-    /// What the run has tried.
+    /// The test coverage of the run.
     pub(crate) coverage: engine::Coverage,
     /// Reasons why a history without a contradiction would prove nothing.
     pub(crate) doubts: Vec<Doubt>,
-    /// The doubt that says what the system no longer served at the end.
+    /// A description of the service that was still unavailable at the end. It is also one of the doubts.
     pub(crate) outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded.
     pub(crate) nodes_without_service: nemesis::Nodes,
@@ -56,17 +57,17 @@ pub(crate) struct Ending {
     pub(crate) explanations: Vec<String>,
     /// A line for each node that was upgraded.
     pub(crate) upgrades: Vec<String>,
-    /// What could not be healed or removed.
+    /// A description of the faults and resources that could not be healed or removed.
     pub(crate) left: Option<String>,
-    /// Why a file system of the harness has failed.
+    /// The error, if one of the harness's own file systems failed.
     pub(crate) own_failure: Option<String>,
-    /// The same, or why another part of the harness has not done its job.
+    /// The error, if any part of the harness failed, including a file system.
     pub(crate) harness_failure: Option<String>,
     /// The explanation if the main phase ended early to keep enough memory or disk space for the check.
     pub(crate) shortage: Option<String>,
     /// Whether the run was cancelled.
     pub(crate) interrupted: bool,
-    /// Whether some final reads have no answer.
+    /// True if some final reads returned no result.
     pub(crate) misses_final_reads: bool,
     /// The line of the history at which the final reads began, if all nodes had the same data then.
     pub(crate) agreed_from: Option<u64>,

@@ -1,7 +1,8 @@
-//! Injects and heals the faults of a user, and decides whether they had an effect.
+//! Injects and heals custom faults, and decides whether they had an effect.
 //!
-//! A command that exits with 0 may have done nothing, such as a rule for the wrong interface. So the fault counts only if
-//! its command `effect` fails before it and succeeds during it; without that command, only if ops or leaders show it.
+//! A command can exit with 0 and still do nothing, for example if it adds a firewall rule for the wrong
+//! interface. A fault therefore counts only if its `effect` command fails before the fault and succeeds
+//! during it. Without an `effect` command, the fault counts only if it visibly affects ops or leadership.
 
 use std::collections::BTreeSet;
 
@@ -15,26 +16,26 @@ use crate::error::Error;
 use crate::execution::findings::{OwnFaultReport, Standing, Untested};
 use crate::execution::recorder::ClientState;
 
-/// The user's faults of a run.
+/// The custom faults of a run.
 #[derive(Default)]
 pub(crate) struct OwnFaults {
     pub(super) active: Vec<ActiveOwnFault>,
-    /// All that were injected and healed.
+    /// The faults that were injected and healed.
     pub(crate) reports: Vec<OwnFaultReport>,
-    /// The names of those that could not be injected.
+    /// The names of the faults that could not be injected.
     pub(super) skipped: BTreeSet<String>,
-    /// A line for each that says why, with the number of built-in faults that were skipped before it.
+    /// For each skipped fault, the number of built-in faults skipped before it, and a line with the reason.
     pub(super) skipped_lines: Vec<(usize, String)>,
-    /// The names of those whose moment has never come.
+    /// The names of the faults that waited for a moment that never occurred.
     pub(super) without_moment: BTreeSet<String>,
 }
 
 pub(super) struct ActiveOwnFault {
     pub(super) fault: AnyFault,
     pub(super) onset: Onset,
-    /// The clients before it began.
+    /// The state of the clients before the fault began.
     clients: ClientState,
-    /// Whether its command `effect` succeeded even then.
+    /// True if the `effect` command already succeeded before the fault began.
     seemed_active: bool,
 }
 
@@ -45,7 +46,7 @@ impl OwnFaults {
         position.expect("only what was injected is healed")
     }
 
-    /// Those of the requested ones that never had an effect.
+    /// Returns the requested faults that remain untested, for example because they never had an effect.
     pub(crate) fn untested(&self, requested: &[&str]) -> Vec<Untested> {
         let untested = requested.iter().filter_map(|name| {
             let effects =
@@ -84,7 +85,8 @@ impl Player {
         Ok(())
     }
 
-    /// Heals the active fault at this position. After an interruption or an error, its effect does not matter.
+    /// Heals the active fault at `position`. `is_urgent` skips the check of its effect, which doesn't matter
+    /// after an interruption or an error.
     pub(super) fn heal_own(
         &mut self,
         position: usize,

@@ -1,8 +1,8 @@
-//! Carries out the schedule of faults. The history gets two lines for each begin and end: the request, and the
-//! evidence.
+//! Executes the fault schedule. Each injection and each heal adds two lines to the history: the request, and
+//! then the evidence.
 //!
-//! Faults take effect through calls that block (until a process has ended, until a member has joined), so the
-//! nemesis has a thread of its own. It returns the cluster when it is done.
+//! Injecting or healing a fault can block, for example until a process exits or a member joins. The nemesis
+//! therefore runs on its own thread, and returns the cluster when it is done.
 
 mod heals;
 mod maintenance;
@@ -37,7 +37,7 @@ use crate::execution::recorder::{ClientState, Recorder};
 use crate::execution::stalled_election::{ElectionWatch, Observation};
 use crate::folder::Folder;
 
-/// The nemesis of a run, with all that it needs.
+/// Applies the decisions of the nemesis to a cluster, and records them.
 pub struct Player {
     /// Decides the next fault.
     pub nemesis: Nemesis,
@@ -45,20 +45,21 @@ pub struct Player {
     pub cluster: Cluster,
     /// The history.
     pub recorder: Arc<Recorder>,
-    /// The folder for `schedule.toml`.
+    /// The run directory, to which `schedule.toml` is written.
     pub folder: Folder,
     /// The current leader.
     pub leader: watch::Receiver<Leadership>,
     /// Receives a line about each fault.
     pub progress: Arc<dyn Progress>,
-    /// The active faults, for the progress.
+    /// Publishes the active faults for the progress display.
     pub active_faults: watch::Sender<Vec<String>>,
-    /// Whether the nodes hold all data again.
+    /// Tracks whether the nodes have recovered.
     pub recovery: Recovery,
 }
 
-/// The nodes of a system that keeps its data in memory are asked whether another one can end without a loss. They may
-/// answer slowly, and faults must be healed meanwhile.
+/// A background check that all nodes are serving again. An in-memory system could lose data if another node
+/// stopped before then. The check doesn't block, because nodes may respond slowly, and faults must still be
+/// healed on time.
 #[derive(Default)]
 pub struct Recovery(Option<AbortOnDropHandle<Vec<NodeId>>>);
 
@@ -69,7 +70,7 @@ impl Recovery {
         !cluster.loses_data() || (!is_node_down && self.is_complete(cluster, runtime))
     }
 
-    /// Whether all nodes served when they were last asked.
+    /// Polls the check, and starts one if necessary. True if it has finished and found all nodes serving.
     fn is_complete(&mut self, cluster: &Cluster, runtime: &Handle) -> bool {
         let ask = || {
             let probes = cluster.probes();
@@ -88,12 +89,12 @@ impl Recovery {
 struct ActiveFault {
     fault: Fault,
     onset: Onset,
-    /// When it had taken effect.
+    /// The time at which the injection completed.
     confirmed: Time,
-    /// The state of the clients when they could first notice it.
+    /// The state of the clients when they could first notice the fault.
     at_effect: ClientState,
     evidence: Evidence,
-    /// Further facts for the report of its effect.
+    /// Extra details for the description of the fault's effect.
     details: Vec<String>,
     /// For a kill at a response, the description of the request.
     request: Option<Value>,
@@ -102,9 +103,9 @@ struct ActiveFault {
 /// The faults of a run.
 #[derive(Default)]
 pub struct Played {
-    /// All that were injected and healed, in the order of their beginnings.
+    /// The built-in faults that were injected and healed, ordered by start time.
     pub faults: Vec<FaultReport>,
-    /// All built-in ones that could not be injected, each with a line that says why.
+    /// The built-in faults that could not be injected, each with a line that gives the reason.
     pub skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
     /// The heals that wait for restarted nodes.
@@ -117,25 +118,25 @@ pub struct Played {
     pub(crate) confirmed: BTreeMap<(Time, String), Time>,
     /// Active faults whose heal must wait for the end of all others.
     postponed: Vec<AnyFault>,
-    /// Why the system may lose data and still keeps its promises, and from which line on.
+    /// The reason why the system is allowed to lose data, and the history line from which that applies.
     pub(crate) excuse: Option<(String, u64)>,
     pub(crate) failovers: Failovers,
     pub(crate) elections: ElectionWatch,
     pub(crate) own: OwnFaults,
     pub(crate) maintenance: maintenance::Maintenance,
     pub(crate) requests: requests::RequestFaults,
-    /// A line for each moment that a step has waited for in vain.
+    /// A line for each moment that a step waited for but that didn't occur.
     pub(crate) missed_moments: Vec<String>,
-    /// The faults of the steps whose moment has never come.
+    /// The fault kinds of the steps whose moment never occurred.
     without_moment: Vec<Kind>,
-    /// The leaders of other roles than the default one.
+    /// The leader of each role other than the default role.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
     /// True if the faults end as soon as a node crashes or an election stalls.
     ends_at_crash: bool,
     aftermath: Aftermath,
     /// The restarts that became necessary after disk faults.
     pub(crate) repairs: Vec<Repair>,
-    /// The data that power failures have destroyed, in the order of time.
+    /// The data that power failures destroyed, in chronological order.
     pub(crate) power_losses: Vec<PowerLoss>,
 }
 
@@ -162,7 +163,7 @@ impl Played {
         !self.heals.is_empty() || self.maintenance.is_overdue()
     }
 
-    /// Shortens a wait, if requests, heals or disk faults have to be followed meanwhile.
+    /// Returns `until`, or an earlier time if requests, heals or disk faults need polling.
     fn next_check(&self, until: Instant) -> Instant {
         if self.requests.is_enabled {
             return until.min(Instant::now() + moments::POLL);
@@ -210,7 +211,7 @@ impl Played {
         }
     }
 
-    /// A line for each fault of either sort that could not be injected, in their order.
+    /// Returns a line for each built-in or custom fault that could not be injected, in chronological order.
     pub(crate) fn skipped_lines(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.skipped.iter().map(|(_, line)| line.clone()).collect();
         for (position, line) in self.own.skipped_lines.iter().rev() {
@@ -220,13 +221,13 @@ impl Played {
     }
 }
 
-/// Whether the heal of a fault waits until no fault but wrong clocks is active. A new member needs a quorum of the
-/// others to join, and this thread would wait for a quorum that only it can restore.
+/// True if the heal must wait for the other faults to end, except for clock faults. A new member needs a
+/// quorum to join, so this thread could otherwise block on a quorum that only it can restore.
 fn heals_last(fault: &AnyFault) -> bool {
     matches!(fault.built_in(), Some(Fault::Membership { .. }))
 }
 
-/// Whether it ends nodes, or removes one.
+/// True if the fault terminates nodes or removes a member.
 fn ends_nodes(fault: &Fault) -> bool {
     matches!(fault, Fault::Membership { .. }) || fault.harm().is_some_and(|(harm, _)| harm.ends_nodes())
 }
@@ -240,8 +241,9 @@ fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
 }
 
 impl Player {
-    /// Injects and heals faults until `stop`, then heals those that are active. If the whole run is cancelled,
-    /// they stay, except those of the user: the cluster is about to be stopped anyway. Returns the cluster.
+    /// Injects and heals faults until `stop` is cancelled, heals the remaining faults, and returns the
+    /// cluster. If the whole run is cancelled, only custom faults are healed, because the cluster is about to
+    /// stop anyway.
     pub fn play(
         self,
         runtime: &Handle,
@@ -406,12 +408,12 @@ impl Player {
         Ok(())
     }
 
-    /// Whether all nodes served when they were last asked. It does not wait for their answers.
+    /// Polls whether all nodes are serving. Returns false instead of blocking if the probes haven't finished.
     pub(super) fn all_nodes_serve(&mut self, runtime: &Handle) -> bool {
         self.recovery.is_complete(&self.cluster, runtime)
     }
 
-    /// What the nemesis may know about the cluster.
+    /// Returns the cluster state that is visible to the nemesis.
     fn seen(&self) -> Seen {
         let leadership = *self.leader.borrow();
         let ops = self.recorder.client_state(&Nodes::new()).invoked;
@@ -449,7 +451,7 @@ impl Player {
         let confirmed = self.recorder.nemesis(name, line_value(&fault, request.as_ref(), Some(&evidence)))?;
         played.confirmed.insert((began, fault.to_string()), confirmed);
         let at_effect = match fault {
-            // The shutdown is part of a restart, and a slow one takes all of its time.
+            // The shutdown is part of a restart, and a slow shutdown can last for the whole fault.
             Fault::Restart { .. } => at_request,
             _ => self.recorder.client_state(&fault.nodes()),
         };
@@ -468,7 +470,7 @@ impl Player {
         Ok(())
     }
 
-    /// Writes all faults so far, so that a run that was killed can be repeated up to there.
+    /// Saves the faults so far to `schedule.toml`, so that they can be replayed even if the run is killed.
     fn keep_schedule(&self) -> Result<(), Error> {
         let begins = Time::default().after(self.recorder.schedule_start());
         self.folder.write("schedule.toml", self.nemesis.replay_from(begins))
@@ -495,7 +497,7 @@ impl Player {
     }
 }
 
-/// The clients' ops between the time when they could first notice the fault and the request to heal it.
+/// Counts the ops from the time when clients could first notice the fault until its heal was requested.
 fn met(active: &ActiveFault, until: Time, after: ClientState) -> Met {
     let before = active.at_effect;
     Met {
@@ -533,12 +535,12 @@ async fn pause(until: Instant, stop: &CancellationToken) {
     }
 }
 
-/// Why no fault had an effect although some were requested; none if one had.
+/// Returns an explanation if faults were requested but none had an effect.
 pub fn vacuous(asked: &[Kind], played: &Played) -> Option<String> {
     if asked.is_empty() { None } else { without_effect(played) }
 }
 
-/// The same for a run that has requested faults of any sort.
+/// Returns an explanation if no built-in or custom fault had an effect. Assumes that faults were requested.
 pub(crate) fn without_effect(played: &Played) -> Option<String> {
     let own = &played.own.reports;
     if played.faults.iter().any(|fault| fault.took_effect) || own.iter().any(|own| own.took_effect) {
@@ -558,8 +560,8 @@ pub(crate) fn without_effect(played: &Played) -> Option<String> {
     })
 }
 
-/// The requested kinds of fault that never had an effect, or not at a requested moment: a valid verdict says nothing
-/// about them.
+/// Returns the requested fault kinds that never had an effect, or whose requested moment never occurred. A
+/// valid verdict says nothing about them.
 pub fn untested(asked: &[Kind], played: &Played) -> Vec<Untested> {
     let why = |kind: Kind| {
         let injected = played.faults.iter().filter(|fault| fault.fault.kind() == kind);

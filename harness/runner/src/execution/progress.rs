@@ -1,4 +1,4 @@
-//! Progress of a run, to show it while it goes on.
+//! Live progress reporting for a run.
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Its name for users.
+    /// Returns the display name of the phase.
     pub fn name(self) -> &'static str {
         self.into()
     }
@@ -41,7 +41,7 @@ pub struct Live {
     pub time: Duration,
     /// The outcomes of all ops so far.
     pub counts: Counts,
-    /// The active faults, for users.
+    /// Descriptions of the active faults.
     pub faults: Vec<String>,
     /// The current leader, if known.
     pub leader: Option<NodeId>,
@@ -49,21 +49,21 @@ pub struct Live {
 
 /// Receives the progress of a run. It is called from several threads, and must return quickly.
 pub trait Progress: Send + Sync {
-    /// The plan was accepted; the run has this folder.
+    /// Reports that the plan was accepted, with the seed and the run directory.
     fn begun(&self, _seed: u64, _folder: &Path) {}
     /// The next phase began.
     fn phase(&self, _phase: Phase) {}
     /// Describes the current step of a phase, such as the wait for an invariant.
     fn activity(&self, _line: &str) {}
-    /// A fault was injected, healed or not possible, as a line for users.
+    /// Reports that a fault was injected, healed or skipped.
     fn fault(&self, _time: Duration, _line: &str) {}
-    /// What the run is about to change outside its own processes.
+    /// Announces a change that the run is about to make outside its own processes.
     fn announce(&self, _line: &str) {}
-    /// Something that the user should know before the run ends. The report has it as a note, too.
+    /// Warns the user before the run ends. The warning also appears as a note in the report.
     fn warning(&self, _line: &str) {}
-    /// The run lasts this much longer than planned, since it has waited for failovers.
+    /// Reports how much longer than planned the run will last, because it waited for failovers.
     fn extended(&self, _overtime: Duration) {}
-    /// The current state, several times a second.
+    /// Reports the current state. Called several times a second.
     fn tick(&self, _live: &Live) {}
 }
 

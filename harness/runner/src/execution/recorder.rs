@@ -1,10 +1,10 @@
 //! Writes the history: the ops of clients and the actions of the nemesis.
 //!
-//! An invocation is in the file *before* the client sends, and an outcome *after* the client has received it.
-//! So the interval in the history contains the moment when the op took effect, and if the harness is killed,
-//! everything that was sent is recorded.
+//! An invocation is written *before* the client sends the request, and an outcome *after* the client receives
+//! the response. The recorded interval therefore contains the moment when the op took effect. If the harness
+//! is killed, every request that was sent is already in the file.
 //!
-//! One lock orders all lines. The time is read while it is held, so that it never decreases.
+//! One lock orders all lines. The clock is read under that lock, so timestamps never decrease.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -40,14 +40,14 @@ pub struct Counts {
     pub info: u64,
 }
 
-/// The figures of a run so far.
+/// The op statistics of a run so far.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// All ops.
     pub counts: Counts,
     /// Ops by name.
     pub by_f: BTreeMap<String, Counts>,
-    /// Why ops did not succeed, and how often; at most [`MOST_REASONS`].
+    /// The number of unsuccessful ops for each error message, for at most [`MOST_REASONS`] messages.
     pub reasons: BTreeMap<String, u64>,
     /// Ops that succeeded while a fault was active.
     pub ok_under_fault: u64,
@@ -64,23 +64,23 @@ impl Tally {
     }
 }
 
-/// How many different reasons are counted: some contain a number that differs each time.
+/// The maximum number of distinct error messages to count. Some contain a number that differs each time.
 const MOST_REASONS: usize = 100;
 
-/// The state of the clients at one time, with the share of some nodes.
+/// A snapshot of op counts, for all clients and for the clients of selected nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientState {
     /// Ops that were invoked so far.
     pub invoked: u64,
     /// Ops that are open.
     pub open: u64,
-    /// Open ops of clients of these nodes.
+    /// Open ops at the selected nodes.
     pub open_here: u64,
-    /// Ops of clients of these nodes that ended with an unknown outcome.
+    /// Ops at the selected nodes that ended with an unknown outcome.
     pub lost_here: u64,
 }
 
-/// The history of a run while it is written, whatever the workload.
+/// Records the history of a run, independently of the workload's types.
 pub struct Recorder {
     start: Instant,
     secrets: Arc<Secrets>,
@@ -109,11 +109,11 @@ struct Inner {
     /// When the latest heal began.
     last_heal: Time,
     log: OpLog,
-    /// The first reason that a client gave why the run proves nothing.
+    /// The first reason that a client reported for treating the run as inconclusive.
     doubt: Option<String>,
     /// How many writes each node has acknowledged.
     writes: BTreeMap<NodeId, u64>,
-    /// The time of the history at which the schedule of faults has begun.
+    /// The start of the fault schedule, relative to the start of the history.
     schedule_start: Duration,
 }
 
@@ -123,20 +123,20 @@ struct Open {
     index: u64,
     f: String,
     node: NodeId,
-    /// Whether a fault was in effect when it began.
+    /// True if a fault was in effect when the op began.
     met_fault: bool,
 }
 
-/// What only its workload and its client know about an op that has ended.
+/// The classification of a completed op, which its workload and its client supply.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Meaning {
     pub(crate) is_write: bool,
     pub(crate) is_read: bool,
-    /// Whether the system has refused it because of the data.
+    /// True if the system rejected the op because of the current data.
     pub(crate) is_refused: bool,
 }
 
-/// A line of a client, without the types of its workload.
+/// A client's history line, without the workload's types.
 pub type PlainLine = Observation<Plain, Answered>;
 
 impl Recorder {
@@ -147,7 +147,8 @@ impl Recorder {
         recorder
     }
 
-    /// The same, but only in the file: a run keeps its history with the types of its workload.
+    /// Starts a history without an in-memory copy. A run doesn't need the copy, because it keeps a typed
+    /// history.
     pub(crate) fn without_copy(file: File) -> Recorder {
         let inner = Inner {
             writer: Writer::new(file),
@@ -179,32 +180,32 @@ impl Recorder {
         Recorder { secrets: Arc::clone(secrets), ..self }
     }
 
-    /// The current time.
+    /// Returns the time since the start of the history.
     pub fn time(&self) -> Time {
         Time::default().after(self.start.elapsed())
     }
 
-    /// That time on the machine's clock.
+    /// Converts a history time to an `Instant`.
     pub fn instant(&self, time: Time) -> Instant {
         self.start + Duration::from_nanos(time.0)
     }
 
-    /// The schedule of faults begins now.
+    /// Records that the fault schedule starts now.
     pub(crate) fn start_schedule(&self) {
         self.lock().schedule_start = self.start.elapsed();
     }
 
-    /// The current time in the schedule of faults.
+    /// Returns the time since the start of the fault schedule.
     pub(crate) fn schedule_time(&self) -> Time {
         Time::default().after(self.start.elapsed().saturating_sub(self.lock().schedule_start))
     }
 
-    /// A time of the schedule on the machine's clock.
+    /// Converts a schedule time to an `Instant`.
     pub(crate) fn schedule_instant(&self, time: Time) -> Instant {
         self.instant(time) + self.lock().schedule_start
     }
 
-    /// The run ends this much later.
+    /// Extends the run by `more`.
     pub(crate) fn add_overtime(&self, more: Duration) {
         self.overtime.fetch_add(Time::default().after(more).0, Ordering::Relaxed);
     }
@@ -214,7 +215,7 @@ impl Recorder {
         self.schedule_end.get_or_init(Instant::now);
     }
 
-    /// When that was.
+    /// Returns the time at which the schedule finished, if it has.
     pub(crate) fn schedule_end(&self) -> Option<Instant> {
         self.schedule_end.get().copied()
     }
@@ -229,17 +230,18 @@ impl Recorder {
         Duration::from_nanos(self.overtime.load(Ordering::Relaxed))
     }
 
-    /// The time of the history at which the schedule has begun.
+    /// Returns the start of the fault schedule, relative to the start of the history.
     pub(crate) fn schedule_start(&self) -> Duration {
         self.lock().schedule_start
     }
 
-    /// Reads the log of all ops that have ended. Clients wait meanwhile.
+    /// Calls `read` with the log of completed ops. Recording blocks until it returns.
     pub(crate) fn with_log<T>(&self, read: impl FnOnce(&OpLog) -> T) -> T {
         read(&self.lock().log)
     }
 
-    /// How the ops since this time differ from calm ones, if they clearly do. A fault has hit these nodes.
+    /// Describes how the ops after `since` differ from fault-free ops, if they clearly do. `nodes` are the
+    /// targets of the fault.
     pub(crate) fn symptom(&self, since: Time, nodes: &Nodes) -> Option<String> {
         let inner = self.lock();
         let now = self.time();
@@ -256,12 +258,12 @@ impl Recorder {
         nodes
     }
 
-    /// A client says that the run proves nothing.
+    /// Records a client's reason for treating the run as inconclusive. Only the first reason is kept.
     pub(crate) fn add_doubt(&self, doubt: String) {
         self.lock().doubt.get_or_insert(doubt);
     }
 
-    /// The first such doubt.
+    /// Returns the first reason that was passed to [`Recorder::add_doubt`].
     pub(crate) fn doubt(&self) -> Option<String> {
         self.lock().doubt.clone()
     }
@@ -273,7 +275,7 @@ impl Recorder {
         others.map(|(_, count)| count).sum()
     }
 
-    /// The figures so far.
+    /// Returns the op statistics so far.
     pub fn tally(&self) -> Tally {
         self.lock().tally.clone()
     }
@@ -301,7 +303,8 @@ impl Recorder {
         Ok(seen)
     }
 
-    /// Records the outcome of the open op of `process`. `invalid` is the response, if no correct node returns it.
+    /// Records the outcome of the open op of `process`. `invalid` is set if no correct node could have sent
+    /// the response.
     pub fn complete(
         &self,
         process: Process,
@@ -311,7 +314,7 @@ impl Recorder {
         self.complete_as(process, outcome, invalid, Meaning::default())
     }
 
-    /// The same, with what the outcome means.
+    /// Like [`Recorder::complete`], but also records how the op is classified.
     pub(crate) fn complete_as(
         &self,
         process: Process,
@@ -370,12 +373,12 @@ impl Recorder {
         self.lock().copy.take().unwrap_or_default()
     }
 
-    /// A fault becomes active.
+    /// Records that a fault has become active.
     pub fn fault_began(&self) {
         self.lock().faults += 1;
     }
 
-    /// Notes whether a fault is being injected, which can take long.
+    /// Records whether an injection is in progress. Injections can take a long time.
     pub(crate) fn injects(&self, injects: bool) {
         self.injects.store(injects, Ordering::Relaxed);
     }
@@ -385,7 +388,7 @@ impl Recorder {
         self.injects.load(Ordering::Relaxed)
     }
 
-    /// A fault is no longer active.
+    /// Records that a fault is no longer active.
     pub fn fault_ended(&self) {
         let mut inner = self.lock();
         inner.faults -= 1;
@@ -393,7 +396,7 @@ impl Recorder {
         inner.log.note_heal();
     }
 
-    /// The current state of the clients, with the share of these nodes.
+    /// Returns the current op counts, for all clients and for the clients of `nodes`.
     pub fn client_state(&self, nodes: &Nodes) -> ClientState {
         let inner = self.lock();
         let open_here = inner.open.values().filter(|open| nodes.contains(&open.node)).count();
@@ -405,7 +408,7 @@ impl Recorder {
         }
     }
 
-    /// If a thread panicked while it held the lock, the run ends anyway; the other threads may finish.
+    /// Ignores lock poisoning. A panic ends the run anyway, and the other threads should be able to finish.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }

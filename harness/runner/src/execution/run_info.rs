@@ -17,19 +17,19 @@ use crate::settings::Settings;
 use crate::settings::plan::NetworkKind;
 use crate::settings::secrets::for_each_text;
 
-/// What is known of the nodes so far.
+/// The information collected about the nodes so far.
 #[derive(Default)]
 pub(super) struct RunInfo {
-    /// The addresses and the command of each.
+    /// The addresses and the command of each node.
     pub(super) nodes: Value,
-    /// The versions that they reported.
+    /// The version that each node reported.
     pub(super) versions: BTreeMap<NodeId, String>,
-    /// The [fingerprint] of their program.
+    /// The [fingerprint] of the nodes' executable.
     pub(super) binary: Option<Value>,
 }
 
 impl RunInfo {
-    /// Replaces the record.
+    /// Writes `run.json`, replacing any earlier version.
     pub(super) fn write(&self, settings: &Settings, folder: &Folder) -> Result<(), Error> {
         let Settings { plan, workload, layout, .. } = settings;
         let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
@@ -74,7 +74,8 @@ impl RunInfo {
         }
         for (key, value) in run.as_object_mut().into_iter().flatten() {
             match key.as_str() {
-                // `harness check` needs this, even if a password is a word such as `register`.
+                // Never redact the workload, even if a password is a word such as `register`. `harness check`
+                // needs it.
                 "workload" => {}
                 "argv" | "nodes" | "settings" => {
                     for_each_text(value, &mut |text| *text = layout.secrets.concealed_log(text));
@@ -111,12 +112,13 @@ pub(super) fn table(cluster: &Cluster) -> Value {
     Value::Object(rows.collect())
 }
 
-/// The absolute path of a program: `/proc/self/exe` would mean another file to a reader of the record.
+/// Returns the path to record for a program. Resolves `/proc/self/exe`, which would refer to a different file
+/// for a reader of the record.
 pub(super) fn resolved(program: &Path) -> PathBuf {
     if program.starts_with("/proc/self") {
         return std::fs::read_link(program).unwrap_or_else(|_| program.to_owned());
     }
-    // A bare name was found on the search path.
+    // Leave a bare name unchanged, because it is looked up in `PATH`.
     let is_path = program.components().count() > 1;
     let absolute = is_path.then(|| std::path::absolute(program).ok()).flatten();
     absolute.unwrap_or_else(|| program.to_owned())

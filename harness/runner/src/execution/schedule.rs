@@ -15,7 +15,7 @@ use crate::settings::Settings;
 use crate::settings::layout::Layout;
 use crate::settings::plan::Plan;
 
-/// The setting by which leaders of `raft-node` trust their clocks: the drift that they allow for, in thousandths.
+/// The `raft-node` setting that enables lease reads. Its value is the tolerated clock drift, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
 /// The nemesis of a run that ends at `limit`.
@@ -67,7 +67,7 @@ fn schedule_of(
     let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
     let drawn = with_random_moments(within_leases(drawn, allowed_drift(plan, system)), plan.seed);
 
-    // What the user lists stays as it is, even if the system need not tolerate it.
+    // The limits above don't apply to the user's own steps, even if the system need not tolerate them.
     if !plan.is_private() {
         listed.aims_mut().for_each(on_connections);
     }
@@ -75,7 +75,7 @@ fn schedule_of(
     listed
 }
 
-/// Lets half of the power failures begin at a random call. The first one does not wait.
+/// Makes every second power failure wait for a random system call. The first power failure doesn't wait.
 fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Some(Kind::Power));
@@ -85,7 +85,7 @@ fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
     schedule
 }
 
-/// The same faults, but the restarts take these nodes in turn, one at a time.
+/// Makes the restarts target `nodes` in turn, one node at a time.
 fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedule {
     let restarts = schedule.aims_mut().filter(|aim| aim.kind() == Kind::Restart);
     for (aim, node) in restarts.zip(nodes.iter().cycle()) {
@@ -94,7 +94,8 @@ fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedul
     schedule
 }
 
-/// The same faults, but power first fails for all nodes: otherwise, replicas hide what one node has lost.
+/// Aims the first three power failures at all nodes, the leader and a majority. All nodes come first, because
+/// surviving replicas would hide the data that one node loses.
 fn with_telling_power_failures(mut schedule: AnySchedule) -> AnySchedule {
     let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
     for aim in schedule.aims_mut() {
@@ -107,19 +108,21 @@ fn with_telling_power_failures(mut schedule: AnySchedule) -> AnySchedule {
     schedule
 }
 
-/// Removes the conditions of links that connections do not show.
+/// Removes packet duplication and reordering, which aren't visible on a TCP connection.
 fn on_connections(aim: &mut Aim) {
     if let Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) = aim {
         (weather.duplicate, weather.reorder) = (0, 0);
     }
 }
 
-/// Long enough for each kind of fault once, and for the calm after it. Clocks are wrong beside the others.
+/// Returns the time needed to inject each kind of fault once, including the quiet period after it. Clock
+/// faults overlap the other faults.
 pub fn time_for_all(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
     time_for_faults(system, &kinds.clone().into(), rhythm)
 }
 
-/// The same for faults of any sort. Zero for a schedule, which has its own times.
+/// Like [`time_for_all`], but includes custom faults. Returns zero for an explicit schedule, which sets its
+/// own times.
 pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> Duration {
     if !faults.are_drawn() {
         return Duration::ZERO;
@@ -134,14 +137,15 @@ pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> 
     round
 }
 
-/// How much longer it takes to replace a member than the rhythm allows for. Clocks that run at half speed double the time.
+/// Returns the time that replacing a member needs beyond one fault cycle. With clock faults, a replacement
+/// can take twice as long, because clocks may run at half speed.
 fn more_for_replacement(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
     let slowdown = if kinds.as_slice().contains(&Kind::Clock) { 2 } else { 1 };
     (system.replacement() * slowdown).saturating_sub(rhythm.on.saturating_add(rhythm.off))
 }
 
-/// The same faults, but the next one after a replacement comes this much later. Those that would not end in time are left
-/// out.
+/// After each membership fault, delays all later steps by `more`. Drops the steps that would end after
+/// `limit`.
 fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Time) -> Vec<AnyStep> {
     let mut shift = Duration::ZERO;
     for step in &mut steps {
@@ -156,8 +160,11 @@ fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Ti
     steps
 }
 
-/// Random faults. Clocks are wrong beside other faults, and change when the next one begins: a wrong clock alone breaks
-/// little. A leader with a slow clock is also cut off, if there are partitions: then it may trust its lease for too long.
+/// Generates random faults.
+///
+/// A wrong clock rarely breaks anything by itself, so clock faults overlap the other faults, and change
+/// whenever the next fault begins. Every second fault slows down the leader's clock. If that fault is a
+/// partition, it isolates the leader, which may then trust its lease for too long.
 fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
     let (own, kinds) = (faults.own(), faults.kinds());
     let more = more_for_replacement(system, &kinds, plan.rhythm);
@@ -171,7 +178,7 @@ fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit:
         return draw(&own, &kinds, plan.rhythm, limit).into();
     }
     let others = draw(&own, &Kinds::of(others), plan.rhythm, limit);
-    // As many forms of wrong clocks as there are faults: a step each nanosecond.
+    // Generate one clock fault for each other fault. Only the aims are used, so each step lasts a nanosecond.
     let each = Rhythm { calm: Duration::ZERO, on: Duration::from_nanos(1), off: Duration::ZERO };
     let mut forms = draw(&[], &Kinds::of(clock), each, Time(others.len() as u64)).into_iter();
     let mut steps = Vec::new();
@@ -188,22 +195,23 @@ fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit:
         } else {
             forms.next().map(|step| step.aim).into_iter().collect()
         };
-        // Clocks come first, so that they meet the same leader.
+        // Inject the clock faults first, before the other fault can change the leader.
         steps.extend(aims.into_iter().map(|aim| AnyStep::once(fault.start, end, aim)));
         steps.push(fault);
     }
     steps.into()
 }
 
-/// The leader's clock is slow, and those of a majority are fast: they elect another leader before it doubts its lease.
+/// Slows down the leader's clock and speeds up a majority's clocks, so that the majority can elect a new
+/// leader before the old leader sees its lease expire.
 fn leader_behind(nodes: usize) -> Vec<Aim> {
     let drift = |who, percent| Aim::Harm { who, harm: Harm::Clock(Skew::Drift { percent }) };
     let slow = drift(Who::Leader, -Skew::MOST_DRIFT);
-    // A node has one fault of its clocks at a time, so these are others.
+    // A node can have only one clock fault at a time, so this majority excludes the leader.
     if nodes > 1 { vec![slow, drift(Who::Majority, Skew::MOST_DRIFT)] } else { vec![slow] }
 }
 
-/// The same faults, but none ends several nodes at once.
+/// Restricts each fault that would terminate several nodes to a single node.
 fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who: who @ (Who::Minority | Who::Majority | Who::All), harm } = aim
@@ -215,11 +223,11 @@ fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
     schedule
 }
 
-/// How many percent the clocks of a correct system may run too fast or too slow; none without a limit.
+/// Returns the maximum clock drift that the system must tolerate, in percent, or `None` if there is no limit.
 fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
-    // These workloads measure by the clients' time how long a node may rely on its own.
+    // These workloads use the clients' clock to check time limits that a node measures with its own clock.
     let measures = matches!(plan.workload, workload::Name::AsyncSet | workload::Name::CachedReads);
-    // From outside, a clock can only be set: a slow one would go back all the time.
+    // Without the node's cooperation, a clock can only be set, so a slow clock would keep jumping backward.
     if measures || !system.reads_fault_dir() {
         return Some(0);
     }
@@ -228,7 +236,7 @@ fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
     leases.min().map(|thousandths| i8::try_from(thousandths / 10).unwrap_or(i8::MAX))
 }
 
-/// The same faults, with drifts that leases allow for. If they allow for none, the clock jumps instead.
+/// Limits clock drift to `most` percent. If no drift is allowed, replaces it with a clock jump.
 fn within_leases(mut schedule: AnySchedule, most: Option<i8>) -> AnySchedule {
     let Some(most) = most else { return schedule };
     for aim in schedule.aims_mut() {
@@ -315,7 +323,7 @@ mod tests {
         assert_eq!(cache, ["at 2s membership", "at 17s kill"]);
     }
 
-    /// The drifts of a run in which nodes have these leases.
+    /// Returns the clock drifts that are scheduled with these lease settings.
     fn drifts(plan: Plan, leases: &[(&str, &str)]) -> Vec<i8> {
         let settings = leases.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let plan = Plan { settings: settings.collect(), ..plan };

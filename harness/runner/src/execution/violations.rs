@@ -11,12 +11,12 @@ use super::recorder::PlainLine;
 
 /// How many violations and how many findings are kept for the report. The history has them all.
 pub(super) const MAX_KEPT: usize = 20;
-/// How many words of a description tell one kind of invalid response from another.
+/// The number of words of a description that go into its signature.
 const SIGNATURE_WORDS: usize = 12;
 
-/// A response with data that is no value of the workload, which a correct system cannot return whatever else
-/// the history contains. Checkers never see it, because the workload's types cannot express it; the history has
-/// an `info` in its place.
+/// A response with data that the workload can't have produced. It is wrong regardless of the rest of the
+/// history. The workload's types can't represent it, so the history records `info` and checkers never see the
+/// data.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Violation {
     /// The violation in one sentence.
@@ -35,7 +35,8 @@ pub struct Violation {
 #[derive(Default)]
 pub(super) struct Violations {
     first: Vec<Violation>,
-    /// One for each signature. One wrong value is usually read many times, and must not hide another bug.
+    /// One finding per signature. A wrong value is usually read many times, and must not crowd out another
+    /// bug.
     findings: Vec<Finding>,
 }
 
@@ -84,8 +85,8 @@ impl Violations {
     }
 }
 
-/// Names a response by the plain words of its description. Quoted text, data structures and words with digits are data,
-/// which differs between runs.
+/// Builds a signature from the plain words of a response's description. Omits quoted text, data structures
+/// and words with digits, because they differ between runs.
 fn signature(InvalidResponse(description): &InvalidResponse) -> String {
     let prose = description.split(['`', '"', '{', '[']).next().unwrap_or_default();
     let words =

@@ -1,4 +1,4 @@
-//! The folder of a run: all that is needed to examine its verdict and to repeat it.
+//! The run directory, which holds everything needed to examine a run's verdict and to repeat the run.
 //!
 //! `OUT/<system>-<workload>-<nemesis>/<time>-<seed>/` holds
 //!
@@ -6,15 +6,15 @@
 //! * `system.toml`: the user's system file, without secrets;
 //! * `history.jsonl`: all ops and faults;
 //! * `schedule.toml`: every fault as it was injected, to repeat it;
-//! * `results.json`: the verdict, its evidence, and figures;
+//! * `results.json`: the verdict, its evidence, and statistics;
 //! * `report.html`: the HTML report;
 //! * `certificate.json`: an order of the ops that explains a valid history;
-//! * `cleanup.json`: what must still be healed or removed, while there is any;
+//! * `cleanup.json`: the faults and resources that still need to be healed or removed, if any;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
 //! * `nodes.log`: the output of all nodes on the clock of the history, with marks for starts, kills and faults;
 //! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
 //!
-//! `OUT/latest` links to the newest.
+//! `OUT/latest` links to the newest run.
 
 mod redaction;
 mod setup;
@@ -34,31 +34,31 @@ pub use self::setup::RunSetup;
 use crate::error::Error;
 use crate::settings::plan::{Plan, title};
 
-/// The folder that has a folder for each node.
+/// The directory that has a subdirectory for each node.
 const NODES: &str = "nodes";
 const ONE_SHOT: &str = "one-shot";
-/// The folder of a node that has the state after each power failure.
+/// The subdirectory that holds a node's state after each power failure.
 pub(crate) const AFTER_POWER: &str = "after-power";
 
-/// Data of nodes that was kept after the run.
+/// Node data that was kept after the run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeptData {
-    /// The folder with the folders of all nodes.
+    /// The parent of the nodes' directories.
     pub path: PathBuf,
     /// The total size in bytes.
     pub bytes: u64,
 }
 
-/// The folder of one run.
+/// The directory of one run.
 #[derive(Clone, Debug)]
 pub struct Folder {
     inner: engine::Folder,
-    /// Where the data of the nodes still is, if the rest was copied from another folder.
+    /// The directory that this one was copied from, if any. It still holds the nodes' data.
     origin: Option<PathBuf>,
 }
 
 impl Folder {
-    /// Creates a new folder for a run of the system with this name, and links `latest` to it.
+    /// Creates a directory for a run of the named system, and links `latest` to it.
     pub(crate) fn create_for(
         plan: &Plan,
         system: &str,
@@ -76,7 +76,7 @@ impl Folder {
         Ok(Folder { inner: engine::Folder::of_run(out, group, name)?, origin: None })
     }
 
-    /// The folder of an earlier run.
+    /// Opens the directory of an earlier run.
     pub(crate) fn open(path: &Path) -> Result<Folder, Error> {
         let inner = engine::Folder::open(path)?;
         if !inner.file(RunSetup::FILE).exists() {
@@ -88,17 +88,17 @@ impl Folder {
         Ok(Folder { inner, origin: None })
     }
 
-    /// Its path.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         self.inner.path()
     }
 
-    /// The path of a file in it.
+    /// Returns the path of a file in the directory.
     pub fn file(&self, name: &str) -> PathBuf {
         self.inner.file(name)
     }
 
-    /// Creates a new file in it.
+    /// Creates a new file in the directory.
     pub fn create_file(&self, name: &str) -> Result<File, Error> {
         Ok(self.inner.create_file(name)?)
     }
@@ -113,7 +113,7 @@ impl Folder {
         Ok(self.inner.write_json(name, content)?)
     }
 
-    /// The folder of a node.
+    /// Returns a node's directory, and creates it if necessary.
     pub fn node(&self, node: NodeId) -> Result<PathBuf, Error> {
         let path = self.path_of(node);
         fs::create_dir_all(&path).map_err(Error::file(&path))?;
@@ -136,12 +136,13 @@ impl Folder {
         self.file(NODES).join(node.to_string())
     }
 
-    /// The folder of the run that has this [folder of a node](Folder::node). None if it is no such folder.
+    /// Returns the run directory that contains this [node directory](Folder::node), or `None` if the path is
+    /// not a node directory.
     pub(crate) fn containing(node: &Path) -> Option<&Path> {
         node.parent().filter(|nodes| nodes.ends_with(NODES))?.parent()
     }
 
-    /// The data of all nodes, unless there is none.
+    /// Returns the location and size of the nodes' data, or `None` if there is no data.
     pub fn data(&self) -> Option<KeptData> {
         let path = self.file(NODES);
         let nodes = fs::read_dir(&path).ok()?.flatten();
@@ -150,14 +151,14 @@ impl Folder {
         (bytes > 0).then_some(KeptData { path, bytes })
     }
 
-    /// Copies the files of another run's folder here. The data of its nodes is large, and mostly not kept, so it waits for
-    /// [`fetch_data`](Folder::fetch_data).
+    /// Copies the files of another run directory into this one. Node data is large and usually discarded, so
+    /// it is only copied by [`fetch_data`](Folder::fetch_data).
     pub(crate) fn filled_from(self, other: &Folder) -> Result<Folder, Error> {
         copy_without_data(other.path(), self.path()).map_err(Error::file(self.path()))?;
         Ok(Folder { origin: Some(other.path().to_owned()), ..self })
     }
 
-    /// Copies the data of the nodes, too, if that is still elsewhere.
+    /// Copies the nodes' data from the original directory, if this directory is a copy.
     pub(crate) fn fetch_data(&self) -> Result<(), Error> {
         let Some(origin) = &self.origin else { return Ok(()) };
         copy_files(&origin.join(NODES), &self.file(NODES), &|_| true).map_err(Error::file(self.path()))
@@ -188,8 +189,8 @@ impl Folder {
     }
 }
 
-/// The space that all files below a path take up on disk. Files of a log are longer than what was written to
-/// them. Files that cannot be read count as 0: the figure is only shown to users.
+/// Returns the disk usage of all files under `path`. Counts blocks, because log files can be longer than the
+/// data written to them. Unreadable files count as 0, since the result is only displayed.
 fn size(path: &Path) -> u64 {
     let Ok(about) = fs::symlink_metadata(path) else { return 0 };
     if !about.is_dir() {
@@ -198,14 +199,14 @@ fn size(path: &Path) -> u64 {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| size(&entry.path())).sum()
 }
 
-/// Copies the folder of a run, except the data of its nodes.
+/// Copies a run directory, except for the nodes' data.
 pub(crate) fn copy_without_data(from: &Path, to: &Path) -> io::Result<()> {
     let is_data =
         |path: &Path| path.ends_with("data") && path.parent().and_then(Folder::containing).is_some();
     copy_files(from, to, &|path| !is_data(path))
 }
 
-/// Copies the chosen folders and regular files below `from`.
+/// Recursively copies the regular files under `from`, skipping the directories that `is_chosen` rejects.
 fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -214,7 +215,8 @@ fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::
         if entry.file_type()?.is_dir() && is_chosen(&entry.path()) {
             copy_files(&entry.path(), &target, is_chosen)?;
         } else if entry.file_type()?.is_file() {
-            // Each call is traced, so few large ones are much faster.
+            // Every system call is traced, so a few large reads and writes are much faster than many small
+            // ones.
             fs::write(target, fs::read(entry.path())?)?;
         }
     }

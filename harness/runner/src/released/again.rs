@@ -45,7 +45,7 @@ pub fn flags(plan: &Plan) -> String {
     flags_of_plan(plan, &Overrides::default().workload_of(plan))
 }
 
-/// The same for a run with these overrides, on a system with this layout.
+/// Like [`flags`], but also takes the overrides and the system's layout into account.
 pub fn flags_with(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     flags_of_plan(plan, &overrides.workload_of(plan)) + &more_flags(plan, overrides, layout)
 }
@@ -115,8 +115,8 @@ fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
     flags
 }
 
-/// The overrides, and usual values for which the system has another default. Each flag begins
-/// with a space.
+/// Returns the flags for the overrides, and for default values that the system's own defaults would otherwise
+/// replace. Each flag begins with a space.
 fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     let mut more = String::new();
     for (role, count) in &overrides.role_nodes {
@@ -169,7 +169,7 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     more
 }
 
-/// The command may be pasted in another folder.
+/// Makes a path absolute, because the command may be run from a different directory.
 fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).to_string_lossy().into_owned()
 }

@@ -53,7 +53,7 @@ pub fn run_with(
 /// The result of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// `valid`, `invalid` or `unknown`: all checks together, and whether the run can prove anything.
+    /// `valid`, `invalid` or `unknown`. Combines all checks, and accounts for an inconclusive run.
     pub verdict: &'static str,
     /// Why the verdict is not `valid`, in a sentence.
     pub reason: Option<String>,
@@ -63,12 +63,13 @@ pub struct Report {
     pub checks: Vec<Check>,
     /// Responses with data that no client wrote; one is enough for `invalid`.
     pub violations: Vec<Violation>,
-    /// What clients sent for the ops that contradict each other, if the ops do not say it.
+    /// The requests that clients sent for the ops that contradict each other, if the ops don't already show
+    /// them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sent: Vec<Sent>,
-    /// The seed, which fixes ops and faults.
+    /// The seed that determines the ops and faults.
     pub seed: u64,
-    /// The run's folder.
+    /// The run directory.
     pub folder: PathBuf,
     /// Failures of nodes that no client saw as a wrong result.
     pub failings: Failings,
@@ -79,9 +80,9 @@ pub struct Report {
     pub skipped: Vec<String>,
     /// The kinds of fault that were requested and never had an effect.
     pub untested: Vec<Untested>,
-    /// Other facts for the user, which no checker considers.
+    /// Notes for the user. Checkers ignore them.
     pub notes: Vec<String>,
-    /// Figures.
+    /// The statistics of the run.
     pub figures: Figures,
     /// All changes of leadership.
     pub leaders: Vec<LeaderChange>,
@@ -91,7 +92,7 @@ pub struct Report {
     pub commands: Commands,
 }
 
-/// Each fault with a `text` for people.
+/// Serializes each fault with an additional, human-readable `text` key.
 fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct WithText<'a> {
@@ -103,7 +104,7 @@ fn with_texts<S: Serializer>(faults: &[FaultReport], serializer: S) -> Result<S:
 }
 
 impl Report {
-    /// The verdict as a type.
+    /// Returns the verdict as an enum.
     pub fn typed_verdict(&self) -> engine::Verdict {
         engine::Verdict::of_word(self.verdict)
     }
@@ -127,9 +128,9 @@ impl Report {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Results {
-    /// The verdict, its evidence, and figures.
+    /// The verdict, its evidence, and statistics.
     pub report: Report,
-    /// How the run knew which node leads.
+    /// The method by which the run identified the leader.
     pub leader: LeaderSource,
     /// The nodes of each role.
     pub roles: BTreeMap<String, Nodes>,
@@ -139,23 +140,24 @@ pub struct Results {
     pub invariants: Vec<application::Finding>,
     /// The faults of the system file that were injected and healed. In JSON, they are among the `faults`.
     pub own_faults: Vec<OwnFaultReport>,
-    /// What the run could not heal or remove, with the command that tries again.
+    /// The faults and resources that the run could not clean up, with the command to retry.
     pub left: Option<String>,
-    /// What the run has tried, and what it has not.
+    /// The test coverage of the run.
     pub coverage: Coverage,
     /// For a contradiction in the history: the name of the anomaly, the leader and the faults.
     pub diagnosis: Option<Diagnosis>,
-    /// Which node was seen to lead from which time on.
+    /// The observed leaders over time.
     pub leadership: Leadership,
-    /// The lines of the nodes that are findings or worth a note.
+    /// The nodes' log lines that are findings or worth a note.
     pub logs: LogReport,
     /// Whether the verdict is unknown only because a checker ran out of time or memory.
     pub checker_gave_up: bool,
-    /// What the system no longer served at the end of the run, in a sentence.
+    /// A sentence that describes the service that was still unavailable at the end of the run.
     pub outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded. The verdict says nothing about their data.
     pub nodes_without_service: Nodes,
-    /// Why a disk or a link of the harness has not done its job. Then the system is not to blame for what it suffered.
+    /// The error, if one of the harness's own disks or links failed. The system is not to blame for the
+    /// consequences.
     pub harness_failure: Option<String>,
     /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that doesn't
     /// recover are listed even if they leave the verdict *unknown*.
@@ -270,7 +272,7 @@ impl Serialize for Results {
             all[key] = value.clone();
         }
         all["faults"] = self.faults().map(|(_, keys)| keys).collect();
-        // Without the newer keys of the faults, this is the format of the release.
+        // The faults lack the newer keys, so this is the released format, which has no `format` key.
         all.as_object_mut().and_then(|all| all.shift_remove("format"));
         all["writes"] = json!(self.writes);
         all["invariants"] = json!(self.invariants);

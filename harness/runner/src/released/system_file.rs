@@ -1,5 +1,5 @@
-//! The view that earlier releases had of a system file: one kind of node. For a file with roles, that is the role which
-//! clients use by default.
+//! A system file as earlier releases represented it, with only one kind of node. For a file with roles, it
+//! describes the role that clients use by default.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,25 +16,25 @@ use crate::systems::load;
 /// The content of a system file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SystemFile {
-    /// The name in titles and folders.
+    /// The name used in titles and directory names.
     pub name: String,
-    /// The protocol of clients.
+    /// The protocol that clients use.
     pub protocol: Speaks,
-    /// The user and the database of clients, for SQL databases.
+    /// The user and the database that SQL clients connect with.
     pub(crate) login: Option<Account>,
     /// Starts a node: a program and its arguments.
     pub start: Vec<String>,
     /// Runs once, when all nodes accept connections.
     pub setup: Option<Vec<String>>,
-    /// How to check that a node serves. If none, the protocol decides.
+    /// The readiness check for a node. If `None`, the protocol's own check is used.
     pub ready: Option<Ready>,
     /// How each member is written in `{members}` and `{peers}`.
     pub member: String,
-    /// The network that it needs. With proxies, it can have either.
+    /// The network that the system needs. A system that works with proxies also works in a private network.
     pub network: NetworkKind,
-    /// The port for clients in a private network, if not the usual one of the protocol.
+    /// The client port in a private network, if it differs from the protocol's default.
     pub port: Option<u16>,
-    /// The same for the other nodes.
+    /// The peer port in a private network, if it differs from the default.
     pub peer_port: Option<u16>,
     /// Whether nodes use the same port for clients and for each other.
     pub one_port: bool,
@@ -44,20 +44,20 @@ pub struct SystemFile {
     pub nodes: u16,
     /// The node that counts as the leader, if the protocol has no leader.
     pub primary: NodeId,
-    /// The faults that it supports.
+    /// The faults that the system supports.
     pub faults: Vec<Kind>,
     /// Environment variables for the nodes.
     pub environment: BTreeMap<String, String>,
-    /// The folder of the file. All commands run there.
+    /// The directory that contains the file. All commands run there.
     pub folder: PathBuf,
 }
 
-/// How to check that a node serves.
+/// A readiness check for a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Ready {
-    /// It accepts connections at its client port.
+    /// The node accepts connections on its client port.
     Tcp,
-    /// This URL answers with a status from 200 to 299.
+    /// This URL responds with a status from 200 to 299.
     Http(String),
     /// This command exits with 0.
     Command(Vec<String>),
@@ -67,7 +67,7 @@ impl SystemFile {
     /// Reads a file.
     ///
     /// # Errors
-    /// The file cannot be read, or its settings cannot work.
+    /// Fails if the file can't be read or its settings are invalid.
     pub fn read(path: &Path) -> Result<SystemFile, Error> {
         let file = load::read(path)?;
         let role = file.default_client_role().clone();

@@ -1,4 +1,5 @@
-//! The closed lists of systems and protocols, and the systems that were types before they became files.
+//! The fixed lists of systems and protocols from earlier releases, and the types for systems that are now
+//! defined by system files.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,10 +17,10 @@ use crate::registry;
 use crate::settings::plan::Plan;
 use crate::systems::find;
 
-/// The names of protocols, beside `command`.
+/// The protocol names, except for `command`.
 pub const PROTOCOLS: [&str; 5] = ["etcd", "redis", "kurrent", "postgres", "mysql"];
 
-/// The protocol of that name.
+/// Returns the protocol with this name.
 pub fn named(name: &str) -> Option<Box<dyn Protocol>> {
     registry::client(name).map(ClientEntry::protocol)
 }
@@ -33,7 +34,7 @@ fn built_in(name: &str) -> Arc<dyn System> {
     find(name).expect("it is in the catalogue")
 }
 
-/// A type that stands for a system of the catalogue.
+/// Defines a type that delegates to a system in the catalog.
 macro_rules! stands_for {
     ($type:ident, $name:literal) => {
         #[doc = concat!("The system `", $name, "` of the catalogue.")]

@@ -1,4 +1,4 @@
-//! Each test uses the crate as a program of an earlier release does.
+//! Tests that use the crate like a program written for an earlier release.
 
 mod clients;
 mod members;

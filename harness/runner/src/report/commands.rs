@@ -15,7 +15,7 @@ use crate::settings::plan::Plan;
 pub struct Commands {
     /// Checks the recorded history again.
     pub check: String,
-    /// Injects the same faults at the same times; none if the run had no faults.
+    /// Injects the same faults at the same times. `None` if the run had no faults or used a script of ops.
     pub same_faults: Option<String>,
     /// The original command, with its seed.
     pub repeat: String,
@@ -39,12 +39,12 @@ impl Commands {
             Some(words) => format!("{} run {}", program(), join(words)),
             None => requested.repeat_command(),
         };
-        // No flag can give a list of operations.
+        // A script of operations can't be expressed with flags.
         let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
         Commands::new(repeat, can_repeat_faults, &flags, folder)
     }
 
-    /// `flags` repeat the run except for its faults.
+    /// Builds the commands. `flags` must reproduce all of the run's settings except its faults.
     pub(crate) fn new(repeat: String, has_faults: bool, flags: &str, folder: &Path) -> Commands {
         let program = program();
         let path = quote(&folder.to_string_lossy());

@@ -162,7 +162,8 @@ fn count_writes<O: Operation>(checked: &Checked, history: &History<O, O::Ret>, i
     }
 }
 
-/// The leaders, if the run has observed them. A single node says nothing by leading.
+/// Returns the observed leaders over time. The result is empty for a single node, where leadership is
+/// meaningless.
 fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadership {
     if layout.leader != LeaderSource::Observed || layout.roles.default_role().nodes().len() == 1 {
         return Leadership::default();
@@ -173,8 +174,8 @@ fn observed(leadership: &[(Time, Option<NodeId>)], layout: &Layout) -> Leadershi
     leadership.iter().map(convert).collect()
 }
 
-/// Deletes the data of the nodes unless it is to be kept, and returns what is left. The files that a power failure has
-/// left are the evidence for a finding, so they stay with it.
+/// Deletes the nodes' data unless `is_kept` is set, and returns what remains. If there are findings, the
+/// files from power failures are kept as evidence.
 fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Option<KeptData>, Error> {
     if is_kept {
         folder.fetch_data()?;
@@ -186,7 +187,7 @@ fn keep_data(folder: &Folder, is_kept: bool, has_findings: bool) -> Result<Optio
     Ok(folder.data())
 }
 
-/// Says so if faults at the leader have not tested a failover.
+/// Returns a note if faults targeted the leader but didn't test a failover.
 fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) -> Option<String> {
     let fault = played.failovers.first_hit.as_ref()?;
     if layout.roles.default_role().nodes().len() == 1 {
@@ -210,7 +211,7 @@ fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) ->
     })
 }
 
-/// Says so if a fault could have lost writes, and no invariant of the system file would have noticed.
+/// Returns a note if a fault could have lost writes without any invariant of the system file detecting it.
 fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     const NOTE: &str = "not tested: whether acknowledged writes survive; add an [[invariant]] with \
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";

@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::execution::effects::{self, Symptoms};
 use crate::execution::findings::{FaultReport, Standing};
 
-/// The interval of checks whether a heal has finished.
+/// The polling interval for unfinished heals.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
 /// A heal that was requested, with the facts for its report.
@@ -24,7 +24,7 @@ pub(super) struct Heal {
     met: Met,
     symptoms: Symptoms,
     evidence: Evidence,
-    /// The restarted nodes that it still waits for.
+    /// The restarted nodes that the heal is still waiting for.
     starting: Nodes,
 }
 
@@ -71,7 +71,8 @@ impl Player {
         self.record_heal(Heal { active, requested, met, symptoms, evidence, starting: Nodes::new() }, played)
     }
 
-    /// Heals the faults that had to wait, if no other fault is active. Wrong clocks do not hinder them, and last for long.
+    /// Heals the postponed faults once no other built-in fault is active. Clock faults are ignored, because
+    /// they last a long time and don't block the heal.
     pub(super) fn heal_postponed(&mut self, played: &mut Played) -> Result<(), Error> {
         let hinders = |active: &&ActiveFault| !matches!(active.fault, Fault::Clock { .. });
         if played.heals.is_empty() && played.active.iter().filter(hinders).count() == played.postponed.len() {

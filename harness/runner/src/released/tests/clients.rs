@@ -18,7 +18,7 @@ use crate::protocol::{Client, ClientError, PendingOp};
 use crate::recorder::{Counts, Recorder};
 use crate::system::Endpoints;
 
-/// Reads 7, refuses a compare-and-set, and returns an invalid response to a write.
+/// A client that reads 7, fails every compare-and-set, and returns an invalid response to a write.
 struct Scripted;
 
 impl Client for Scripted {
@@ -35,7 +35,7 @@ impl Client for Scripted {
     }
 }
 
-/// Invokes these ops in order. It borrows them, as generators of release 0.1.1 may.
+/// Invokes these ops in order. It borrows them, which release 0.1.1 allowed generators to do.
 struct Listed<'a>(&'a [Op]);
 
 impl Generator for Listed<'_> {

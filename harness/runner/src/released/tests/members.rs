@@ -1,5 +1,5 @@
-//! Programs with a system of their own, whose members are replaced. Its processes only sleep; where a protocol
-//! needs answers, a mock listens at the address of `n1`.
+//! Tests membership changes for systems that library users define. The node processes only sleep. If a
+//! protocol needs responses, a mock server listens on the address of `n1`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -115,7 +115,7 @@ impl Running {
 
     /// Replaces `n2` through this protocol, and returns the names of the old and the new member.
     fn replace_n2(&mut self, protocol: &dyn Protocol) -> [String; 2] {
-        // As on the blocking thread of the nemesis.
+        // Enter the runtime, as on the blocking thread that runs the nemesis.
         let _context = self.runtime.enter();
         let old_pid = self.pid_of_n2();
         let (removal, exits) = protocol.remove(&mut self.cluster, N2).unwrap();
@@ -151,7 +151,7 @@ impl Protocol for Bare {
     }
 }
 
-/// A protocol that notes its calls, and ends the run when a member is removed. That heals all faults.
+/// A protocol that records its calls. It ends the run when a member is removed, which heals all faults.
 #[derive(Default)]
 struct Noting {
     calls: Mutex<Vec<String>>,
@@ -263,7 +263,8 @@ fn cache_replaces_members_and_uses_disks() {
     }
 }
 
-/// Answers as a node of the cache, and passes on all commands. Member 7 is at `n2` until it is forgotten, then member 8.
+/// Mocks a cache node, and forwards each command to `commands`. Reports member 7 at `n2` until it receives
+/// `CLUSTER FORGET`, and member 8 afterwards.
 async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Sender<String>) {
     let mut member = 7;
     loop {
@@ -280,7 +281,7 @@ async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Send
         }
         commands.send(command).unwrap();
         let status = format!("node:{member},n2,{n2}\nvoters:{member}");
-        // If the caller has given up, it asks again.
+        // Ignore write errors, because a caller that timed out will retry.
         let _ = stream.write_all(format!("${}\r\n{status}\r\n", status.len()).as_bytes()).await;
     }
 }

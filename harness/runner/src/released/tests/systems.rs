@@ -1,4 +1,4 @@
-//! The systems that were types, used by a program that knows only `launch`.
+//! Tests the systems that earlier releases defined as types, for callers that use only `launch`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::etcd::systems::Etcd;
 use crate::plan::Plan;
 use crate::system::{ClusterMap, Endpoints, System as _, find};
 
-/// One node, or two with a proxy each.
+/// Returns the addresses for one node, or for two nodes with a proxy each.
 fn map(nodes: u16, run_folder: &Path) -> ClusterMap {
     let address = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
     let endpoints = |node: NodeId| Endpoints {
