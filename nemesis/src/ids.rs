@@ -1,4 +1,4 @@
-//! Nodes, links between them, and moments of a run.
+//! Node IDs, links between nodes, and points in time during a run.
 //!
 //! Schedules, histories and messages use the same notation: `n2`, `n1→n2`, `2.5s`.
 
@@ -12,11 +12,12 @@ use std::time::Duration;
 pub struct NodeId(pub u16);
 
 impl NodeId {
-    /// The host of all clients, written `clients`. It can be the end of a [`Link`], and is no member of a cluster.
+    /// The host that all clients run on, written `clients`. It can be an endpoint of a [`Link`], but is not a
+    /// cluster member.
     pub const CLIENTS: NodeId = NodeId(u16::MAX);
 }
 
-/// A set of nodes. It is ordered, so equal sets are written alike.
+/// A set of nodes. It is ordered, so equal sets are always printed the same way.
 pub type Nodes = BTreeSet<NodeId>;
 
 impl fmt::Display for NodeId {
@@ -25,7 +26,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A text that does not have the expected notation.
+/// The error for a string that doesn't have the expected format.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{text}` is not {expected}")]
 pub struct Malformed {
@@ -51,7 +52,7 @@ impl FromStr for NodeId {
     }
 }
 
-/// One direction between two nodes, written `n1→n2`: messages from `from` to `to`.
+/// A one-way link between two nodes, written `n1→n2`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Link {
     /// The sender.
@@ -66,12 +67,12 @@ impl Link {
         Link { from, to }
     }
 
-    /// Whether one of its ends is the host of the clients.
+    /// True if either endpoint is the clients' host.
     pub fn has_clients(self) -> bool {
         self.from == NodeId::CLIENTS || self.to == NodeId::CLIENTS
     }
 
-    /// The other direction.
+    /// Returns the link in the opposite direction.
     #[must_use]
     pub fn reverse(self) -> Link {
         Link { from: self.to, to: self.from }
@@ -87,7 +88,7 @@ impl fmt::Display for Link {
 impl FromStr for Link {
     type Err = Malformed;
 
-    /// `n1→n2`, or `n1->n2`.
+    /// Parses `n1→n2` or `n1->n2`.
     fn from_str(text: &str) -> Result<Link, Malformed> {
         let malformed = || Malformed::new(text, "a link such as \"n1→n2\"");
         let (from, to) = text.split_once('→').or_else(|| text.split_once("->")).ok_or_else(malformed)?;
@@ -97,7 +98,8 @@ impl FromStr for Link {
     }
 }
 
-/// A moment of a run, in nanoseconds since its start. Written in seconds, `2.5s`, without rounding.
+/// A point in time, in nanoseconds since the start of the run. It is printed in seconds without rounding, as
+/// in `2.5s`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Time(pub u64);
 
@@ -105,18 +107,18 @@ const SECOND: u64 = 1_000_000_000;
 const MINUTE: u64 = 60 * SECOND;
 
 impl Time {
-    /// This many seconds after the start.
+    /// Returns the time that is `seconds` after the start of the run.
     pub fn seconds(seconds: u64) -> Time {
         Time(seconds.saturating_mul(SECOND))
     }
 
-    /// The moment `wait` later, or the greatest one possible.
+    /// Adds `wait` to this time, saturating on overflow.
     #[must_use]
     pub fn after(self, wait: Duration) -> Time {
         Time(self.0.saturating_add(u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX)))
     }
 
-    /// The time from `earlier` to this moment; zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is after this time.
     #[must_use]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -137,14 +139,14 @@ impl fmt::Display for Time {
 impl FromStr for Time {
     type Err = Malformed;
 
-    /// `2s`, `2.5s`, `250ms`, `40us`, `7ns`. More than nanosecond precision is an error, not rounded.
+    /// Parses a time such as `2.5s`, `250ms`, `40us` or `7ns`. Rejects fractions of a nanosecond.
     fn from_str(text: &str) -> Result<Time, Malformed> {
         let found = nanoseconds(text).map(Time);
         found.ok_or_else(|| Malformed::new(text, "a time such as \"2.5s\" or \"250ms\""))
     }
 }
 
-/// The nanoseconds of `2.5s`, `250 ms` or `2m`.
+/// Parses a duration such as `2.5s`, `250 ms` or `2m` into nanoseconds.
 pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
     let units = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", SECOND), ("m", MINUTE), ("min", MINUTE)];
     let (number, unit) =
@@ -152,7 +154,8 @@ pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
     exact(number.trim_end(), unit)
 }
 
-/// `number` times `unit`, if that is a whole number that fits.
+/// Multiplies the decimal `number` by `unit`. Returns `None` if it is malformed, overflows or leaves a
+/// fraction.
 fn exact(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     let all_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -191,7 +194,7 @@ pub fn cluster(count: u16) -> Nodes {
     (1..=count).map(NodeId).collect()
 }
 
-/// Items separated by spaces: `n1 n2 n3`.
+/// Joins the items with spaces, as in `n1 n2 n3`.
 pub(crate) fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
     itertools::join(items, " ")
 }
@@ -213,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_ids_are_refused() {
+    fn malformed_ids_are_rejected() {
         for text in ["n", "2", "n-1", "n70000", ""] {
             assert!(text.parse::<NodeId>().is_err(), "{text}");
         }

@@ -61,7 +61,7 @@ pub use schedule::{AppliedFault, End, Happening, Rhythm, Schedule, Start, Step};
 pub use span::{Shift, Span, Wait};
 pub use traps::{RequestCounts, RequestHit, RequestTraps};
 
-/// Names and paths of earlier releases.
+/// Names and paths kept for compatibility with earlier releases.
 #[doc(hidden)]
 pub use {
     aim::{route, shape},

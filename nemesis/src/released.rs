@@ -1,4 +1,5 @@
-//! What the types of earlier releases need: their names, and conversions from and to the open types.
+//! Compatibility with earlier releases: old names, and conversions between the old exhaustive types and the
+//! extensible types that replace them.
 #![expect(missing_docs, reason = "the documentation is at the current names")]
 
 pub(crate) mod player;
@@ -14,8 +15,8 @@ use crate::schedule::any::AnyStep;
 use crate::schedule::turn::{Aimed, AnyAim, AnyFault, Resolved};
 use crate::schedule::{AppliedFault, Schedule, Step};
 
-/// [`Kind`], [`Aim`] and [`Fault`] are closed. Programs of earlier releases get and give a fault of the user as this
-/// kind, with its name in their [`Targets`](targets::Targets).
+/// The placeholder for a user-defined fault in the old API, because [`Kind`], [`Aim`] and [`Fault`] can't
+/// gain variants. The fault's real name is stored in [`Targets`](targets::Targets).
 const STAND_IN: Kind = Kind::Transfer;
 
 fn released_fault(fault: AnyFault) -> Fault {
@@ -42,7 +43,7 @@ pub mod bite {
     pub use crate::fault::effect::Met;
 }
 
-/// Earlier, [`Effect`].
+/// The predecessor of [`Effect`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Bite {
     Bit(String),
@@ -55,7 +56,7 @@ impl Bite {
     }
 }
 
-/// Earlier, [`effect_of`].
+/// The predecessor of [`effect_of`].
 pub fn bite(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Bite {
     match effect_of(fault, injected, healed, met) {
         Effect::Observed(because) => Bite::Bit(because),

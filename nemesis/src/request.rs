@@ -23,17 +23,17 @@ pub use list::{FaultEntry, FaultList};
 /// The requested faults of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Faults {
-    /// The built-in kinds that are drawn.
+    /// The built-in kinds to generate faults from.
     pub(crate) kinds: Kinds,
-    /// The entries of the list. Those of one fault take turns.
+    /// The list's entries. Entries for the same fault are used in rotation.
     pub(crate) entries: Vec<Entry>,
     /// The entries that inject faults at every request. They run alongside the others.
     pub(crate) sweeps: Vec<Sweep>,
-    /// The list as it was written, if it names a target or a fault of the user.
+    /// The list as it was written, if it names a target or a user-defined fault.
     pub(crate) text: Option<String>,
-    /// Replaces the drawn faults.
+    /// An explicit schedule, which replaces the generated faults.
     pub(crate) schedule: Option<AnySchedule>,
-    /// If the faults are drawn as a chain, its length.
+    /// The chain's length, if the faults are generated as a chain.
     pub(crate) chain: Option<u32>,
     pub(crate) style: ChainStyle,
 }
@@ -42,9 +42,9 @@ pub struct Faults {
 pub(crate) struct Entry {
     pub(crate) name: String,
     pub(crate) is_own: bool,
-    /// The row of a table-only kind.
+    /// The spec, for a kind that exists only in the `KindSpec` table.
     spec: Option<&'static KindSpec>,
-    /// A fault of the user always has one.
+    /// The fault's target. Always set for a user-defined fault.
     pub(crate) target: Option<Target>,
 }
 
@@ -52,10 +52,10 @@ pub(crate) struct Entry {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadFaults {
-    /// It names a fault that is unknown or not supported.
+    /// The list names an unknown or unsupported fault.
     #[error(transparent)]
     Fault(#[from] UnknownFault),
-    /// It names a target that does not fit.
+    /// The list names an invalid target.
     #[error(transparent)]
     Target(#[from] BadTarget),
 }
@@ -74,7 +74,7 @@ impl From<Kinds> for Faults {
 
 impl Faults {
     /// Parses a list such as `partition,kill:etcd.majority`. `all` means the `supported` kinds that are
-    /// [fair](Kind::is_fair), and the faults of the user.
+    /// [fair](Kind::is_fair), plus the user-defined faults.
     pub fn parse(text: &str, roles: &Roles, supported: &[Kind]) -> Result<Faults, BadFaults> {
         let Ok(list) = text.parse();
         Faults::resolve(&list, roles, supported)
@@ -86,7 +86,8 @@ impl Faults {
         Ok(Faults { kinds: Kinds::resolve(&built_in, supported)?, ..faults })
     }
 
-    /// Resolves the targets, and the faults that have no [`Kind`]. Returns the rest of the list first.
+    /// Resolves the targets, and the faults that have no [`Kind`]. Also returns the built-in entries, which
+    /// the caller still has to resolve.
     pub(crate) fn resolve_targets(list: &FaultList, roles: &Roles) -> Result<(FaultList, Faults), BadTarget> {
         let mut built_in = Vec::new();
         let mut entries = Vec::new();
@@ -123,7 +124,7 @@ impl Faults {
             if target.is_some() && ["all", "none"].contains(&name) {
                 return Err(BadTarget(format!("`{item}`: only a single fault can have a target")));
             }
-            // The parser of kinds has the message for an unknown name.
+            // Unknown names are reported later, by `Kinds::resolve`.
             let Some(kind) = item.kind() else { continue };
             for target in turns(target, Some(kind), roles) {
                 let target = target.map(|target| Target::parse(target, kind, roles)).transpose()?;
@@ -149,14 +150,14 @@ impl Faults {
         Ok((built_in.into(), Faults { entries, sweeps, text: Some(list.to_string()), ..Faults::default() }))
     }
 
-    /// Removes and returns the drawn kinds that can have no effect on this many nodes.
+    /// Removes and returns the kinds that can't affect a cluster of this size.
     pub fn leave_out_for(&mut self, nodes: usize) -> Kinds {
         let (kept, left_out) = std::mem::take(&mut self.kinds).on(nodes);
         self.kinds = kept;
         left_out
     }
 
-    /// The same faults, drawn as a [chain](Faults::draw_chain) of this length instead of in a rhythm.
+    /// Generates the faults as a [chain](Faults::draw_chain) of this length, instead of at fixed intervals.
     #[must_use]
     pub fn in_chain(self, length: Option<u32>) -> Faults {
         Faults { chain: length.filter(|_| self.has_steps()), ..self }
@@ -173,12 +174,12 @@ impl Faults {
         self.style
     }
 
-    /// The length of the chain, if the faults are drawn as one.
+    /// The chain's length, if the faults are generated as a chain.
     pub fn chain(&self) -> Option<u32> {
         self.chain
     }
 
-    /// Whether faults begin in relation to each other, so that it is not known when the last one ends.
+    /// True if faults are timed relative to each other, so the end of the last fault isn't known in advance.
     pub fn follow_system(&self) -> bool {
         self.chain.is_some() || self.steps().any(|step| step.start_cue.is_some())
     }
@@ -210,7 +211,7 @@ impl Faults {
         drawn.chain(listed).unique().collect()
     }
 
-    /// Whether there is no fault.
+    /// True if no faults were requested.
     pub fn is_empty(&self) -> bool {
         !self.has_steps() && !self.sweeps_requests()
     }
@@ -230,7 +231,7 @@ impl Faults {
         self.sweeps_requests() || self.moments().any(Moment::is_at_request)
     }
 
-    /// Whether there are faults, and they alternate with calm phases in a [rhythm](crate::Rhythm).
+    /// True if faults are generated to alternate with calm phases in a fixed [rhythm](crate::Rhythm).
     pub fn are_drawn(&self) -> bool {
         self.schedule.is_none() && self.chain.is_none() && self.has_steps()
     }
@@ -240,7 +241,7 @@ impl Faults {
         self.steps().filter_map(|step| step.moment.as_ref())
     }
 
-    /// How often each fault must come until all of its targets had their turn.
+    /// Returns the number of rounds needed for every fault to hit each of its targets.
     pub fn rounds(&self) -> u32 {
         let most = self.entries.iter().counts_by(|entry| &entry.name).into_values().max().unwrap_or(1);
         u32::try_from(most).unwrap_or(u32::MAX)
@@ -255,7 +256,7 @@ impl Faults {
         is_drawn || self.exact_faults().any(|fault| fault.nodes().contains(&NodeId::CLIENTS))
     }
 
-    /// All links that faults of this kind act on. None if some are chosen during the run.
+    /// Returns all links that faults of this kind affect, or `None` if some are chosen during the run.
     pub fn links(&self, kind: Kind) -> Option<BTreeSet<Link>> {
         let mut all = BTreeSet::new();
         let Some(schedule) = &self.schedule else {
@@ -278,13 +279,13 @@ impl Faults {
         Some(all)
     }
 
-    /// The nodes that a schedule lists for faults of this kind, or for any moment.
+    /// Returns the nodes that the schedule names explicitly, either in faults of this kind or in any moment.
     pub fn named_nodes(&self, kind: Kind) -> Nodes {
         let listed = self.exact_faults().filter(|fault| fault.kind() == kind).flat_map(Fault::nodes);
         listed.chain(self.moments().filter_map(|moment| moment.node)).collect()
     }
 
-    /// Aims each step at the target of its fault whose turn it is.
+    /// Assigns targets to the steps, rotating through the targets requested for each fault.
     pub fn aim(&self, steps: &mut [AnyStep]) {
         let mut turns: BTreeMap<String, usize> = BTreeMap::new();
         for step in steps.iter_mut().filter(|step| !step.keeps_target) {
@@ -298,7 +299,7 @@ impl Faults {
         }
     }
 
-    /// A note about the drawn faults without a target that other roles allow, too: they never reach those roles.
+    /// Returns a note for the user if a fault has no target, and so will never hit other roles that allow it.
     pub fn note_on_roles(&self, roles: &Roles) -> Option<String> {
         let is_plain = |kind: &&Kind| self.entries_of(kind.name()).all(|entry| entry.target.is_none());
         let mut kinds = Vec::new();
@@ -355,7 +356,7 @@ impl Faults {
     }
 }
 
-/// The targets that take turns for one entry of a list: for all roles, each that allows the fault.
+/// Expands the target of a list entry. `all-roles` becomes one target for each role that allows the fault.
 fn turns<'a>(target: Option<&'a str>, kind: Option<Kind>, roles: &'a Roles) -> Vec<Option<&'a str>> {
     let each = roles.that_allow(kind).map(Role::name).map(Some).collect_vec();
     let means_each = target == Some(Roles::ALL) && roles.get(Roles::ALL).is_none();
@@ -363,7 +364,7 @@ fn turns<'a>(target: Option<&'a str>, kind: Option<Kind>, roles: &'a Roles) -> V
 }
 
 impl fmt::Display for Faults {
-    /// Their names without targets, such as `switchover,kill`, or `none`.
+    /// Writes the fault names without targets, such as `switchover,kill`, or `none`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kinds = self.kinds();
         let mut own = self.own();

@@ -1,9 +1,11 @@
 //! Clusters with several kinds of nodes, such as databases, the store in which they elect a leader, and a proxy.
 //!
-//! An [`Aim`] says "the leader" or "a majority"; a *role* says of which nodes. Faults that name no role go to the
-//! default role. A partition has its shape within one role, and the nodes of other roles stay with the last side, which
-//! is the larger one: a leader that could still reach the store would never be replaced. Nodes whose role does not
-//! allow partitions stay connected to both sides, as clients do.
+//! An [`Aim`] selects nodes such as "the leader" or "a majority", and a *role* is the group that they are
+//! selected from. Faults that name no role target the default role.
+//!
+//! A partition's shape applies within one role. Nodes of other roles join the last and larger side, because a
+//! leader that could still reach the store would never be replaced. Nodes whose role doesn't allow partitions
+//! stay connected to both sides, as clients do.
 
 mod calls;
 mod labels;
@@ -41,27 +43,27 @@ pub struct Role {
 }
 
 impl Role {
-    /// A role with at least one node, to which these faults can be applied.
+    /// Creates a role that allows these faults. It must have at least one node.
     pub fn new(name: &str, nodes: Nodes, faults: &[Kind], has_leader: bool) -> Role {
         Role { name: name.to_owned(), nodes, faults: faults.to_vec(), has_leader }
     }
 
-    /// Its name in flags and schedules.
+    /// The role's name in flags and schedules.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its nodes.
+    /// The nodes that have this role.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
-    /// Whether faults can be aimed at its leader.
+    /// True if faults can target the role's leader.
     pub fn has_leader(&self) -> bool {
         self.has_leader
     }
 
-    /// Whether this fault can be applied to its nodes.
+    /// True if this kind of fault may be injected into the role's nodes.
     pub fn allows(&self, kind: Kind) -> bool {
         self.faults.contains(&kind)
     }
@@ -78,18 +80,19 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// The name of the role in a cluster whose nodes are all alike.
+    /// The role name in a cluster that has only one kind of node.
     pub const ONLY: &str = "node";
 
-    /// In a target, all roles that allow the fault, unless a role has this name.
+    /// The target name that selects every role that allows the fault. A real role with this name takes
+    /// precedence.
     pub const ALL: &str = "all-roles";
 
-    /// A cluster whose nodes are all alike.
+    /// Creates a single role that contains all nodes and allows every fault.
     pub fn single(nodes: Nodes) -> Roles {
         Roles::new(vec![Role::new(Roles::ONLY, nodes, &Kind::ALL, true)], 0)
     }
 
-    /// These roles. Faults that name no role go to the one with the index `default`.
+    /// Creates a set of roles. Faults that name no role target the role at index `default`.
     pub fn new(all: Vec<Role>, default: usize) -> Roles {
         assert!(default < all.len(), "the default role exists");
         Roles { all, default, own: Vec::new(), maintenance: Vec::new() }
@@ -115,12 +118,13 @@ impl Roles {
         self.all.iter().flat_map(|role| role.nodes.iter().copied()).collect()
     }
 
-    /// The roles that allow this kind. A fault of the user has no kind, and can go to any role.
+    /// Returns the roles that allow this kind. `None` means a user-defined fault, which every role allows.
     pub(crate) fn that_allow(&self, kind: Option<Kind>) -> impl Iterator<Item = &Role> {
         self.all.iter().filter(move |role| kind.is_none_or(|kind| role.allows(kind)))
     }
 
-    /// The role with this name, or for [`Roles::ALL`] one without a leader that has the nodes of all.
+    /// Looks up a role by name. For [`Roles::ALL`], merges the roles that allow `kind` into one leaderless
+    /// role.
     pub(crate) fn get_or_all(&self, name: &str, kind: Option<Kind>) -> Option<Cow<'_, Role>> {
         if name != Roles::ALL || self.get(name).is_some() {
             return self.get(name).map(Cow::Borrowed);
@@ -130,7 +134,7 @@ impl Roles {
         Some(Cow::Owned(Role::new(name, nodes, allowed.as_slice(), false)))
     }
 
-    /// The role that a fault of this kind goes to.
+    /// Returns the role that a fault of this kind targets.
     pub(crate) fn role_for(&self, kind: Option<Kind>, scope: Option<&Scope>) -> Cow<'_, Role> {
         if let Some(scope) = scope {
             return self.get_or_all(&scope.role, kind).expect("a scope was parsed for these roles");
@@ -140,7 +144,8 @@ impl Roles {
         Cow::Borrowed(if is_allowed { default } else { self.that_allow(kind).next().unwrap_or(default) })
     }
 
-    /// The fault that an aim currently means. `leader` is the leader of [its role](Roles::role_for).
+    /// Resolves an aim to a fault on specific nodes. `leader` is the leader of [the aim's
+    /// role](Roles::role_for).
     pub(crate) fn resolve(
         &self,
         aim: &AnyAim,
@@ -149,7 +154,7 @@ impl Roles {
         rng: &mut impl Rng,
     ) -> Result<AnyFault, Impossible> {
         let role = self.role_for(aim.kind(), scope);
-        // Without a leader, any node takes its place.
+        // If the role has no leader, use a random node instead.
         let leader = if role.has_leader { leader } else { role.nodes.iter().copied().choose(rng) };
         let isolated = scope.and_then(|scope| scope.isolated.as_ref());
         Ok(AnyFault(match &aim.0 {
@@ -195,7 +200,7 @@ impl Roles {
         leader: Option<NodeId>,
         rng: &mut impl Rng,
     ) -> Result<Grudge, Impossible> {
-        // A single node has only one shape.
+        // The only way to partition a single-node role is to isolate that node.
         let isolated = isolated.or((role.nodes.len() == 1).then_some(&Who::All));
         let mut grudge = match isolated {
             Some(who) => {
@@ -245,7 +250,7 @@ impl Roles {
 }
 
 impl std::fmt::Display for Roles {
-    /// `db: n1 n2 n3; etcd: n4`.
+    /// Formats the roles as in `db: n1 n2 n3; etcd: n4`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let roles = self.all.iter().map(|role| format!("{}: {}", role.name, list(&role.nodes)));
         write!(f, "{}", roles.format("; "))

@@ -1,15 +1,16 @@
-//! Schedules: which fault comes when. They are written by people, drawn from a seed, or recorded from a run.
+//! Schedules say which faults to inject and when. They are handwritten, generated from a seed, or recorded
+//! from a run.
 //!
 //! A [`Step`] has a start (a time, a number of ops, or an event), optionally a repetition, an end, and an
 //! [`Aim`]. A run records what it did as [`AppliedFault`]s, in which everything is resolved, so a schedule of them
 //! repeats the run.
 //!
-//! Random schedules are drawn in two ways:
-//! - [`Schedule::draw`] is for real processes, where time is expensive. Faults and calm phases alternate, one
-//!   fault at a time. Each kind comes first in its most telling form, so that short runs cover it. The run
-//!   starts calm, for comparison, and calm phases show whether the system recovers.
+//! There are two ways to generate a random schedule:
+//! - [`Schedule::draw`] is for real processes, where time is expensive. Single faults alternate with calm
+//!   phases. Each kind first appears in the form most likely to expose a bug, so that short runs cover that
+//!   form. The first calm phase provides a baseline, and the later ones show whether the system recovers.
 //! - [`Schedule::overlapping`] is for the simulator, where time is cheap and thousands of runs are possible.
-//!   Several faults overlap, and each run differs in its mix: see [`random`].
+//!   Faults overlap, and each run has a different mix. See [`random`].
 
 pub(crate) mod any;
 mod chain;
@@ -41,25 +42,25 @@ use crate::span::Wait;
 /// A planned fault.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// What starts it.
+    /// The condition for injecting the fault.
     pub start: Start,
-    /// The time between two starts, if it repeats.
+    /// The interval between starts, if the step repeats.
     pub every: Option<Wait>,
-    /// What ends it.
+    /// The condition for healing the fault.
     pub end: End,
-    /// What is broken.
+    /// The fault and its target.
     pub aim: Aim,
 }
 
-/// What starts a fault.
+/// The condition for injecting a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// This moment.
+    /// Start at this time.
     At(Time),
-    /// This many ops have been invoked since the start of the run.
+    /// Start once this many ops have been invoked in the run.
     After(u64),
-    /// The first time that this happens after the previous step of the schedule has begun; for the first
-    /// step, after the start of the run.
+    /// Start when this event first occurs after the previous step has begun. The first step waits from the
+    /// start of the run.
     When(Happening),
 }
 
@@ -67,16 +68,16 @@ pub enum Start {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Happening {
-    /// The leadership passes to another node, or is won again by the same one.
+    /// A different node becomes the leader, or the same node is re-elected.
     LeaderChanged,
 }
 
-/// What ends a fault.
+/// The condition for healing a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// This moment.
+    /// Heal at this time.
     Until(Time),
-    /// This duration after it began.
+    /// Heal this long after the fault was injected.
     Lasting(Wait),
 }
 
@@ -86,7 +87,7 @@ impl Step {
         Step { start: Start::At(at), every: None, end: End::Until(until), aim }
     }
 
-    /// When it ends, if that is known in advance.
+    /// Returns the step's end time, if it is known in advance.
     pub fn until(&self) -> Option<Time> {
         known_end(self.start, self.every, self.end)
     }
@@ -111,7 +112,7 @@ impl Happening {
 }
 
 impl fmt::Display for Start {
-    /// `at 2s`, `after 1200 ops`, `when leader-changed`.
+    /// Formats the start as in `at 2s`, `after 1200 ops` or `when leader-changed`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Start::At(at) => write!(f, "at {at}"),
@@ -121,19 +122,19 @@ impl fmt::Display for Start {
     }
 }
 
-/// A fault that was carried out, or is to be repeated exactly.
+/// A fault with exact nodes and times, as recorded from a run or used in a replay.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct AppliedFault {
-    /// When it is injected.
+    /// The time at which the fault is injected.
     pub at: Time,
-    /// When it is healed.
+    /// The time at which the fault is healed.
     pub until: Time,
     /// The fault.
     pub fault: Fault,
 }
 
 impl AppliedFault {
-    /// Whether both work on the same thing at the same time.
+    /// True if both faults claim the same resource at the same time.
     pub fn clashes_with(&self, other: &AppliedFault) -> bool {
         self.at < other.until && other.at < self.until && self.fault.clashes_with(&other.fault)
     }
@@ -163,15 +164,15 @@ impl Default for Rhythm {
     }
 }
 
-/// Planned faults: listed ones, and random ones.
+/// A plan of faults, made up of explicit steps and optional random faults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Schedule {
-    /// The listed faults, in the order of the list.
+    /// The explicit steps, in the order they were listed.
     pub steps: Vec<Step>,
-    /// Random faults, drawn when the schedule is played.
+    /// Random faults, generated when the schedule is played.
     pub random: Option<RandomFaults>,
-    /// When the schedule ends: nothing repeats or is drawn after it, and faults without another end are
-    /// healed.
+    /// The schedule's end time. No fault repeats or is generated after it, and faults without a fixed end
+    /// time are healed by then.
     pub until: Option<Time>,
 }
 
@@ -188,25 +189,27 @@ impl FromIterator<AppliedFault> for Schedule {
 }
 
 impl Schedule {
-    /// Draws a schedule for this many nodes that ends by `limit`. Deterministic. A last fault that would be
-    /// shorter than the others is omitted, since its effect would depend on the limit.
+    /// Deterministically generates a schedule that ends by `limit`, for a cluster of this size. Omits a final
+    /// fault that would be cut short, since its effect would depend on the limit.
     pub fn draw(seed: u64, kinds: &Kinds, nodes: usize, rhythm: Rhythm, limit: Time) -> Schedule {
         AnySchedule::draw(seed, &[], kinds, nodes, rhythm, limit).built_in()
     }
 
-    /// Draws a schedule with overlapping faults for this many nodes that ends by `limit`. Deterministic.
+    /// Deterministically generates a schedule of overlapping faults that ends by `limit`, for a cluster of
+    /// this size.
     pub fn overlapping(seed: u64, kinds: &Kinds, nodes: usize, limit: Time) -> Schedule {
         RandomFaults::of(kinds.clone()).draw(seed, nodes, limit).into()
     }
 
-    /// All kinds of faults in it.
+    /// Returns all fault kinds in the schedule.
     pub fn kinds(&self) -> Kinds {
         let listed = self.steps.iter().map(|step| step.aim.kind());
         let drawn = self.random.iter().flat_map(|random| random.kinds.as_slice().iter().copied());
         Kinds::of(listed.chain(drawn))
     }
 
-    /// Replaces random conditions of links by those that the connections of real processes can have. Deterministic.
+    /// Deterministically replaces each `packets` fault with a random one that works on TCP connections
+    /// between real processes.
     #[must_use]
     pub fn on_connections(mut self, seed: u64) -> Schedule {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -218,8 +221,9 @@ impl Schedule {
         self
     }
 
-    /// Adds what only single packets show to random conditions of links. The first ones are the simulator's most
-    /// telling ones, and half of the others are drawn as there. Deterministic.
+    /// Deterministically adapts `packets` faults to a network that can affect individual packets. The default
+    /// TCP conditions become the simulator's defaults, and about half of the other faults are regenerated as
+    /// in the simulator.
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> Schedule {
         aim_at_packets(self.steps.iter_mut().map(|step| &mut step.aim), seed);
@@ -233,7 +237,7 @@ impl Schedule {
             .any(|step| matches!(&step.aim, Aim::Exactly(fault) if fault.nodes().contains(&NodeId::CLIENTS)))
     }
 
-    /// The conditions of links in its listed faults.
+    /// Returns the link conditions of the explicit steps.
     pub fn link_conditions(&self) -> impl Iterator<Item = &LinkConditions> {
         self.steps.iter().filter_map(|step| match &step.aim {
             Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) => Some(weather),
@@ -241,7 +245,7 @@ impl Schedule {
         })
     }
 
-    /// The exact faults, if nothing is left open: in recorded and in shrunk schedules.
+    /// Returns the faults if all their times and targets are fixed, as in a recorded or reduced schedule.
     pub fn exact_faults(&self) -> Option<Vec<AppliedFault>> {
         let done = |step: &Step| match (step.start, step.every, step.end, &step.aim) {
             (Start::At(at), None, End::Until(until), Aim::Exactly(fault)) => {
@@ -272,7 +276,7 @@ fn aim_at_packets<'a>(aims: impl Iterator<Item = &'a mut Aim>, seed: u64) {
     }
 }
 
-/// `ends` has the end of each listed step, where it is known.
+/// Returns the time of the last heal, if it is known. `ends` yields each explicit step's end time, if known.
 fn last_heal(
     until: Option<Time>,
     random: Option<&RandomFaults>,
@@ -285,7 +289,7 @@ fn last_heal(
     ends.into_iter().max()
 }
 
-/// The name of earlier releases.
+/// The old name, kept for compatibility.
 #[doc(hidden)]
 pub use AppliedFault as Deed;
 

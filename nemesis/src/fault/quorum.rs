@@ -1,4 +1,4 @@
-//! Whether a majority of the cluster can still work during faults.
+//! Decides whether a majority of the cluster can still communicate while faults are active.
 
 use std::collections::BTreeSet;
 
@@ -7,8 +7,8 @@ use super::spec::Outage;
 use crate::ids::{Link, NodeId, Nodes};
 
 impl Fault {
-    /// Whether a majority of these nodes runs, and one of them is connected in both directions to all others
-    /// of it.
+    /// True if clients can reach a running node that has two-way connections to a majority of `nodes`,
+    /// counting itself.
     ///
     /// Faults that only slow a cluster down (packets, clocks, slow disks) leave a quorum.
     pub fn leaves_quorum(&self, nodes: &Nodes) -> bool {
@@ -23,7 +23,7 @@ impl Fault {
         }
     }
 
-    /// The nodes that do not take part while the fault lasts.
+    /// The nodes that are out of service while the fault is active.
     fn stopped_nodes(&self) -> Nodes {
         if self.kind().spec().outage == Outage::None { Nodes::new() } else { self.nodes() }
     }
@@ -34,14 +34,15 @@ pub fn leave_quorum(faults: &[&Fault], nodes: &Nodes) -> bool {
     leave_quorums(faults, std::slice::from_ref(nodes))
 }
 
-/// The same for a cluster with several roles: whether clients reach some node that still reaches a majority of each role.
+/// Like [`leave_quorum`], for a cluster with several roles. True if clients can reach a node that can reach a
+/// majority of every role.
 pub fn leave_quorums(faults: &[&Fault], roles: &[Nodes]) -> bool {
     let disruption = Disruption::new(faults);
     let mut reached = roles.iter().flatten().filter(|node| disruption.connects(NodeId::CLIENTS, **node));
     reached.any(|node| roles.iter().all(|role| disruption.reaches_majority(*node, role)))
 }
 
-/// The nodes and links that concurrent faults take away.
+/// The nodes and links that a set of concurrent faults makes unavailable.
 pub(crate) struct Disruption {
     stopped: Nodes,
     cut: BTreeSet<Link>,

@@ -1,4 +1,4 @@
-//! The interface through which faults are carried out.
+//! The interface for injecting faults into a cluster and healing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,62 +10,62 @@ use crate::fault::evidence::{
 use crate::fault::{LinkConditions, Pace, Sever, Skew};
 use crate::ids::{Link, NodeId, Nodes};
 
-/// A disk that does not work properly, and continues to do so in the meantime.
+/// A disk fault that stays in place until it is healed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Trouble {
-    /// It is slow.
+    /// The disk is slow.
     Slow(Pace),
-    /// It is full: writes that need space fail.
+    /// The disk is full, so writes that need space fail.
     Full,
     /// The next sync fails, once, and the data that it should have made durable is lost.
     FailedSync,
 }
 
-/// A cluster on which faults can be carried out.
+/// A cluster that faults can be injected into.
 ///
-/// Each call has taken effect when it returns. An error means that the target could not be brought into the
-/// requested state: the harness failed, and the run ends. A target without simulated disks, clocks or links
-/// keeps the default methods, which return an error; [`Kinds::parse`](crate::Kinds::parse) refuses such
-/// faults beforehand.
+/// Each call has taken effect by the time it returns. An error means that the requested state couldn't be
+/// reached, which is a harness failure and ends the run. A target without simulated disks, clocks or links
+/// keeps the default methods, which return an error. [`Kinds::parse`](crate::Kinds::parse) rejects such
+/// faults before the run.
 pub trait Target {
     /// Cuts these links. No other fault has cut any of them.
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
-    /// Restores these links, and returns what the cut kept from arriving.
+    /// Restores these links, and returns the amount of traffic that was blocked on each.
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
-    /// Kills these nodes; all of them before it waits for any. A node that had already ended is reported as
-    /// it ended.
+    /// Kills all of these nodes, and then waits for them to exit. A node that had already exited is reported
+    /// with its original exit status.
     fn kill(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessExit>>;
-    /// Starts each given node that is not running, with the data on their disks.
+    /// Starts each of these nodes that isn't running, keeping the data on its disk.
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>>;
-    /// Stops these nodes by a signal; all of them before it waits for any. Nodes that have ended are skipped.
+    /// Signals all of these nodes to pause, and then waits until they have. Skips nodes that have exited.
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>>;
-    /// The current states of these nodes. Nodes that have ended are skipped.
+    /// Returns the process state of each of these nodes. Skips nodes that have exited.
     fn states(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>>;
-    /// Continues these nodes. Nodes that have ended are skipped.
+    /// Resumes these paused nodes. Skips nodes that have exited.
     fn resume(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>>;
 
-    /// Those of these nodes that refused to start the last time, with the reason.
+    /// Returns which of these nodes failed to start on their latest attempt, and why.
     fn refusals(&mut self, _nodes: &Nodes) -> io::Result<Vec<Refusal>> {
         Ok(Vec::new())
     }
-    /// Asks these nodes to shut down; all of them before it waits for any. A node that does not in time is
-    /// killed, and then does not count as ended by this fault. A node that had already ended is reported as
-    /// it ended.
+    /// Asks all of these nodes to shut down, and then waits for them to exit. A node that takes too long is
+    /// killed, and doesn't count as stopped by this fault. A node that had already exited is reported with
+    /// its original exit status.
     fn stop(&mut self, _nodes: &Nodes) -> io::Result<Vec<ProcessExit>> {
         unsupported("restart")
     }
-    /// Asks the other members to remove the member on this node. If they do, its process is ended and its
-    /// disk emptied. If they refuse, or cannot be asked within a bounded time, nothing is done to it, and the
-    /// removal has the reason. If the outcome is unknown, the list of members decides.
+    /// Asks the other members to remove this node from the cluster. On success, stops its process and wipes
+    /// its disk. If the request is rejected or can't be sent in time, the node is left alone and the
+    /// `Removal` records why. If the outcome is unknown, checks the member list to find out.
     fn remove(&mut self, _node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         unsupported("membership")
     }
-    /// Adds a new member on this node, with an empty disk and the same address, and makes it a voter. Does
-    /// nothing, and returns none, if no member was removed.
+    /// Adds this node back as a new voting member, with an empty disk and the same address. Does nothing and
+    /// returns `None` if the node wasn't removed.
     fn join(&mut self, _node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)> {
         unsupported("membership")
     }
-    /// Asks those of these nodes that lead to transfer their leadership. It may happen after this returns.
+    /// Asks each leader among these nodes to transfer leadership. The transfer may finish after this returns.
     fn transfer(&mut self, _nodes: &Nodes) -> io::Result<()> {
         unsupported("transfer")
     }
@@ -73,8 +73,8 @@ pub trait Target {
     fn successors(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, String>> {
         unsupported("transfer")
     }
-    /// Cuts the power of these nodes: they end, and any part of the data that was not synced is lost. A node
-    /// that had already ended loses nothing.
+    /// Simulates a power failure. These nodes stop, and may lose any of their unsynced data. A node that had
+    /// already exited loses nothing.
     fn cut_power(&mut self, _nodes: &Nodes) -> io::Result<(Vec<ProcessExit>, BTreeMap<NodeId, Loss>)> {
         unsupported("power")
     }
@@ -82,7 +82,7 @@ pub trait Target {
     fn rot(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
         unsupported("bit-flip")
     }
-    /// The flipped bits of these nodes that have been read since.
+    /// Returns the flipped bits that these nodes have read since the flip.
     fn rot_read(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
         unsupported("bit-flip")
     }
@@ -94,17 +94,17 @@ pub trait Target {
     fn weather(&mut self, _links: &BTreeSet<Link>, _weather: LinkConditions) -> io::Result<()> {
         unsupported("packets")
     }
-    /// Restores the usual conditions, and returns what happened to messages in the meantime.
+    /// Restores normal link conditions, and returns counts of the messages that the fault affected.
     fn clear_up(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         unsupported("packets")
     }
-    /// Like [`clear_up`](Target::clear_up), for targets whose messages travel on connections. It is called just
-    /// after that, and returns what happened to the data on them.
+    /// Returns the fault's effects on connections, for targets that use them. Called immediately after
+    /// [`clear_up`](Target::clear_up).
     fn disturbed(&mut self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         Ok(BTreeMap::new())
     }
-    /// Makes the clocks of these nodes wrong, and reads them before and after. No other fault works on them.
-    /// The change outlasts a restart of the process.
+    /// Skews the clocks of these nodes, and returns readings from before and after. No other fault is active
+    /// on these clocks. The skew survives a process restart.
     fn skew(&mut self, _nodes: &Nodes, _skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         unsupported("clock")
     }
@@ -113,12 +113,12 @@ pub trait Target {
     fn set_right(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         unsupported("clock")
     }
-    /// Makes the disks of these nodes misbehave. This outlasts a restart of the process. A disk may have
-    /// several kinds of trouble at once, but each only once.
+    /// Injects a disk fault into these nodes. The fault survives a process restart. A disk can have several
+    /// concurrent faults, but only one of each kind.
     fn trouble(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<()> {
         unsupported("disk faults")
     }
-    /// Ends this trouble, and returns its effects.
+    /// Heals this disk fault, and returns its effects.
     fn relieve(&mut self, _nodes: &Nodes, _trouble: Trouble) -> io::Result<BTreeMap<NodeId, DiskCounts>> {
         unsupported("disk faults")
     }

@@ -1,8 +1,8 @@
-//! Weaker variants of a fault, for shrinking.
+//! Weaker variants of a fault, for reducing a failing case.
 //!
-//! Of the many faults of a failed run only a few matter, and perhaps only on one link. A shrinker finds out
-//! by trying; this module lists what to try. Each variant breaks less than the original: fewer nodes, fewer
-//! links, or a smaller effect. So repeated weakening always ends.
+//! Only a few of a failed run's faults matter, and perhaps only on one link. The reducer finds them by trial
+//! and error, and this module lists the candidates. Each variant has fewer nodes, fewer links or a smaller
+//! effect than the original, so repeated weakening always terminates.
 
 use std::collections::BTreeSet;
 use std::hash::Hash;
@@ -13,11 +13,11 @@ use crate::fault::{Fault, Grudge, Harm, LinkConditions, Pace, Skew};
 use crate::ids::Nodes;
 use crate::span::{Shift, Span};
 
-/// Smaller durations are not halved.
+/// The minimum duration that halving can produce, in nanoseconds.
 const MILLISECOND: u64 = 1_000_000;
 
 impl Fault {
-    /// Weaker variants, those that break least first. Each still breaks something.
+    /// Returns weaker variants of this fault, weakest first. Every variant still breaks something.
     pub fn weaker(&self) -> Vec<Fault> {
         match self {
             Fault::Partition { grudge, sever } => {
@@ -29,7 +29,7 @@ impl Fault {
                 let milder = weather.milder().into_iter();
                 fewer.chain(milder.map(|weather| Fault::Packets { links: links(), weather })).collect()
             }
-            // The process ends, but returns as the same member.
+            // A kill also stops the process, but the node comes back as the same member.
             Fault::Membership { node } => vec![Fault::Kill { nodes: [*node].into() }],
             _ => self.harm().map(|(harm, nodes)| weaker_harm(harm, nodes)).unwrap_or_default(),
         }
@@ -41,8 +41,8 @@ fn weaker_harm(harm: Harm, nodes: &Nodes) -> Vec<Fault> {
     fewer.chain(harm.milder().into_iter().map(|milder| milder.on(nodes.clone()))).collect()
 }
 
-/// Its two halves, and all subsets that lack one element, the smallest first. Nothing if there is only one
-/// element.
+/// Returns both halves of the set and every subset with one element removed, smallest first. Returns nothing
+/// for a set with fewer than two elements.
 fn fewer<T: Ord + Clone + Hash>(all: &BTreeSet<T>) -> Vec<BTreeSet<T>> {
     if all.len() < 2 {
         return Vec::new();
@@ -54,8 +54,8 @@ fn fewer<T: Ord + Clone + Hash>(all: &BTreeSet<T>) -> Vec<BTreeSet<T>> {
 }
 
 impl Grudge {
-    /// Removes nodes from blocks; they then hear all nodes. With two single nodes left, removes one
-    /// direction.
+    /// Returns partitions that cut fewer links. A node that is removed from its block can reach every node
+    /// again. Once only two nodes remain, the variants cut just one direction.
     fn weaker(&self) -> Vec<Grudge> {
         let blocks = match self {
             Grudge::Links(links) => return fewer(links).into_iter().map(Grudge::Links).collect(),
@@ -86,7 +86,7 @@ impl Grudge {
 }
 
 impl LinkConditions {
-    /// First one condition alone, then all but one, then one of them halved.
+    /// Returns milder variants: each condition alone, then one condition removed, then one condition halved.
     fn milder(&self) -> Vec<LinkConditions> {
         let fine = LinkConditions::default();
         let alone = [
@@ -124,7 +124,7 @@ impl LinkConditions {
 }
 
 impl Harm {
-    /// The same with a smaller effect, or without its worst part.
+    /// Returns variants with a smaller effect. For example, a power failure becomes a kill.
     fn milder(self) -> Vec<Harm> {
         match self {
             Harm::Power | Harm::BitFlip => vec![Harm::Kill],
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn partition_shrinks_to_one_direction_of_one_link() {
+    fn partition_reduces_to_one_direction_of_one_link() {
         let grudge = Grudge::apart(NodeId(1), &cluster(3));
         let partition = Fault::Partition { grudge, sever: Sever::Hold };
         assert_eq!(weaker_variants(&partition), ["partition n1 | n2 (hold)", "partition n1 | n3 (hold)"]);
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(weaker_variants(&Fault::Packets { links, weather }), expected);
     }
 
-    /// Repeated weakening ends, and never at a fault that breaks nothing.
+    /// Repeated weakening terminates, and never produces a fault that breaks nothing.
     #[test]
     fn repeated_weakening_ends() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);

@@ -1,4 +1,4 @@
-//! The player in terms of the closed types, which are enough for a cluster whose nodes are all alike.
+//! The player's API in terms of the old exhaustive types, which are sufficient for a cluster with one role.
 
 use std::fmt;
 
@@ -15,18 +15,18 @@ use crate::schedule::player::{Nemesis, Obstacle, Seen};
 use crate::schedule::turn::Turn;
 use crate::schedule::{AppliedFault, Schedule, Step};
 
-/// What to do next.
+/// The next action for the caller to take.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// Inject this fault.
     Inject(Fault),
     /// Heal this fault, which was injected before.
     Heal(Fault),
-    /// Report that this was skipped, with the reason.
+    /// Report that this fault was skipped, and why.
     Skip(Aim, GivenUp),
-    /// Nothing until this moment.
+    /// Wait until this time.
     Wait(Time),
-    /// Nothing any more.
+    /// The schedule has finished.
     Done,
 }
 
@@ -35,11 +35,11 @@ pub enum Action {
 pub enum GivenUp {
     /// No node had the role, or there are too few nodes.
     Impossible(Impossible),
-    /// This fault worked on the same node or link all the time.
+    /// This other fault was still active on the same node or link.
     Clash(Fault),
-    /// Its time was over before it could start.
+    /// The fault's end time passed before it could start.
     Late,
-    /// The caller [refused](Nemesis::next_if) it all the time.
+    /// The caller was still [holding the fault back](Nemesis::next_if) at its deadline.
     NotRecovered,
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for GivenUp {
     }
 }
 
-/// The state of a player in the closed types, for the methods that lend them out.
+/// A copy of the player's state in the old types, for the methods that return references to them.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     steps: Vec<Step>,
@@ -69,12 +69,12 @@ impl Nemesis {
         Nemesis::playing(schedule.into(), Roles::single(nodes), seed, limit)
     }
 
-    /// What to do now. The caller does it, and calls again.
+    /// Returns the next action. The caller executes it and then calls this method again.
     pub fn next(&mut self, now: Time, seen: &Seen) -> Action {
         self.next_if(now, seen, &mut |_| true)
     }
 
-    /// Like [`next`](Nemesis::next), but a fault waits as long as `may_begin` refuses it.
+    /// Like [`next`](Nemesis::next), but delays a fault while `may_begin` returns false for it.
     pub fn next_if(&mut self, now: Time, seen: &Seen, may_begin: &mut dyn FnMut(&Fault) -> bool) -> Action {
         match self.decide(now, seen, &mut |fault| may_begin(&released_fault(fault.clone()))) {
             Turn::Inject(fault) => Action::Inject(released_fault(fault)),
@@ -103,7 +103,7 @@ impl Nemesis {
         self.waiting_with_names().map(|(step, _)| step)
     }
 
-    /// All faults so far, in the order of their start.
+    /// All faults injected so far, in order.
     pub fn applied(&self) -> &[AppliedFault] {
         &self.view().applied
     }
@@ -113,7 +113,7 @@ impl Nemesis {
         self.active.iter().map(|index| &self.applied()[*index].fault)
     }
 
-    /// What was done so far, as a schedule that repeats it exactly.
+    /// Returns a schedule that exactly repeats the faults injected so far.
     pub fn record(&self) -> Schedule {
         self.applied().iter().cloned().collect()
     }
@@ -140,7 +140,7 @@ impl Nemesis {
         seed: u64,
         limit: Time,
     ) -> Nemesis {
-        // Targets also apply to random steps, so these are drawn first.
+        // Targets also apply to random steps, so generate those steps first.
         let Schedule { mut steps, random, until } = schedule;
         let horizon = until.map_or(limit, |until| until.min(limit));
         let nodes = roles.default_role().nodes().len();

@@ -1,4 +1,4 @@
-//! Converts between the open types and a [`Schedule`] or [`Kinds`] with [`Targets`] beside it.
+//! Converts between the extensible types and their older form: a [`Schedule`] or [`Kinds`], plus [`Targets`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,13 +17,14 @@ use crate::schedule::moment::Moment;
 use crate::schedule::turn::AnyAim;
 use crate::schedule::{Schedule, Step};
 
-/// What a [`Schedule`] or [`Kinds`] cannot hold: roles, moments, and the names of the user's faults.
+/// The information that a [`Schedule`] or [`Kinds`] can't hold: roles, moments and the names of user-defined
+/// faults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Targets {
-    /// By the index of the step, each with the name of the user's fault that the step stands for.
+    /// Maps a step's index to its scope and, for a user-defined fault, to the fault's name.
     scopes: BTreeMap<usize, (Scope, Option<String>)>,
     moments: BTreeMap<usize, Moment>,
-    /// Only its targets count.
+    /// The requested fault list. Only its targets are used.
     list: Faults,
 }
 
@@ -42,7 +43,8 @@ impl Targets {
         self.moments.insert(step, moment);
     }
 
-    /// All faults of the user share the turns of the stand-in.
+    /// Returns the number of rounds needed to hit every target. User-defined faults share one placeholder
+    /// kind, so each needs a separate round.
     pub fn rounds(&self) -> u32 {
         let own = u32::try_from(self.own_turns().count()).unwrap_or(u32::MAX);
         self.list.rounds().max(own)
@@ -76,7 +78,7 @@ impl Targets {
         own.into_iter().chain(built_in.as_slice().iter().map(|kind| kind.name())).join(",")
     }
 
-    /// The faults that these targets describe together with the fields of a released plan.
+    /// Builds `Faults` from these targets and the fields of an old-style plan.
     pub fn faults_with(&self, kinds: &Kinds, schedule: Option<&Schedule>) -> Faults {
         let mut faults = self.list.clone();
         if let Some(Schedule { steps, random, until }) = schedule.cloned() {
@@ -89,7 +91,7 @@ impl Targets {
         faults
     }
 
-    /// The steps with their roles and moments, and with the faults that the stand-ins stand for.
+    /// Adds roles and moments to the steps, and replaces each placeholder with its user-defined fault.
     pub(super) fn open_steps(&self, steps: Vec<Step>) -> Vec<AnyStep> {
         let own_turns = self.own_turns().collect_vec();
         let mut own_turns = own_turns.into_iter().cycle();
@@ -120,7 +122,7 @@ impl Targets {
 }
 
 impl fmt::Display for Targets {
-    /// What tells two of them apart; empty if no fault names a role or a moment.
+    /// Writes a string that identifies the targets. It is empty if no fault names a role or a moment.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scopes =
             self.scopes.iter().map(|(index, (Scope { role, isolated }, own))| match (own, isolated) {
@@ -152,8 +154,8 @@ impl Schedule {
 }
 
 impl Faults {
-    /// What tells two requests for the same faults apart. The parts of a series that earlier releases have stored hold a
-    /// checksum of this text, so it has their form.
+    /// Returns a string that distinguishes different requests for the same fault kinds. The format must not
+    /// change, because earlier releases stored its checksum in each part of a series.
     pub fn fingerprint(&self) -> String {
         let Some(schedule) = &self.schedule else { return self.text.clone().unwrap_or_default() };
         let has_cues = schedule.steps.iter().any(|step| step.start_cue.is_some() || step.heal_cue.is_some());

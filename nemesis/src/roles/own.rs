@@ -1,7 +1,7 @@
 //! Faults that a user defines, such as a switchover or a firewall rule.
 //!
-//! A run gets such a fault by its name, as an [`AnyFault`](crate::AnyFault). It has all that other faults have: targets,
-//! moments, turns, and a record.
+//! The runner receives such a fault as an [`AnyFault`](crate::AnyFault), identified by name. Like a built-in
+//! fault, it can rotate through targets and wait for moments, and it is recorded for replay.
 
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
@@ -9,7 +9,7 @@ use crate::aim::Who;
 use crate::fault::spec::{KindSpec, MAINTENANCE};
 use crate::schedule::turn::{Aimed, AnyAim, Name};
 
-/// A fault of the user, and the nodes that it is aimed at by default.
+/// A user-defined fault and its default target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OwnFault {
     pub(crate) name: String,
@@ -22,7 +22,8 @@ impl OwnFault {
         Target::Role(self.role.clone(), Some(self.who.clone()))
     }
 
-    /// The same fault at `leader`, `db` or `db.majority`. A missing part stays as it is.
+    /// Returns this fault with a new target, such as `leader`, `db` or `db.majority`. If the target omits the
+    /// role or the node selector, the current value is kept.
     pub(crate) fn aimed_at(&self, text: &str, roles: &Roles) -> Result<OwnFault, BadTarget> {
         let is_bare = Who::ROLES.iter().any(|who| who.to_string() == text);
         let text = if is_bare { format!("{}.{text}", self.role) } else { text.to_owned() };
@@ -30,14 +31,14 @@ impl OwnFault {
         if roles.is_maintenance(&self.name) {
             roles.check_maintenance(&role.nodes, None)?;
         }
-        // The only node of a role need not be seen to lead.
+        // A single-node role doesn't have to wait for a leader to be detected.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
         Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
     }
 }
 
 impl Roles {
-    /// Adds a fault of the user. It is aimed at `nodes`, such as `db.one`, or else at the leader.
+    /// Adds a user-defined fault. It targets `nodes`, such as `db.one`, or the leader by default.
     pub fn add_own_fault(&mut self, name: &str, nodes: Option<&str>) -> Result<(), BadTarget> {
         let at_leader = self.at_leader(name);
         self.own.push(at_leader.aimed_at(nodes.unwrap_or(&at_leader.role), self)?);
@@ -102,7 +103,8 @@ mod tests {
         roles
     }
 
-    /// Each fault with its nodes while n2 leads, and the schedule that repeats them.
+    /// Plays the schedule with n2 as the leader. Returns the injected faults and the schedule that replays
+    /// them.
     fn play(schedule: AnySchedule) -> (Vec<String>, String) {
         let mut nemesis = Nemesis::playing(schedule, roles(), 1, LIMIT);
         let (mut now, mut faults) = (Time(0), Vec::new());
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn clash_names_the_fault_of_the_user() {
+    fn clash_names_the_user_defined_fault() {
         let step = |fault: &str, at: &str, nodes: &str| {
             format!("[[step]]\nat = '{at}'\nuntil = '5s'\nfault = '{fault}'\nnodes = {nodes}\n")
         };

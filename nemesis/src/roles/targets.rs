@@ -16,7 +16,7 @@ use crate::ids::{Link, NodeId, Nodes};
 use crate::schedule::any::AnyStep;
 use crate::schedule::turn::Aimed;
 
-/// A name that does not fit the roles of the cluster.
+/// The error for a target that is invalid for the cluster's roles.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct BadTarget(pub(crate) String);
@@ -25,14 +25,14 @@ pub struct BadTarget(pub(crate) String);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Scope {
     pub(crate) role: String,
-    /// For a partition: the nodes to cut off from all others, whatever its shape says.
+    /// The nodes that a partition isolates from all others. This overrides the partition's shape.
     pub(crate) isolated: Option<Who>,
 }
 
-/// What a fault is aimed at.
+/// The nodes or links that a fault targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
-    /// Some nodes of a role. If the name does not say which, the fault chooses.
+    /// A role and an optional node selector. Without a selector, the fault chooses the nodes.
     Role(String, Option<Who>),
     Links(BTreeSet<Link>),
 }
@@ -114,7 +114,7 @@ fn aim_at_links(aim: &mut Aim, links: BTreeSet<Link>) {
     }
 }
 
-/// Parses `db` or `db.leader`, as the target of this kind or of a fault of the user.
+/// Parses a target such as `db` or `db.leader`. `kind` is `None` for a user-defined fault.
 pub(super) fn nodes_of_role<'a>(
     text: &str,
     kind: Option<Kind>,
@@ -155,7 +155,7 @@ impl Roles {
         }
     }
 
-    /// Whether this is the name of a role, or of all roles.
+    /// True if `name` is a role's name or `all-roles`.
     pub(crate) fn is_role(&self, name: &str) -> bool {
         name == Roles::ALL || self.get(name).is_some()
     }
@@ -170,7 +170,7 @@ impl Roles {
         Some(node.copied().ok_or_else(missing))
     }
 
-    /// The nodes that a name stands for: those of a role, one node, or the clients.
+    /// Resolves a role name, a node name or `clients` to a set of nodes.
     pub(crate) fn nodes_named(&self, name: &str) -> Result<Nodes, BadTarget> {
         if let Some(role) = self.get(name) {
             return Ok(role.nodes.clone());
@@ -188,7 +188,7 @@ impl Roles {
         }
     }
 
-    /// The links that `n1->n2` or `app->db` stands for.
+    /// Resolves `n1->n2` or `app->db` to a set of links.
     pub(crate) fn links_named(&self, text: &str) -> Result<BTreeSet<Link>, BadTarget> {
         let malformed = || BadTarget(format!("`{text}` is not a link such as \"n1→n2\""));
         let (from, to) = text.split_once('→').or_else(|| text.split_once("->")).ok_or_else(malformed)?;

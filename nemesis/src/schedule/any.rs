@@ -1,4 +1,4 @@
-//! Schedules as they are read, drawn and played: with roles, moments and the faults of users.
+//! The general form of a schedule, which supports roles, moments and user-defined faults.
 //!
 //! A [`Schedule`] has none of these, which is enough for the simulator. It converts into an [`AnySchedule`].
 
@@ -20,35 +20,37 @@ use crate::schedule::turn::{Aimed, AnyAim};
 use crate::schedule::{End, Rhythm, Schedule, Start, Step, aim_at_packets, known_end, last_heal};
 use crate::span::Wait;
 
-/// A planned fault of any sort.
+/// A planned fault, either built-in or user-defined.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct AnyStep {
-    /// What starts it.
+    /// The condition for injecting the fault.
     pub start: Start,
-    /// The time between two starts, if it repeats.
+    /// The interval between starts, if the step repeats.
     pub every: Option<Wait>,
-    /// What ends it.
+    /// The condition for healing the fault.
     pub end: End,
-    /// What is broken.
+    /// The fault and its target.
     pub aim: AnyAim,
-    /// What it waits for when it is due.
+    /// The event inside a node that the step waits for once it is due.
     pub moment: Option<Moment>,
     /// For a lost request or response: whether the connection is reset immediately, or is silent until the heal.
     pub sever: Option<Sever>,
-    /// Starts it in place of `start`.
+    /// A cue that starts the step, overriding `start`.
     pub start_cue: Option<StartCue>,
-    /// Heals it before its `end`.
+    /// A cue that heals the fault earlier than `end`.
     pub heal_cue: Option<HealCue>,
     /// For a partition that isolates the leader: the node that should win the election.
     pub favorite: Option<Favorite>,
     /// True if a fault on one node hits the node that the previous fault stopped or isolated, provided that there is one.
     pub hits_previous: bool,
-    /// None for the role that its fault goes to by default.
+    /// The role to target, or `None` for the fault's default role.
     pub(crate) scope: Option<Scope>,
-    /// True if a chain has added the step for particular nodes, so that it takes no turn among the requested targets.
+    /// True if a chain added the step for specific nodes. Such a step is left out of the rotation of
+    /// requested targets.
     pub(crate) keeps_target: bool,
-    /// The step of a chain repeats up to this many times, for as long as its moment keeps coming.
+    /// The maximum number of times that a chain's step repeats. It repeats only while its moment keeps
+    /// occurring.
     pub(crate) repeats_at_moment: u32,
 }
 
@@ -77,7 +79,7 @@ impl AnyStep {
         if self.moment.as_ref()?.is_at_request() { RequestFault::find(self.aim.name()) } else { None }
     }
 
-    /// Whether it waits for something that only a run of real processes observes.
+    /// True if the step uses a feature that is only available with real processes.
     pub fn needs_processes(&self) -> bool {
         self.moment.is_some()
             || self.start_cue.is_some()
@@ -86,14 +88,14 @@ impl AnyStep {
             || self.hits_previous
     }
 
-    /// Returns the role in which the step chooses its nodes. For a partition that isolates some nodes of that role
-    /// whatever its shape says, it also returns those nodes.
+    /// Returns the role that the step selects nodes from. If a node selector overrides a partition's shape,
+    /// also returns that selector.
     pub fn target_in(&self, roles: &Roles) -> (String, Option<&Who>) {
         let role = roles.role_for(self.aim.kind(), self.scope.as_ref());
         (role.name().to_owned(), self.scope.as_ref().and_then(|scope| scope.isolated.as_ref()))
     }
 
-    /// When it ends, if that is known in advance.
+    /// Returns the step's end time, if it is known in advance.
     pub fn until(&self) -> Option<Time> {
         known_end(self.start, self.every, self.end)
     }
@@ -105,15 +107,16 @@ impl From<Step> for AnyStep {
     }
 }
 
-/// Planned faults of any sort: listed ones, and random ones.
+/// A plan of built-in and user-defined faults, made up of explicit steps and optional random faults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct AnySchedule {
-    /// The listed faults, in the order of the list.
+    /// The explicit steps, in the order they were listed.
     pub steps: Vec<AnyStep>,
-    /// Random faults, drawn when the schedule is played.
+    /// Random faults, generated when the schedule is played.
     pub random: Option<RandomFaults>,
-    /// When the schedule ends: nothing repeats or is drawn after it, and faults without another end are healed.
+    /// The schedule's end time. No fault repeats or is generated after it, and faults without a fixed end
+    /// time are healed by then.
     pub until: Option<Time>,
 }
 
@@ -130,9 +133,9 @@ impl From<Schedule> for AnySchedule {
 }
 
 impl AnySchedule {
-    /// Draws a schedule for this many nodes that ends by `limit`, with the user's faults named `own` and the built-in
-    /// `kinds`. Deterministic. A last fault that would be shorter than the others is omitted, since its effect would
-    /// depend on the limit.
+    /// Deterministically generates a schedule that ends by `limit`, from the user-defined faults in `own` and
+    /// the built-in `kinds`. Omits a final fault that would be cut short, since its effect would depend on
+    /// the limit.
     pub fn draw(
         seed: u64,
         own: &[&str],
@@ -141,7 +144,8 @@ impl AnySchedule {
         rhythm: Rhythm,
         limit: Time,
     ) -> AnySchedule {
-        // Each fault comes once in a round. The first round has the most telling forms, in the requested order.
+        // Each fault occurs once per round. The first round keeps the requested order, and uses the form of
+        // each fault that is most likely to expose a bug.
         let own = own.iter().map(|name| AnyAim::named(name, Who::Leader));
         let built_in = kinds.as_slice().iter().map(|kind| match kind {
             Kind::Packets => Aim::telling_on_connections().into(),
@@ -175,17 +179,17 @@ impl AnySchedule {
         steps.into()
     }
 
-    /// The aims of its listed built-in faults.
+    /// Returns the aims of the steps with built-in faults.
     pub fn aims(&self) -> impl Iterator<Item = &Aim> {
         self.steps.iter().filter_map(|step| step.aim.built_in())
     }
 
-    /// The same, to change them.
+    /// Returns mutable references to the aims of the steps with built-in faults.
     pub fn aims_mut(&mut self) -> impl Iterator<Item = &mut Aim> {
         self.steps.iter_mut().filter_map(|step| built_in_mut(&mut step.aim))
     }
 
-    /// As [`Schedule::on_packets`].
+    /// See [`Schedule::on_packets`].
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> AnySchedule {
         aim_at_packets(self.aims_mut(), seed);
@@ -197,7 +201,7 @@ impl AnySchedule {
         last_heal(self.until, self.random.as_ref(), self.steps.iter().map(AnyStep::until))
     }
 
-    /// Its built-in faults, without roles and moments.
+    /// Returns a schedule of only the built-in faults, without roles or moments.
     pub fn built_in(&self) -> Schedule {
         let steps = self.steps.iter().filter_map(|AnyStep { start, every, end, aim, .. }| {
             Some(Step { start: *start, every: *every, end: *end, aim: aim.built_in()?.clone() })
@@ -205,7 +209,7 @@ impl AnySchedule {
         Schedule { steps: steps.collect(), random: self.random.clone(), until: self.until }
     }
 
-    /// Moves all its times to another clock.
+    /// Applies `convert` to every absolute time in the schedule.
     pub(crate) fn convert_times(&mut self, convert: impl Fn(Time) -> Time) {
         self.until = self.until.map(&convert);
         for step in &mut self.steps {

@@ -63,14 +63,15 @@
 //! kill = 3                           # relative to the other kinds
 //! ```
 //!
-//! A file that a run writes has the times of its history. Its key `begins` says when the schedule began on that clock,
-//! and is subtracted from all times when the file is read.
+//! A schedule recorded by a run uses the same clock as the run's history. The `begins` key holds the
+//! schedule's start time on that clock, and is subtracted from all times when the file is read.
 //!
-//! Files written by a run contain only moments, nodes and links. Files written by people may also contain
-//! triggers, roles and shapes, which are resolved when the step starts. Errors have a line number, and
-//! everything that cannot work is refused when the file is read, not during a run. That includes two faults
-//! that are certain to overlap on one node or link. Where that is not certain, the later fault waits, or is
-//! skipped with a message.
+//! A recorded schedule mostly contains exact times, nodes and links. Triggers, roles and shapes are resolved
+//! when the step starts.
+//!
+//! An invalid schedule is rejected with a line number when the file is read, not during a run. That includes
+//! two faults that are certain to overlap on a node or link. If an overlap only turns up during the run, the
+//! later fault waits, or is skipped with a message.
 
 mod by_role;
 mod cue;
@@ -103,9 +104,9 @@ use crate::span::{Span, Wait};
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct BadSchedule {
-    /// Its line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -165,13 +166,15 @@ const PREVIOUS: &str = "previous";
 /// Names that fields had in earlier versions. They are still read.
 const FORMER_NAMES: [&str; 3] = ["day", "night", "weather"];
 
-/// The shortest interval of repetition, and the shortest calm or fault phase. Less is probably a mistake.
+/// The minimum repeat interval, and the minimum length of a calm or fault phase. A shorter value is probably
+/// a mistake.
 const SHORTEST: Span = Span::millis(10);
 
 /// The default for `lasting` in a step that waits for a request.
 const REQUEST_FAULT_DURATION: Span = Span::seconds(1);
 
-/// What is wrong at this place of a file that is not a schedule, with the usual mistakes in plain words.
+/// Rewrites the TOML parser's message for an error at byte offset `at`, to explain common mistakes in plain
+/// words.
 fn problem(message: &str, text: &str, at: usize) -> String {
     let begin = text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |end| end + 1);
     if text.get(begin..).is_some_and(|line| line.trim_start().starts_with("[step]")) {
@@ -188,7 +191,7 @@ fn problem(message: &str, text: &str, at: usize) -> String {
     let message = numbers.iter().fold(message, |message, (kind, plain)| {
         message.replace(&format!("expected {kind}"), &format!("expected {plain}"))
     });
-    // A list of valid fields has only their current names.
+    // Leave the old aliases out of the list of valid fields.
     FORMER_NAMES.iter().fold(message, |message, name| message.replace(&format!(", `{name}`"), ""))
 }
 
@@ -200,7 +203,7 @@ impl Schedule {
 }
 
 impl AnySchedule {
-    /// Parses a schedule whose steps may name roles, moments and the faults of the user.
+    /// Parses a schedule whose steps may name roles, moments and user-defined faults.
     pub fn parse(text: &str, roles: &Roles) -> Result<AnySchedule, BadSchedule> {
         AnySchedule::read(text, roles, true)
     }
@@ -235,7 +238,7 @@ impl AnySchedule {
         };
         let until = document.until.as_ref().map(|until| reader.read::<Time>(until)).transpose()?;
 
-        // Up to here, errors quote the times as the file has them.
+        // Subtract `begins` last, so that error messages quote times as they appear in the file.
         let begins = reader.begins(&document)?;
         let mut schedule = AnySchedule { steps, random, until };
         schedule.convert_times(|time| Time(time.0 - begins.0));
@@ -244,7 +247,7 @@ impl AnySchedule {
 }
 
 impl Reader<'_> {
-    /// The time of the file at which the schedule begins. No other time of the file is earlier.
+    /// Parses `begins`, and checks that no other time in the file is earlier.
     fn begins(&self, document: &Document) -> Result<Time, BadSchedule> {
         let Some(field) = &document.begins else { return Ok(Time::default()) };
         let begins = self.read::<Time>(field)?;
@@ -364,7 +367,7 @@ impl Reader<'_> {
         Ok(End::Until(end))
     }
 
-    /// Refuses faults that are certain to overlap on one node or link.
+    /// Rejects faults that are certain to overlap on a node or link.
     fn check_overlaps(&self, entries: &[Spanned<Entry>], steps: &[AnyStep]) -> Result<(), BadSchedule> {
         let mut certain = Vec::new();
         for (entry, step) in entries.iter().zip(steps).filter(|(_, step)| !step.needs_processes()) {
@@ -393,7 +396,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A single kind: `all` and `none` are valid only in lists.
+    /// Parses a single fault kind. `all` and `none` are valid only in lists.
     fn kind(&self, field: &Spanned<String>) -> Result<Kind, BadSchedule> {
         let name = field.get_ref();
         name.parse().map_err(|_| self.error(&field.span(), unknown_fault(name, self.roles.own_faults())))

@@ -1,7 +1,8 @@
 //! Moments inside a node at which a fault can begin.
 //!
-//! Most bugs of recovery need a failure between two particular calls, a window that a fault at a random time almost
-//! never hits. So a step that is due can wait for such a call, and the node is held there until the fault has begun.
+//! Most recovery bugs need a failure between two specific system calls, and a randomly timed fault almost
+//! never hits that window. A step that is due can therefore wait for such a call. The node is held at the
+//! call until the fault has been injected.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,31 +12,31 @@ use rand::{Rng, RngExt as _};
 use crate::aim::random::magnitude;
 use crate::ids::NodeId;
 
-/// How long a random moment is waited for. A program may never make that call.
+/// The timeout for a random moment, because a program may never make the chosen call.
 const RANDOM_WAIT: Duration = Duration::from_secs(1);
 
-/// Matches only `*` in the name of a request, as in `SELECT \* FROM orders`.
+/// The escape sequence for a literal `*` in a request's name, as in `SELECT \* FROM orders`.
 pub(crate) const LITERAL_STAR: &str = r"\*";
 
-/// What a node does.
+/// An action by a node that a step can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display)]
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Activity {
-    /// It syncs a file or folder.
+    /// The node syncs a file or directory.
     Sync,
-    /// It renames one.
+    /// The node renames a file or directory.
     Rename,
-    /// It writes to a file.
+    /// The node writes to a file.
     Write,
-    /// It prints a line.
+    /// The node prints a line.
     Output,
-    /// It makes a kind of sync, rename or write that has been rare in the run, and that no such moment has caught
-    /// yet. Each kind counts once.
+    /// The node performs a kind of sync, rename or write that has been rare in this run, and that no earlier
+    /// `Rare` moment has matched. Each kind counts once.
     Rare,
-    /// It sends a request to a node of another role.
+    /// The node sends a request to a node of another role.
     Request,
-    /// The response to such a request is about to reach it.
+    /// The node is about to receive the response to such a request.
     Response,
 }
 
@@ -43,22 +44,23 @@ pub enum Activity {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Moment {
-    /// What it does.
+    /// The action to wait for.
     pub activity: Activity,
-    /// A path in its data directory, a part of the line, or the name of a request. `*` stands for any text.
+    /// A path in the node's data directory, part of an output line, or a request's name. `*` matches any
+    /// string.
     pub pattern: String,
-    /// From 1.
+    /// The occurrence to wait for, starting at 1.
     pub nth: u64,
-    /// The node, if not one of those that the fault hits.
+    /// The node to watch, or `None` to watch the nodes that the fault targets.
     pub node: Option<NodeId>,
     /// The role that receives the request, or `None` for any role.
     pub peer: Option<String>,
-    /// After this time, the fault begins nevertheless.
+    /// The timeout after which the fault is injected even though the moment hasn't occurred.
     pub max_wait: Option<Duration>,
 }
 
 impl Moment {
-    /// One of the next calls on any file.
+    /// Picks one of the next few syncs, writes or renames of any file.
     pub fn random(rng: &mut impl Rng) -> Moment {
         let (activity, nth) = match rng.random_range(0..4) {
             0 => (Activity::Rename, 1),
@@ -68,17 +70,17 @@ impl Moment {
         Moment { activity, pattern: "*".to_owned(), nth, node: None, peer: None, max_wait: Some(RANDOM_WAIT) }
     }
 
-    /// One of the next few syncs of any file.
+    /// Picks one of the next few syncs of any file.
     pub(crate) fn random_sync(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Sync, nth: rng.random_range(1..=4), ..Moment::random(rng) }
     }
 
-    /// One of the next rare file operations. Replacing a few files safely takes about ten.
+    /// Picks one of the next ten rare file operations. Safely replacing a few files takes about that many.
     pub(crate) fn random_rare(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Rare, nth: rng.random_range(1..=10), ..Moment::random(rng) }
     }
 
-    /// One of the next lines of output. A node prints when it does something unusual.
+    /// Picks one of the next few lines of output, because a node tends to log when it does something unusual.
     pub(crate) fn random_line(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Output, nth: magnitude(1, 4, rng), ..Moment::random(rng) }
     }
@@ -91,7 +93,7 @@ impl Moment {
     /// True if a line, path or request matches. A pattern without a slash also matches the last part of a path.
     pub fn matches(&self, text: &str) -> bool {
         if self.is_at_request() {
-            // Names have no control characters, so one of those can stand for a literal star.
+            // Names never contain control characters, so NUL can represent a literal `*`.
             return matches_whole(&self.pattern.replace(LITERAL_STAR, "\0"), &text.replace('*', "\0"));
         }
         if self.activity == Activity::Output {
@@ -111,7 +113,7 @@ impl Moment {
 }
 
 impl fmt::Display for Moment {
-    /// ``sync 3 of `*.wal` ``, or ``line 1 with `snapshot` on n2``.
+    /// Formats the moment as in ``sync 3 of `*.wal` `` or ``line 1 with `snapshot` on n2``.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Moment { activity, pattern, nth, .. } = self;
         match activity {

@@ -1,12 +1,13 @@
 //! Plays a schedule: decides what to do next, from the time and the observed state of the cluster.
 //!
-//! The runner asks every few milliseconds, the simulator at each step of virtual time. Each fault is recorded
-//! as it was resolved, with its actual times, so [`Nemesis::replay`] is a schedule that repeats the run.
+//! The runner polls the player every few milliseconds, and the simulator polls it at each step of virtual
+//! time. Each fault is recorded with its actual nodes and times, so that [`Nemesis::replay`] can return a
+//! schedule that repeats the run.
 //!
-//! A step that is due may have to wait: for a leader to be known, or for another fault on the same node or
-//! link, since heals must not undo other faults. It waits as long as it would have lasted. Then it is skipped
-//! and reported, so that the run does not seem to have tested it. A step with a [`Moment`] also waits for that, for as
-//! long as its end allows.
+//! A step that is due may have to wait for a leader to be known. It also waits for any other fault on the
+//! same node or link, because healing one fault must not undo another. After waiting as long as it would have
+//! lasted, the step is skipped and reported, so that the run doesn't appear to have tested it. A step with a
+//! [`Moment`] also waits for that moment, for as long as its end time allows.
 
 mod requests;
 
@@ -35,13 +36,14 @@ use crate::schedule::turn::{AnyAim, AnyClaim, AnyFault, Turn};
 use crate::schedule::{End, Happening, Start};
 use crate::span::Span;
 
-/// The time until the next call if a step waits for something that has no known time.
+/// The polling interval while a step waits for an event whose time is unknown.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The least time that a step waits before it is skipped, if it has no fixed end.
-const SHORTEST_WAIT: Duration = Duration::from_secs(1);
-/// How many times a role is resolved to random nodes before the step waits for busy ones.
+/// The minimum time that a step without a fixed end waits before it is skipped.
+const MIN_WAIT: Duration = Duration::from_secs(1);
+/// The number of attempts to pick random nodes that no other fault has claimed, before the step has to wait.
 const RESOLVE_ATTEMPTS: usize = 8;
-/// Steps draw their durations from these random streams, apart from the choice of nodes.
+/// The first of the per-step RNG streams that durations are sampled from. Nodes are chosen from separate
+/// streams.
 const FIRST_STEP_STREAM: u64 = 1 << 40;
 
 /// The observed state of a cluster.
@@ -60,11 +62,11 @@ pub struct Seen {
 pub(crate) enum Obstacle {
     /// No node has the role, or there are too few nodes.
     Impossible(Impossible),
-    /// This fault works on the same node or link.
+    /// This other fault is active on the same node or link.
     Clash(AnyFault),
-    /// Its time was over before it could start.
+    /// The step's end time passed before it could start.
     Late,
-    /// The caller refuses it.
+    /// The caller is holding the fault back until the system recovers.
     NotRecovered,
 }
 
@@ -86,13 +88,13 @@ impl fmt::Display for Obstacle {
 #[derive(Clone, Debug)]
 pub struct Nemesis {
     roles: Roles,
-    /// The leaders of other roles than the default one.
+    /// The leader of each role except the default role.
     leaders: BTreeMap<String, NodeId>,
     seed: u64,
-    /// Nothing repeats after this moment.
+    /// No step repeats after this time.
     horizon: Time,
     pub(crate) steps: Vec<Planned>,
-    /// Steps that start or repeat at a known time, by that time and in the order of the list.
+    /// Steps that start or repeat at a known time, ordered by time and then by index.
     timed: BTreeSet<(Time, usize)>,
     /// Steps that start after an event or a number of ops.
     watched: Vec<usize>,
@@ -100,17 +102,17 @@ pub struct Nemesis {
     due: VecDeque<Due>,
     /// The number of leader changes at the first call.
     baseline: Option<u64>,
-    /// All faults so far, in the order of their start.
+    /// All faults injected so far, in order.
     pub(crate) applied: Vec<Applied>,
-    /// Those not healed yet, in the order of their start. Their `until` is the planned one.
+    /// Indexes into `applied` of the unhealed faults, oldest first. Their `until` is the planned heal time.
     pub(crate) active: Vec<usize>,
-    /// What these faults work on.
+    /// Maps each resource that an active fault has claimed to the fault's index in `applied`.
     claimed: BTreeMap<AnyClaim, usize>,
     /// The step that began or was skipped last.
     latest: Option<Due>,
-    /// The successful writes so far.
+    /// The number of successful writes so far.
     writes: u64,
-    /// When the latest fault was healed, and the successful writes by then.
+    /// The time of the latest heal, and the number of successful writes at that time.
     latest_heal: (Time, u64),
     /// The node that the latest fault stopped, isolated or maintained, if it hit exactly one.
     latest_victim: Option<NodeId>,
@@ -118,7 +120,7 @@ pub struct Nemesis {
     has_recovered: bool,
     /// How long a step without a fixed end waits for the system to recover from earlier faults.
     recovery_wait: Duration,
-    /// A copy of `steps` and `applied` for the released methods. Each change of these clears it.
+    /// A cached copy of `steps` and `applied` for the older API. It is cleared whenever either changes.
     pub(crate) view: OnceLock<View>,
 }
 
@@ -127,9 +129,9 @@ pub struct Nemesis {
 pub(crate) struct Planned {
     pub(crate) step: AnyStep,
     rng: ChaCha8Rng,
-    /// Whether it was due at least once.
+    /// True if the step has been due at least once.
     started: bool,
-    /// The number of leader changes when it first began or was skipped.
+    /// The number of leader changes when the step first began or was skipped.
     settled: Option<u64>,
 }
 
@@ -139,17 +141,17 @@ pub(crate) struct Applied {
     pub(crate) at: Time,
     pub(crate) until: Time,
     pub(crate) fault: AnyFault,
-    /// The number of its step.
+    /// The index of the fault's step.
     step: usize,
-    /// Present until the system has reacted.
+    /// The reaction that the heal is waiting for. Cleared once the system has reacted.
     reaction: Option<AwaitedReaction>,
-    /// Its aim, as far as a schedule without roles can say it.
+    /// The fault's aim, in a form that a schedule without roles can express.
     aim: AnyAim,
-    /// If it began at a moment: since when it had waited, and for what.
+    /// If a moment triggered the fault, the time at which the wait began and that moment.
     waited: Option<(Time, Moment)>,
-    /// If it began although its moment never came: how long it had been due.
+    /// How long the step had been due, if it began without its moment occurring. Otherwise zero.
     missed_moment_wait: Duration,
-    /// Whether it was active together with a fault of the same name that was aimed at the leader.
+    /// True if the fault overlapped with a fault of the same name that targeted the leader.
     is_beside_leader: bool,
 }
 
@@ -159,28 +161,28 @@ struct Due {
     index: usize,
     since: Time,
     end: DueEnd,
-    /// When it is skipped.
+    /// The time at which the step is skipped if it still hasn't begun.
     deadline: Time,
     why: Obstacle,
-    /// Whether the deadline was extended, since the system must recover first.
+    /// True if the deadline was extended to let the system recover.
     is_extended: bool,
-    /// The state in which it last failed to begin.
+    /// The state in which the step last failed to begin.
     failed_in: Option<State>,
-    /// Present while nothing but its moment keeps it from beginning.
+    /// Set while the step is waiting only for its moment.
     watch: Option<Watch>,
 }
 
-/// The wait for a moment.
+/// The state of a step that is waiting for its moment.
 #[derive(Clone, Debug)]
 struct Watch {
     nodes: Nodes,
     since: Time,
-    /// The moment, once it has come.
+    /// The moment, once it has occurred.
     come: Option<Moment>,
 }
 
-/// All that decides whether a due step can begin. Random choices are deterministic, so in the same state the
-/// result is the same.
+/// The inputs that determine whether a due step can begin. Random choices are deterministic, so there is no
+/// point in retrying until this state changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct State {
     begun: usize,
@@ -275,7 +277,7 @@ impl Nemesis {
         }
     }
 
-    /// The moments that steps wait for now, each with the number of its step and the nodes to watch.
+    /// Returns the moments that steps are waiting for, each with its step's index and the nodes to watch.
     pub fn awaited_moments(&self) -> impl Iterator<Item = (usize, &Moment, Nodes)> {
         self.due.iter().filter(|due| !self.is_request_step(due.index)).filter_map(|due| {
             let moment = self.steps[due.index].step.moment.as_ref()?;
@@ -288,7 +290,7 @@ impl Nemesis {
         self.steps[step].step.aim.clone()
     }
 
-    /// Records that an [awaited moment](Nemesis::awaited_moments) has come.
+    /// Records that an [awaited moment](Nemesis::awaited_moments) has occurred.
     pub fn moment_has_come(&mut self, step: usize) {
         if let Some(moment) = self.steps.get(step).and_then(|planned| planned.step.moment.clone()) {
             self.moment_has_come_as(step, moment);
@@ -321,7 +323,7 @@ impl Nemesis {
         }
     }
 
-    /// Moves all that has not happened yet by this time, including the end of active faults.
+    /// Delays the rest of the schedule by this duration, including the heals of active faults.
     pub fn postpone(&mut self, by: Duration) {
         self.view.take();
         self.horizon = self.horizon.after(by);
@@ -343,8 +345,10 @@ impl Nemesis {
         }
     }
 
-    /// What to do now. The caller does it, and calls again. A built-in fault waits as long as `may_begin` refuses it:
-    /// some systems must recover from one fault before they can survive another.
+    /// Returns the next action. The caller executes it and then calls this method again.
+    ///
+    /// A built-in fault is delayed while `may_begin` returns false for it, because some systems must recover
+    /// from one fault before they can survive another.
     pub fn next_turn(&mut self, now: Time, seen: &Seen, may_begin: &mut dyn FnMut(&Fault) -> bool) -> Turn {
         self.decide(now, seen, &mut |fault| fault.built_in().is_none_or(&mut *may_begin))
     }
@@ -413,16 +417,16 @@ impl Nemesis {
         self.latest.as_ref().map(|due| (due.index, &due.why))
     }
 
-    /// What was done so far, as a schedule that aims at the leader again.
+    /// Returns a TOML schedule that replays the faults injected so far.
     ///
-    /// When a run on real processes is repeated, another node may lead. So faults that were aimed at the
-    /// leader keep that aim, with the original nodes in a comment, and so do those of the same kind on other nodes
-    /// meanwhile. Steps that follow the system keep their cues. Other random choices are replaced by their results.
+    /// A replay on real processes may elect a different leader. Faults that targeted the leader therefore
+    /// keep that aim, with the original nodes in a comment. Concurrent faults of the same kind keep their
+    /// aims too, and steps with cues keep those cues. All other random choices are replaced by their results.
     pub fn replay(&self) -> String {
         self.replay_from(Time::default())
     }
 
-    /// The same with the times of a run, by whose clock the schedule began at `begins`.
+    /// Like `replay`, but uses the run's clock, on which the schedule started at `begins`.
     pub fn replay_from(&self, begins: Time) -> String {
         let mut steps = Vec::new();
         let mut comments = Vec::new();
@@ -445,7 +449,8 @@ impl Nemesis {
                 let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
             }
-            // The replay has no such moment to wait for, and must not begin earlier.
+            // The replay omits a moment that never occurred. Add the time spent waiting for it to the delay,
+            // so that the fault doesn't begin earlier.
             if let Some(cue) = &mut step.start_cue {
                 let millis = u64::try_from(done.missed_moment_wait.as_millis()).unwrap_or(u64::MAX);
                 cue.delay = Span(cue.delay.0.saturating_add(Span::millis(millis).0));
@@ -456,7 +461,7 @@ impl Nemesis {
         AnySchedule::from(steps).into_toml(begins, &comments, None)
     }
 
-    /// Gives a time to each start and each heal whose cue has come.
+    /// Schedules each start and heal whose cue has fired.
     fn follow_cues(&mut self, now: Time, seen: &Seen) {
         for index in &self.active {
             let applied = &mut self.applied[*index];
@@ -477,7 +482,7 @@ impl Nemesis {
         }
     }
 
-    /// Whether the trigger of this step has come. A step that was skipped counts as begun and healed.
+    /// True if this step's trigger has fired. A skipped step counts as begun and healed.
     fn has_come(&self, trigger: Trigger, step: usize, now: Time) -> bool {
         if step > 0 && self.steps[step - 1].settled.is_none() {
             return false;
@@ -490,7 +495,8 @@ impl Nemesis {
                 !active.any(|fault| fault.step + 1 == step && fault.reaction.is_some())
             }
             Trigger::PreviousHealed => !active.any(|fault| fault.step + 1 == step),
-            // The end of the run reports a system that does not recover.
+            // Stop waiting after `recovery_wait`. A system that never recovers is reported at the end of the
+            // run.
             Trigger::Serving => {
                 let has_served = self.writes > writes_by_then || now >= healed.after(self.recovery_wait);
                 has_served && !active.any(|fault| fault.step < step)
@@ -499,8 +505,8 @@ impl Nemesis {
         }
     }
 
-    /// Makes all steps due whose start has come. If a repeated step is still waiting from the last time, that
-    /// one is skipped.
+    /// Marks steps as due once their start condition holds. If a repeating step's previous occurrence is
+    /// still waiting, skips that occurrence.
     fn start(&mut self, now: Time, seen: &Seen) -> Option<Turn> {
         loop {
             let (at, index) = match self.timed.first() {
@@ -536,8 +542,8 @@ impl Nemesis {
         }
     }
 
-    /// Makes a step due that should have started at `at`, and schedules its repetition. Missed repetitions
-    /// are not made up for.
+    /// Marks a step that was scheduled for `at` as due, and schedules its next repetition. Missed repetitions
+    /// are dropped.
     fn make_due(&mut self, index: usize, at: Time, now: Time) {
         let planned = &mut self.steps[index];
         planned.started = true;
@@ -548,8 +554,8 @@ impl Nemesis {
                 let lasting = wait.draw(rng).duration();
                 let max_wait =
                     planned.step.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
-                let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(SHORTEST_WAIT) + more);
-                // A leader may be long in coming, but the later steps of a chain must not wait for ever.
+                let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(MIN_WAIT) + more);
+                // An election can take a long time, but the later steps of a chain must not wait forever.
                 let wait = if planned.step.start_cue.is_some() {
                     lasting.max(self.recovery_wait) + max_wait.unwrap_or_default()
                 } else {
@@ -582,7 +588,7 @@ impl Nemesis {
         }
     }
 
-    /// Begins a due step if possible, or skips it if its time is over.
+    /// Begins a due step if possible, or skips it if its deadline has passed.
     fn try_begin(
         &mut self,
         turn: usize,
@@ -614,7 +620,7 @@ impl Nemesis {
             Err(why) => why,
         };
 
-        // The step waits, unless that cannot help.
+        // Keep waiting, unless the obstacle is permanent.
         let due = &mut self.due[turn];
         let is_hopeless = matches!(why, Obstacle::Impossible(why) if why != Impossible::NoLeader);
         let has_recovered = why != Obstacle::NotRecovered;
@@ -625,7 +631,8 @@ impl Nemesis {
         is_hopeless.then(|| self.skip(turn, seen))
     }
 
-    /// Queues the step of the latest fault again, if it asks for that. The next step keeps waiting meanwhile.
+    /// Requeues the latest fault's step if its moment occurred and it has repetitions left. The next step
+    /// keeps waiting.
     fn repeat_if_moment_came(&mut self) {
         let Some(latest) = self.applied.last() else { return };
         let planned = &mut self.steps[latest.step];
@@ -646,7 +653,7 @@ impl Nemesis {
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
-        // A steering partition cuts many links, but the node that it takes away is the leader.
+        // A partition that steers an election cuts many links, but the node that it isolates is the leader.
         self.latest_victim = if step.favorite.is_some() {
             seen.leader
         } else if fault.command().is_some() {
@@ -686,8 +693,8 @@ impl Nemesis {
         self.view.take();
     }
 
-    /// Whether a step that could begin with this fault still waits for its moment. If the fault hits other nodes than
-    /// before, the wait begins anew.
+    /// True if a step that is otherwise ready is still waiting for its moment. The wait restarts if the nodes
+    /// to watch have changed.
     fn waits_for_moment(&mut self, turn: usize, now: Time, fault: &AnyFault) -> bool {
         let due = &mut self.due[turn];
         let Some(moment) = &self.steps[due.index].step.moment else { return false };
@@ -704,7 +711,7 @@ impl Nemesis {
         let role = self.roles.role_for(aim.kind(), scope.as_ref());
         let is_default = *role == *self.roles.default_role();
         let mut leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
-        // A single node isn't seen to lead while it starts, and the moment may be part of its start.
+        // A lone node isn't reported as the leader during startup, but the moment may occur then.
         if step.moment.is_some() && role.nodes().len() == 1 {
             leader = role.nodes().first().copied();
         }
@@ -733,7 +740,8 @@ impl Nemesis {
         Err(clash.map_or(Obstacle::Late, Obstacle::Clash))
     }
 
-    /// A recorded schedule names no role, so "the leader" can only be kept for the default role.
+    /// Returns the aim to record for a replay. A recorded schedule names no roles, so "the leader" can only
+    /// be kept for the default role.
     fn aim_to_repeat(&self, step: &AnyStep, fault: &AnyFault) -> AnyAim {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
         let own = self.roles.named_fault(step.aim.name());
@@ -752,7 +760,7 @@ impl Nemesis {
         skip
     }
 
-    /// Ends the wait of a due step.
+    /// Removes a step from the `due` queue once it has begun or been skipped.
     fn settle(&mut self, turn: usize, seen: &Seen) {
         self.steps[self.due[turn].index].settled.get_or_insert(seen.leader_changes);
         self.latest = self.due.remove(turn);
@@ -769,8 +777,8 @@ impl Nemesis {
         done.fault.clone()
     }
 
-    /// The time of the next call: when a fault ends or a step starts, or soon if a step waits for something
-    /// else.
+    /// Returns when to call again: at the next heal, start or deadline, or after `POLL_INTERVAL` if a step is
+    /// waiting for an event.
     fn wait(&self, now: Time) -> Turn {
         let heals = self.active.iter().map(|index| self.applied[*index].until);
         let start = self.timed.first().map(|(at, _)| *at);

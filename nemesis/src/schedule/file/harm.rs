@@ -1,4 +1,4 @@
-//! Parses what happens to nodes and messages: link conditions, wrong clocks, slow disks.
+//! Parses fault parameters, such as link conditions, clock skew and disk latency.
 
 use std::ops::Range;
 
@@ -57,7 +57,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Only one member is replaced at a time.
+    /// Parses a `membership` step, which must target exactly one node.
     pub(super) fn membership(&self, entry: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
         let kind = Kind::Membership;
         let who = self.who(entry, kind)?;

@@ -82,7 +82,7 @@ impl Reader<'_> {
         field.get_ref().parse().map_err(|error: T::Err| self.error(&field.span(), error.to_string()))
     }
 
-    /// Refuses fields of other faults.
+    /// Rejects fields that don't apply to this fault.
     pub(super) fn check_fields(
         &self,
         entry: &Spanned<Entry>,
@@ -122,7 +122,7 @@ impl Reader<'_> {
     pub(super) fn partition(&self, spanned: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
         let entry = spanned.get_ref();
         let sever = self.sever(entry)?;
-        // The target of the step replaces this.
+        // This shape is a placeholder until the step's target is applied.
         let for_target = Aim::Partition { shape: Shape::One, sever };
         let nodes = entry.nodes.as_ref();
         let grudge = match (&entry.shape, &entry.blocks, &entry.links, nodes) {
@@ -153,7 +153,7 @@ impl Reader<'_> {
         Ok(Aim::Exactly(Fault::Partition { grudge, sever }))
     }
 
-    /// `ring`, or with a role `etcd.ring`.
+    /// Parses a shape with an optional role, such as `ring` or `etcd.ring`.
     fn shape(&self, field: &Spanned<String>) -> Result<Shape, BadSchedule> {
         let text = field.get_ref();
         let (role, name) = match text.split_once('.') {
@@ -186,7 +186,7 @@ impl Reader<'_> {
             RoleOrList::Role(_) if self.nodes.len() < 2 => {
                 return Err(self.error(&place, "a single node has no links"));
             }
-            // The target of the step replaces the route.
+            // This route is a placeholder until the step's target is applied.
             RoleOrList::Role(name) if self.is_target(name) => Aim::Packets { route: Route::All, weather },
             RoleOrList::Role(role) => {
                 let route = role.parse::<Route>().map_err(|error| self.error(&place, error.to_string()))?;
@@ -221,7 +221,7 @@ impl Reader<'_> {
         Ok(links)
     }
 
-    /// The nodes that a fault is aimed at.
+    /// Parses the `nodes` field, which is required.
     pub(super) fn who(&self, spanned: &Spanned<Entry>, kind: Kind) -> Result<Who, BadSchedule> {
         let field = spanned.get_ref().nodes.as_ref().ok_or_else(|| self.missing(spanned, kind, "nodes"))?;
         self.who_of(field)
@@ -238,7 +238,7 @@ impl Reader<'_> {
                 }
                 nodes => Ok(Who::These(nodes)),
             },
-            // The target of the step replaces this.
+            // `Who::One` is a placeholder until the step's target is applied.
             RoleOrList::Role(name) if self.is_target(name) || name == super::PREVIOUS => Ok(Who::One),
             RoleOrList::Role(role) => {
                 let found = Who::ROLES.into_iter().find(|who| who.to_string() == *role);
@@ -282,7 +282,7 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// The target of a step with a fault of the user.
+    /// Parses the target of a step with a user-defined fault.
     pub(super) fn own_target(&self, entry: &Spanned<Entry>, fault: &OwnFault) -> Result<Target, BadSchedule> {
         let is_loss = RequestFault::find(&fault.name).is_some_and(RequestFault::is_loss);
         let fields: &[Field] = if self.roles.is_maintenance(&fault.name) {
@@ -303,7 +303,7 @@ impl Reader<'_> {
         aimed.map(|aimed| aimed.target()).map_err(|error| self.error(&field.span(), error.to_string()))
     }
 
-    /// Whether this names a role of the cluster, and not only "leader", "all" or the like.
+    /// True if `name` refers to a role or to links, as opposed to a bare selector such as "leader" or "all".
     fn is_target(&self, name: &str) -> bool {
         name.contains(['.', '→']) || name.contains("->") || self.roles.is_role(name)
     }

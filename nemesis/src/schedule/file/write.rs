@@ -20,13 +20,13 @@ impl Schedule {
 }
 
 impl AnySchedule {
-    /// Writes the schedule as TOML. Targets in other roles than the default one must be nodes or links.
+    /// Writes the schedule as TOML. Targets outside the default role must be explicit nodes or links.
     pub fn to_toml(&self) -> String {
         self.clone().into_toml(Time::default(), &[], None)
     }
 
-    /// Writes the schedule on a clock by which it `begins` at that time. Steps can have a comment. With `roles`,
-    /// targets are named by role instead of by node number.
+    /// Writes the schedule as TOML, adding `begins` to every time. `comments` holds an optional comment for
+    /// each step. With `roles`, targets are named by role instead of by node number.
     pub(crate) fn into_toml(
         mut self,
         begins: Time,
