@@ -1,8 +1,8 @@
 //! A projection of an event store: clients append transfers between accounts, and query balances that the store
 //! computes from them.
 //!
-//! At the end each node is asked for the balance of every account and for all transfers, and again after all nodes were
-//! killed and started: a node computes its balances anew then.
+//! At the end, each node is queried for every account's balance and for all transfers. The queries are
+//! repeated after all nodes have been killed and restarted, which makes them recompute their balances.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::generator::{Generator, Next, Now, Workload};
 use crate::registry::Definition;
 
-/// How often a final query is tried.
+/// The maximum number of attempts for a final query.
 const TRIES: u32 = 3;
 
 /// A workload of transfers and balances.
@@ -70,7 +70,7 @@ impl Workload for Transfers {
     }
 }
 
-/// A final query, and how often it was tried.
+/// The key of a final query, and the number of attempts so far.
 type Due = (Key, u32);
 
 struct TransferOps {
@@ -79,15 +79,15 @@ struct TransferOps {
     rng: ChaCha8Rng,
     /// The number of the last transfer.
     number: u64,
-    /// The last position that an answer has named.
+    /// The highest position in any response so far.
     last: u64,
     /// The nodes of the final queries: process p talks to node p mod n.
     nodes: Vec<NodeId>,
-    /// The final queries of each node that are left, in order.
+    /// The remaining final queries for each node, in order.
     due: BTreeMap<NodeId, VecDeque<Due>>,
-    /// The final query that each process is asking.
+    /// The processes with an op in flight. The value is `Some` if that op is a final query.
     open: BTreeMap<Process, Option<(NodeId, Due)>>,
-    /// How many processes there are at a time.
+    /// The number of concurrent processes.
     slots: usize,
     concludes: bool,
     given_up: usize,
@@ -111,8 +111,8 @@ impl TransferOps {
         )
     }
 
-    /// The next final query of a node that no process is asking. All transfers come last, so that they include whatever
-    /// the balances did.
+    /// Invokes the next final query on a node that has none in flight. The query for all transfers comes
+    /// last, so that its result includes every transfer that the balances reflect.
     fn finish(&mut self, now: Now<'_>) -> Next<Op> {
         for &process in now.free {
             let Some(node) = self.node_of(process) else { continue };

@@ -1,7 +1,7 @@
-//! Unique ids: each op requests a new id.
+//! Unique IDs: each op requests a new ID.
 //!
-//! There are no keys, because an id must differ from all others, and no final reads, because nothing is stored:
-//! the answers themselves are the evidence.
+//! There are no keys, because IDs must be globally unique. There are no final reads, because the checker
+//! needs only the responses.
 
 use checker::Checker;
 use checker::unique_ids::{self, Generate, Id};
@@ -13,7 +13,7 @@ use crate::generator::{Generator, Next, Now, Workload};
 use crate::registry::Definition;
 use crate::sql::Table;
 
-/// A workload of ids.
+/// A workload that requests unique IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct UniqueIds;
 

@@ -1,13 +1,14 @@
-//! Each account of a bank is a key with its balance as text. An account without a key has the opening balance.
+//! Stores each bank account as a key whose value is the balance in decimal. An account without a key has the
+//! opening balance.
 //!
-//! The store cannot compute, so a transfer takes two calls:
-//! 1. Read all accounts, linearizably. If there is too little money, that is the result.
+//! The store cannot do arithmetic, so a transfer takes two calls:
+//! 1. Read all accounts linearizably. If the funds are insufficient, the transfer ends here.
 //! 2. Write both balances in one transaction, on the condition that neither account has changed since.
 //!
-//! Only these two accounts have a condition: the others do not matter to the transfer. A transaction whose
-//! condition does not hold did nothing, so the transfer *failed*. It is not repeated, because a repeated
-//! transaction could follow one that took effect. If the store executes the transaction twice, the second finds
-//! its conditions broken: money moves once, but the client may be told that the transfer failed.
+//! The other accounts don't affect the transfer, so they need no condition. If a condition does not hold, the
+//! transaction has no effect and the transfer *fails*. Transactions are never retried, because the first
+//! attempt may have taken effect. If the store executes a transaction twice, the conditions fail the second
+//! time: the money moves once, but the client may be told that the transfer failed.
 
 use checker::bank::{Op, Ret};
 use history::{Key, Outcome};
@@ -21,7 +22,7 @@ use crate::Banks;
 pub enum Open {
     /// Reads all accounts.
     Looking,
-    /// Writes two of them.
+    /// Writes the two accounts of the transfer.
     Moving,
 }
 
@@ -29,7 +30,7 @@ pub enum Open {
 #[derive(Clone, Copy)]
 struct Account {
     balance: i64,
-    /// The revision of its last change; 0 if never.
+    /// The revision of its last change, or 0 if it was never written.
     modified: Revision,
 }
 
@@ -64,7 +65,7 @@ impl Asking for Banks {
     }
 }
 
-/// All accounts, from the keys that exist.
+/// Builds the list of all accounts from the keys in `found`. Missing accounts get the opening balance.
 fn accounts(banks: &Banks, bank: &str, found: &[KeyValue]) -> Result<Vec<Account>, InvalidResponse> {
     let unchanged = Account { balance: banks.bank.opening.into(), modified: Revision(0) };
     let mut accounts = vec![unchanged; banks.bank.accounts.into()];
@@ -77,7 +78,8 @@ fn accounts(banks: &Banks, bank: &str, found: &[KeyValue]) -> Result<Vec<Account
     Ok(accounts)
 }
 
-/// Ends a transfer that has too little money or one account; otherwise returns the second call.
+/// Returns the transaction that moves the money. Completes the op instead if an account does not exist, the
+/// funds are insufficient, or both accounts are the same.
 fn transfer(
     banks: &Banks,
     bank: &str,

@@ -1,5 +1,5 @@
-//! A counter is the sum of all numbers that can be added, each times the number of its adds. So an add that the
-//! store executed twice shows in the sum.
+//! Stores a counter as one key per delta. The counter's value is the sum of each delta times the number of
+//! times it was added, so an add that the store executed twice shows up in the sum.
 
 use super::growing::Growing;
 use crate::Counters;

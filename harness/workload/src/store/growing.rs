@@ -1,11 +1,11 @@
-//! Objects that only grow have one key for each number that can be added: an add is one unconditional put, and
-//! a read is one range.
+//! Stores a grow-only object as one key per number. An add is one unconditional put, and a read is one range
+//! request.
 //!
-//! With all numbers in one value, each add would need a read first, and most adds to a hot object would fail.
-//! Separate keys lose no evidence: a lost add is missing in the range, and the version of a key, which counts
-//! its puts, tells how often a number was added. (A new key for each add could not show that.)
+//! If all numbers shared one value, each add would need a read first, and most adds to a hot object would
+//! fail. Separate keys still expose bugs: a lost add is missing from the range, and a key's version counts
+//! how many times its number was added. (A new key for each add would hide duplicates.)
 //!
-//! Each workload says what the numbers mean: a set contains them, a counter adds them up.
+//! Each workload interprets the numbers: a set collects them, and a counter sums them.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -17,7 +17,7 @@ use super::request::{object, part, parts};
 use super::{Asked, Asking, InvalidResponse, Put, Reply, Request};
 use crate::generator::Workload;
 
-/// A workload of objects that only grow.
+/// A workload on grow-only objects.
 pub trait Growing: Workload + Clone {
     /// The numbers that are added.
     type Number: Display + FromStr;
@@ -28,7 +28,7 @@ pub trait Growing: Workload + Clone {
     /// The result of an add.
     fn acknowledged() -> Self::Ret;
 
-    /// The result of a read that found these numbers, each with the number of its adds.
+    /// Builds the result of a read from pairs of a number and how many times it was added.
     fn found(numbers: Vec<(Self::Number, i64)>) -> Self::Ret;
 }
 

@@ -1,15 +1,14 @@
-//! Each list is a key, its elements as text with spaces between them. A list without a key is empty.
+//! Stores each list as a key whose value is the space-separated elements. A list without a key is empty.
 //!
 //! The store cannot append, so a transaction of appends and reads takes two calls:
-//! 1. Read all lists that it appends to, together.
-//! 2. In one transaction, on the condition that none of *these* has changed since, write them and read the
-//!    others.
+//! 1. Atomically read all lists that the transaction appends to.
+//! 2. In one store transaction, check that *these* lists are unchanged, write them, and read the other lists.
 //!
-//! The others need no condition, because they are read in the same transaction as the writes. A read of a list
-//! that is also appended to needs no call: its result is what the first call read, and the transaction's own
-//! appends so far. A transaction of reads only is one call and writes nothing.
+//! The other lists need no condition, because they are read atomically with the writes. A read of a list that
+//! is also appended to is computed locally, from the first call's result and the transaction's own earlier
+//! appends. A read-only transaction takes one call.
 //!
-//! A transaction whose condition does not hold did nothing, and *failed*.
+//! If a condition does not hold, the transaction has no effect and *fails*.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +22,7 @@ use super::{
 };
 use crate::ListAppend;
 
-/// Lists as a call read them.
+/// The contents of lists, by key.
 type Lists = BTreeMap<Key, Vec<i64>>;
 
 /// The call that is in flight.
@@ -33,7 +32,7 @@ pub enum Open {
     Reading,
     /// Reads the lists that are appended to.
     Looking,
-    /// Writes these lists, which were read so, and reads the others.
+    /// Writes the appended lists and reads the others. Holds the lists that the first call returned.
     Appending(Lists),
 }
 
@@ -74,7 +73,7 @@ impl Asking for ListAppend {
     }
 }
 
-/// The lists that are appended to, each once.
+/// Returns the distinct keys that `txn` appends to.
 fn appended(txn: &Txn) -> Vec<&Key> {
     let mut keys = Vec::new();
     for step in &txn.0 {
@@ -87,7 +86,7 @@ fn appended(txn: &Txn) -> Vec<&Key> {
     keys
 }
 
-/// The lists that are read and not appended to, each once.
+/// Returns the distinct keys that `txn` reads but does not append to.
 fn only_read(txn: &Txn) -> Vec<&Key> {
     let appended = appended(txn);
     let mut keys = Vec::new();
@@ -119,7 +118,7 @@ fn lists(keys: &[&Key], answers: Vec<Answer>) -> Result<(Lists, Vec<Revision>), 
     Ok((lists, revisions))
 }
 
-/// The answers to the steps after this number of puts.
+/// Checks that the first `puts` results belong to puts, and returns the remaining results.
 fn answers_after_puts(puts: usize, mut answers: Vec<Answer>) -> Result<Vec<Answer>, InvalidResponse> {
     let reads = answers.split_off(puts.min(answers.len()));
     answers.iter().try_for_each(Answer::put)?;

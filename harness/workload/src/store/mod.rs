@@ -1,10 +1,10 @@
-//! Which calls of a store like etcd carry out an op, and what its answers mean.
+//! Translates ops into calls to an etcd-like store, and interprets the replies.
 //!
-//! A real client sends messages of etcd's API over a socket; a simulated one hands commands to a replica. Both
-//! make the same calls. So the calls are defined once, as a [`Request`] and a [`Reply`], which the runner and
-//! the simulator translate into their own messages. How a call can fail, each of them says itself.
+//! A real client sends etcd API messages over a socket, and a simulated client passes commands to a replica.
+//! Both make the same calls, so the calls are defined once, as [`Request`] and [`Reply`]. The runner and the
+//! simulator convert these to their own messages, and each handles its own call failures.
 //!
-//! An op takes up to three calls, one after the other, always to the same node:
+//! An op takes up to three sequential calls, all to the same node:
 //!
 //! | Workload | Stored as | Changed by | Read by |
 //! |---|---|---|---|
@@ -18,21 +18,21 @@
 //! | lease | as `lock` | the same; or a range and a renewal | – |
 //! | watch | groups of keys | a transaction | a watch |
 //!
-//! Where one unconditional step can do an op, that is used: such an op never fails because of another one, and
-//! a command that the store loses or executes twice shows in the data. Otherwise the op reads first, and
-//! changes what it read *on the condition that it is unchanged*.
+//! An op uses a single unconditional step where possible. Such an op never conflicts with another op, and a
+//! command that the store loses or executes twice shows up in the data. Other ops read first, and then write
+//! *on the condition that the data is unchanged*.
 //!
 //! The outcomes are:
-//! * **fail**: the call that could change something was never made, or the node says that it did nothing, or
-//!   the transaction found a conflict. Nothing is retried here: without an id for the request, a retry turns a
-//!   definite answer into a guess. The price is that many ops on hot keys fail.
-//! * **info**: the call that could change something was made, and its effect is unknown.
-//! * [`InvalidResponse`]: an invalid response, which a correct store never returns. The run is invalid, whatever the
-//!   checkers say of the rest.
+//! * **fail**: the mutating call was never made, the node reports that it had no effect, or the transaction
+//!   hit a conflict. Nothing is retried here: without request IDs, a retry would make a definite outcome
+//!   ambiguous. As a result, many ops on hot keys fail.
+//! * **info**: the mutating call was made, and its effect is unknown.
+//! * [`InvalidResponse`]: a response that a correct store never returns. The run is invalid, regardless of
+//!   the checkers' verdicts.
 //!
-//! A call that only reads changes nothing, so an op whose read was not answered is a *fail*: [`unanswered`].
+//! A read has no effect, so an op whose read gets no response is a *fail*. See [`unanswered`].
 //!
-//! Left out: reads of old state, which are not linearizable by design.
+//! Reads at past revisions are out of scope, because they are not meant to be linearizable.
 
 mod banks;
 mod counters;
@@ -54,19 +54,19 @@ pub use request::{Call, Condition, Expected, Keys, Lease, Put, Request, Revision
 
 use crate::generator::Workload;
 
-/// A workload whose ops can be carried out by a store. A driver
+/// A workload whose ops can be executed against a store. A driver
 /// 1. makes the call that [`begin`](Asking::begin) returns;
 /// 2. passes the reply to [`advance`](Asking::advance), and makes the next call if there is one;
-/// 3. if no reply comes, decides whether the call certainly did nothing; if not, [`unanswered`] gives the
-///    outcome.
+/// 3. if no reply arrives, records a failure if the call definitely had no effect, and otherwise gets the
+///    outcome from [`unanswered`].
 pub trait Asking: Workload + Clone {
-    /// What must be remembered while a call is in flight.
+    /// The state of an op while one of its calls is in flight.
     type Open: Clone + Debug + Send;
 
-    /// The first call.
+    /// Returns the op's first call and its initial state.
     fn begin(&self, op: &Self::Op, key: Option<&Key>) -> (Request, Self::Open);
 
-    /// What the reply to the call in flight means for the op.
+    /// Handles the reply to the call in flight. Returns the op's outcome or its next request.
     fn replied(
         &self,
         op: &Self::Op,
@@ -75,7 +75,7 @@ pub trait Asking: Workload + Clone {
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse>;
 
-    /// The same, but the next call may be of any kind.
+    /// Like `replied`, but can continue with any `Call`, such as a lease renewal.
     fn advance(
         &self,
         op: &Self::Op,
@@ -87,10 +87,10 @@ pub trait Asking: Workload + Clone {
     }
 }
 
-/// The outcome of an op, or its next call and what must be remembered meanwhile.
+/// Either the outcome of an op, or its next call and the state to keep during that call.
 pub type Advance<W> = ControlFlow<Outcome<<W as Workload>::Ret>, (Call, <W as Asking>::Open)>;
 
-/// What a reply means.
+/// The next step of an op after a reply.
 #[derive(Clone, Debug)]
 pub enum Asked<W: Asking> {
     /// The op has ended, with this outcome.
@@ -104,15 +104,15 @@ pub enum Asked<W: Asking> {
 #[error("{0}")]
 pub struct InvalidResponse(pub String);
 
-/// The name of earlier releases.
+/// The name that earlier releases used for `InvalidResponse`.
 #[doc(hidden)]
 pub use InvalidResponse as Nonsense;
 
-/// Why an op failed whose transaction found that a key had changed.
+/// The failure message of an op whose transaction hit a conflict.
 pub const OVERTAKEN: &str = "transaction conflict: a key changed after this op had read it";
 
-/// The outcome of an op whose call was not answered. `changes` tells whether the call [could change
-/// something](Request::changes).
+/// Returns the outcome of an op whose call got no response: `info` if the call [may modify the
+/// store](Request::changes), and `fail` otherwise.
 pub fn unanswered<Ret>(changes: bool, why: String) -> Outcome<Ret> {
     if changes { Outcome::Info(why) } else { Outcome::Fail(why) }
 }

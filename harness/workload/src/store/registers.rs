@@ -1,7 +1,7 @@
-//! A register is a key, and its value is a number as text.
+//! Stores each register as a key whose value is a decimal number.
 //!
-//! A compare-and-set is a transaction on the value. If it finds another value, it is `ok` with the result
-//! `false`.
+//! A compare-and-set is a transaction with a condition on the value. If the value differs, the op is `ok`
+//! with the result `false`.
 
 use checker::register::{Op, Ret};
 use history::{Key, Outcome};

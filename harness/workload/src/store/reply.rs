@@ -1,7 +1,7 @@
-//! The replies of a store, and checks that they fit the request.
+//! Store replies, and checks that they match the request.
 //!
-//! All requests are well formed, so a store that answers a put with a range, or returns data that no client
-//! wrote, is wrong.
+//! All requests are well formed, so a store has a bug if it responds to a put with a range result, or returns
+//! data that no client wrote.
 
 use std::str::FromStr;
 
@@ -22,37 +22,38 @@ pub struct Reply {
 /// The result of a call: one kind for each kind of request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// Of a range: the keys that exist, in order.
+    /// The keys that a range request found, in order.
     Range(Vec<KeyValue>),
-    /// Of a put.
+    /// A put succeeded.
     Put,
-    /// Of a transaction.
+    /// The result of a transaction.
     Txn(TxnAnswer),
-    /// Of a deletion: how many keys it has found.
+    /// The number of keys that a deletion removed.
     Deleted(i64),
-    /// Of a grant, a renewal, a revocation or a compaction.
+    /// A grant, renewal, revocation or compaction succeeded.
     Done,
-    /// Of any request that names a lease which does not exist. It has changed nothing.
+    /// The request referred to a lease that does not exist, and had no effect.
     NoLease,
-    /// Of a watch.
+    /// The events that a watch received.
     Events(Events),
-    /// Of a watch or a compaction at a revision that is compacted. For a watch, the reply has the oldest that is not.
+    /// The revision of a watch or compaction is already compacted. For a watch, the reply's revision is the
+    /// oldest revision that is still available.
     Compacted,
 }
 
-/// What a watch has received.
+/// A batch of events from a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Events {
-    /// The revision at which it began.
+    /// The revision at which the batch starts.
     pub from: Revision,
-    /// The keys after each change. A deleted one has version 0.
+    /// The state of the key after each change. A deleted key has version 0.
     pub events: Vec<KeyValue>,
-    /// The revision of a progress note behind them.
+    /// The revision of the progress notification that followed the events, if any.
     pub progress: Option<Revision>,
 }
 
 impl Events {
-    /// The revision at which the watch goes on.
+    /// Returns the revision at which the watch resumes.
     pub fn next(&self) -> Revision {
         let last = self.events.last().map(|event| event.modified).max(self.progress);
         last.map_or(self.from, |Revision(last)| Revision(last.saturating_add(1)).max(self.from))
@@ -77,7 +78,7 @@ pub struct KeyValue {
     pub value: Bytes,
     /// The revision of its last change.
     pub modified: Revision,
-    /// How often it was put since it was created.
+    /// The number of puts since the key was created.
     pub version: i64,
 }
 
@@ -97,7 +98,7 @@ impl Reply {
     pub(crate) fn txn(self) -> Result<TxnAnswer, InvalidResponse> {
         match self.answer {
             Answer::Txn(txn) => Ok(txn),
-            other => Err(other.is_no("transaction")),
+            other => Err(other.mismatch_error("transaction")),
         }
     }
 }
@@ -106,23 +107,23 @@ impl Answer {
     pub(crate) fn put(&self) -> Result<(), InvalidResponse> {
         match self {
             Answer::Put => Ok(()),
-            other => Err(other.is_no("put")),
+            other => Err(other.mismatch_error("put")),
         }
     }
 
     pub(crate) fn range(self) -> Result<Vec<KeyValue>, InvalidResponse> {
         match self {
             Answer::Range(found) => Ok(found),
-            other => Err(other.is_no("range")),
+            other => Err(other.mismatch_error("range")),
         }
     }
 
-    fn is_no(&self, asked: &str) -> InvalidResponse {
+    fn mismatch_error(&self, asked: &str) -> InvalidResponse {
         InvalidResponse(format!("expected a {asked}, but got {self:?}"))
     }
 }
 
-/// The key that was asked for, if it exists.
+/// Returns the result of a single-key read. Fails if `found` contains a different key or a duplicate.
 pub(crate) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, InvalidResponse> {
     match found.iter().find(|kv| kv.key != key.as_bytes()) {
         Some(other) => Err(InvalidResponse(format!("asked for `{key}`, got `{}`", other.key.escape_ascii()))),
@@ -132,7 +133,7 @@ pub(crate) fn only(found: Vec<KeyValue>, key: &str) -> Result<Option<KeyValue>, 
 }
 
 impl KeyValue {
-    /// The part of the object that this key stands for.
+    /// Parses `part` from a key of the form `object/part`.
     pub(crate) fn part<N: FromStr>(&self, object: &str) -> Result<N, InvalidResponse> {
         let part = self.key.strip_prefix(object.as_bytes()).and_then(|rest| rest.strip_prefix(b"/"));
         let part = part.and_then(parsed);
@@ -141,12 +142,12 @@ impl KeyValue {
         })
     }
 
-    /// The number in its value.
+    /// Parses the value as a number.
     pub(crate) fn number<N: FromStr>(&self) -> Result<N, InvalidResponse> {
         parsed(&self.value).ok_or_else(|| self.unwritten())
     }
 
-    /// The numbers in its value: at least one, separated by single spaces.
+    /// Parses the value as one or more numbers, separated by single spaces.
     pub(crate) fn numbers<N: FromStr>(&self) -> Result<Vec<N>, InvalidResponse> {
         let numbers = self.value.split(|byte| *byte == b' ').map(parsed).collect::<Option<_>>();
         numbers.ok_or_else(|| self.unwritten())

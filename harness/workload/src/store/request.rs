@@ -1,25 +1,26 @@
-//! The calls to a store, and the names of keys.
+//! Store requests and key names.
 //!
-//! An object with one key uses the object's own name. One with several keys uses `name/part` for each, so that
-//! one range covers them. No object's name contains a slash.
+//! An object with a single key uses its own name as the key. An object with several keys names them
+//! `name/part`, so that one range covers them all. Object names never contain a slash.
 
 use std::fmt::Display;
 
 use bytes::Bytes;
 use history::Key;
 
-/// Any call to a store. [`Request`] is released, so later kinds of call stand beside it.
+/// Any call to a store. New kinds of call go here, because adding a variant to [`Request`] would break its
+/// API.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Call {
-    /// One of the released kinds.
+    /// A call that `Request` can express.
     Request(Request),
-    /// Start the time of a lease anew.
+    /// Renew a lease, which restarts its TTL.
     Renew(Lease),
 }
 
 impl Call {
-    /// Whether it could change something.
+    /// Returns true if the call may modify the store.
     pub fn changes(&self) -> bool {
         match self {
             Call::Request(request) => request.changes(),
@@ -28,7 +29,7 @@ impl Call {
     }
 }
 
-/// One call.
+/// A request to a store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
     /// Read keys, linearizably.
@@ -37,9 +38,9 @@ pub enum Request {
     Put(Put),
     /// Several steps in one transaction.
     Txn(Txn),
-    /// Create a lease that lasts so many seconds.
+    /// Create a lease with the given TTL in seconds.
     Grant(Lease, u64),
-    /// End a lease.
+    /// Revoke a lease.
     Revoke(Lease),
     /// Remove the history before a revision.
     Compact(Revision),
@@ -51,24 +52,25 @@ pub enum Request {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lease(pub i64);
 
-/// Receive the events that are there or arrive soon. The client keeps the stream open, and uses it for a later call that
-/// begins [where this one ends](super::Events::next).
+/// A request for the events that are pending or arrive shortly. The client keeps the stream open, and reuses
+/// it for a later call that starts [where this call ends](super::Events::next).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watch {
     /// The keys.
     pub keys: Keys,
-    /// The first revision; `None` for the next one.
+    /// The revision to start at, or `None` for the store's next revision.
     pub from: Option<Revision>,
-    /// Whether to ask for a progress note. If not, the watch subscribes to periodic ones.
+    /// Whether to request a progress notification. If false, the watch subscribes to periodic notifications.
     pub requests_progress: bool,
 }
 
 /// One key or a range of keys, in byte order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Keys {
-    /// This key.
+    /// A single key.
     One(Bytes),
-    /// From the first up to, but not including, the second. As in etcd, a second key of one zero byte means no end.
+    /// A half-open range from the first key to the second. As in etcd, a single zero byte as the second key
+    /// makes the range unbounded.
     Between(Bytes, Bytes),
 }
 
@@ -95,16 +97,16 @@ pub struct Txn {
 pub struct Condition {
     /// The key.
     pub key: Bytes,
-    /// What must hold for it.
+    /// The state that the key must have.
     pub expected: Expected,
 }
 
-/// What must hold for a key.
+/// The state that a condition requires of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Expected {
-    /// It has this value.
+    /// The key has this value.
     Value(Bytes),
-    /// Its last change was at this revision; 0 if it does not exist.
+    /// The key was last modified at this revision. Revision 0 means that the key does not exist.
     Modified(Revision),
 }
 
@@ -115,18 +117,18 @@ pub enum Step {
     Range(Keys),
     /// Write one key.
     Put(Put),
-    /// Write one key, which then belongs to a lease.
+    /// Write one key and attach it to a lease.
     PutWith(Put, Lease),
     /// Delete one key.
     Delete(Bytes),
 }
 
-/// A store's count of its own changes. 0 means before the first one.
+/// A counter that the store increments with each change. Revision 0 precedes the first change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Revision(pub i64);
 
 impl Request {
-    /// Whether it could change something.
+    /// Returns true if the request may modify the store.
     pub fn changes(&self) -> bool {
         match self {
             Request::Range(_) | Request::Watch(_) => false,
@@ -141,12 +143,12 @@ impl Request {
     }
 }
 
-/// The name of the object that an op is about. Workloads without keys have a single object.
+/// Returns the name of the object that an op targets. Workloads without keys have a single object.
 pub(crate) fn object(key: Option<&Key>) -> &str {
     key.map_or("object", Key::as_str)
 }
 
-/// The key of an object that has only one.
+/// Returns the key of a single-key object.
 pub(crate) fn whole(object: &str) -> Bytes {
     Bytes::copy_from_slice(object.as_bytes())
 }
@@ -161,7 +163,7 @@ pub(crate) fn parts(object: &str) -> Keys {
     Keys::Between(Bytes::from(format!("{object}/")), Bytes::from(format!("{object}0")))
 }
 
-/// A number as text.
+/// Encodes a number as a decimal string.
 pub(crate) fn text(number: impl Display) -> Bytes {
     Bytes::from(number.to_string())
 }

@@ -1,5 +1,5 @@
-//! A set contains the numbers that were added to it. An add that was executed twice cannot be seen, as in any
-//! set.
+//! Stores a set as one key per element. Adds are idempotent, so this workload cannot detect an add that was
+//! executed twice.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The store counts its changes, and each change has its own revision, which serves as the id.
+//! Generates an ID by writing a key and taking the revision of that write.
 //!
-//! Ids are unique as long as there is a single log. Two leaders that both acknowledge changes, or an
-//! acknowledged change that is lost, give the same revision out twice.
+//! IDs are unique as long as there is a single log. The store issues a revision twice if two leaders both
+//! acknowledge writes, or if an acknowledged write is lost.
 
 use bytes::Bytes;
 use checker::unique_ids::{Generate, Id};

@@ -1,4 +1,4 @@
-//! The checker of topics.
+//! Checks the histories of the topic workload.
 
 mod positions;
 
@@ -37,7 +37,7 @@ impl Checker<Op, Ret> for Topic {
     }
 }
 
-/// The checker with the rules of Jepsen's tests for Kafka, which Maelstrom uses.
+/// A checker that applies the rules of Jepsen's Kafka tests, which Maelstrom also uses.
 pub(super) struct ByJepsen;
 
 impl Checker<Op, Ret> for ByJepsen {
@@ -84,7 +84,8 @@ pub(super) fn find(attempts: &Attempts) -> Findings {
     Findings::collect(|findings| analyze(attempts, |_| None, findings))
 }
 
-/// Only sends of the same `group` must have their offsets in the order in which they were sent.
+/// Finds the anomalies in every log. Offsets must follow send order only among sends for which `group`
+/// returns the same value.
 fn analyze(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>, findings: &mut Findings) {
     let has_unanswered_poll = attempts.iter().any(|attempt| attempt.op.is_read() && attempt.ret().is_none());
     let lacks_records = |attempt: &Attempt<Op, Ret>| matches!(attempt.ret(), Some(Ret::Steps(rets)) if rets.contains(&Ret::Missing));
@@ -123,7 +124,7 @@ fn analyze(attempts: &Attempts, group: fn(&Attempt<Op, Ret>) -> Option<Process>,
     }
 }
 
-/// The analysis of one log. Ops are named by their positions in the history.
+/// The analysis of one log. Ops are identified by their positions in the history.
 struct Analysis<'a, 'l> {
     attempts: &'a Attempts,
     log: &'l Log<'a>,
@@ -139,8 +140,8 @@ impl Analysis<'_, '_> {
         named(&self.attempts[op])
     }
 
-    /// Finds each message whose offset is smaller than that of one that was sent before it: by an op that had been
-    /// acknowledged, or by an earlier step of the same op.
+    /// Reports each message that has a lower offset than an earlier message. A message is earlier if it was
+    /// acknowledged before this send began, or was sent by the preceding step of the same op.
     fn find_sends_out_of_order(&self, sent: Vec<(usize, Offset, &Message)>, findings: &mut Findings) {
         let mut by_start = sent.clone();
         by_start.sort_by_key(|(op, ..)| *op);
@@ -172,13 +173,14 @@ impl Analysis<'_, '_> {
         }
     }
 
-    /// The last message that was acknowledged, with its send.
+    /// Returns the last acknowledged send and its message, which marks the end of the log.
     fn marker(&self) -> Option<(usize, &Message)> {
         let (op, marker, _) = self.log.sends.iter().rfind(|(op, ..)| self.attempts[*op].ret().is_some())?;
         Some((*op, marker))
     }
 
-    /// The reads from the start that began after the marker was sent, each with the poll that has reached the marker.
+    /// Returns the passes from the start of the log that began after the marker was acknowledged. Each comes
+    /// with the poll that returned the marker, if any.
     fn final_reads(&self) -> Vec<(&Pass<'_>, Option<usize>)> {
         let Some((send, marker)) = self.marker() else { return Vec::new() };
         let is_final = |pass: &&Pass<'_>| matches!(pass.start, Start::Assigned(op, None) if is_before(&self.attempts[send], &self.attempts[op]));
@@ -187,7 +189,7 @@ impl Analysis<'_, '_> {
         self.log.passes.iter().filter(is_final).map(|pass| (pass, reaches(pass))).collect()
     }
 
-    /// Finds each node that answers final reads, and never reaches the marker.
+    /// Reports each node that responds to final reads but never returns the marker.
     fn find_unread(&self, findings: &mut Findings) {
         let (mut last_polls, mut complete) = (BTreeMap::new(), BTreeSet::new());
         for (pass, reached) in self.final_reads() {
@@ -207,7 +209,7 @@ impl Analysis<'_, '_> {
         }
     }
 
-    /// Compares the reads from the start up to the marker.
+    /// Reports nodes that return different records between the start of the log and the marker.
     fn find_divergence(&self, findings: &mut Findings) {
         let Some((_, marker)) = self.marker() else { return };
         let mut first: Option<(usize, Vec<&Record>)> = None;
@@ -220,7 +222,7 @@ impl Analysis<'_, '_> {
             let records: Vec<&Record> = pass.records().take(last + 1).map(|(_, record)| record).collect();
             let (other, other_records) = first.get_or_insert_with(|| (op, records.clone()));
             if *other_records != records && self.attempts[*other].node != self.attempts[op].node {
-                // Reads differ because of a skip or a conflict, which says more.
+                // The cause is a skip or an offset conflict, which is the more useful finding.
                 findings.add_with(Anomaly::Divergence, Relevance::Consequence, || {
                     let same =
                         other_records.iter().zip(&records).take_while(|(one, other)| one == other).count();
@@ -234,8 +236,9 @@ impl Analysis<'_, '_> {
         }
     }
 
-    /// A message is lost if a consumer has read past its offset, or from the start up to a message that was sent later.
-    /// So is one that was polled, and that all complete final reads lack.
+    /// Reports missing messages. An undelivered message is lost if a consumer has read past its offset, or
+    /// has read from the start up to a message that was sent later. A delivered message is lost if it is
+    /// absent from all complete final reads.
     fn find_missing(
         &self,
         has_unanswered_poll: bool,
@@ -248,7 +251,7 @@ impl Analysis<'_, '_> {
             complete.iter().flat_map(|(pass, _)| pass.records()).map(|(_, record)| &record.1).collect();
         let final_poll = complete.first().map(|(_, op)| *op);
         let marker = self.marker().filter(|_| final_poll.is_some());
-        // A delivery proves that a message was stored, as the acknowledgement of its send does.
+        // Either a delivery or an acknowledged send proves that a message was stored.
         let has_vanished = |entry: &Entry<'_>| {
             let Some((marker, _)) = marker else { return false };
             let mut proofs = entry.send.into_iter().chain(entry.delivery);
@@ -261,10 +264,10 @@ impl Analysis<'_, '_> {
             return;
         }
 
-        // For each offset at which a pass began: the greatest offset that it, or one that began earlier, has read.
+        // Maps each start offset to the highest offset read by any pass that started at or before it.
         let mut reached: BTreeMap<Option<Offset>, (Offset, usize)> = BTreeMap::new();
         let mut latest_send = None;
-        // A poll without an answer may have moved the position of a whole group.
+        // A poll that got no response may have advanced the position of its whole consumer group.
         for pass in self.log.passes.iter().filter(|pass| !(pass.is_in_group && has_unanswered_poll)) {
             for (op, (offset, message)) in pass.records() {
                 let furthest = reached.entry(pass.first_offset()).or_insert((*offset, op));

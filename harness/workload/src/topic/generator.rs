@@ -1,5 +1,7 @@
-//! Producers and consumers of topics. At the end, a marker is sent to each log, and each node reads up to it from the
-//! start: a replica that merely lags has not lost anything.
+//! Generates the ops of producers and consumers.
+//!
+//! At the end of a run, a marker message is sent to each log, and the log is read at each node from the start
+//! up to the marker. This distinguishes a lagging replica from a replica that has lost messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +15,11 @@ use crate::generator::{Generator, Next, Now};
 use crate::messages::{Message, Offset};
 
 const LOGS: usize = 2;
-/// A consumer moves once in so many polls. One move in so many goes to the start, and the others to a recent offset.
+/// On average, a consumer seeks once in `MOVES` polls. One seek in `RESTARTS` goes to the start of the log,
+/// and the others go to a recent offset.
 const MOVES: u32 = 30;
 const RESTARTS: u32 = 10;
-/// The final reads are given up after this long without progress, in nanoseconds.
+/// The final reads are abandoned after this many nanoseconds without progress.
 const GIVE_UP: u64 = 20_000_000_000;
 /// How long a final read waits after an empty poll, in nanoseconds.
 const EMPTY_PAUSE: u64 = 100_000_000;
@@ -28,7 +31,7 @@ pub(super) struct Clients {
     recent: [Option<Offset>; LOGS],
     /// The consumers that have a position in a log.
     assigned: BTreeSet<(Process, usize)>,
-    /// The log and the op that each process has open.
+    /// The log and the op that each process has in flight.
     open: BTreeMap<Process, (usize, Op)>,
     end: Option<End>,
 }
@@ -42,7 +45,8 @@ struct End {
     reading: BTreeMap<Process, (usize, u64)>,
     /// The logs that have been read up to their markers, each with the number of the node.
     complete: BTreeSet<(usize, u64)>,
-    /// The same for those that a node has begun to read, or has timed out on. Only a node that refuses is excused.
+    /// The (log, node) pairs for which a poll succeeded or a read timed out. These reads must complete. A
+    /// node is exempt only if it rejects reads.
     begun: BTreeSet<(usize, u64)>,
     last_progress: Option<u64>,
 }
@@ -62,7 +66,7 @@ impl End {
         })
     }
 
-    /// How many reads are not complete. Each log needs at least one.
+    /// Returns the number of incomplete final reads. Each log needs at least one complete read.
     fn missing(&self) -> usize {
         let unread = (0..LOGS).filter(|log| !self.complete.iter().any(|(read, _)| read == log));
         unread.count().max(self.begun.difference(&self.complete).count())
@@ -147,7 +151,7 @@ impl Clients {
             return self.invoke(process, log, Op::Assign(None));
         }
 
-        // A node that refuses reads is left out, since its clients back off.
+        // Don't wait for a node that rejects reads. Its clients back off, so they start no new read above.
         let is_over = self.open.is_empty() && end.reading.is_empty() && end.missing() == 0;
         if is_over { Next::Done } else { Next::Wait { until: Some(wake) } }
     }

@@ -1,4 +1,4 @@
-//! Sorts the ops of a history by log: what was sent to each, and what consumers read from it.
+//! Groups the sends and polls of a history by log.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use history::{Attempt, Key, NodeId, Process};
 use super::op::{Op, Record, Ret, Step};
 use crate::messages::{Message, Offset};
 
-/// All ops on one key. They are named by their positions in the history.
+/// All ops on one key. Ops are identified by their positions in the history.
 #[derive(Default)]
 pub(super) struct Log<'a> {
-    /// In the order of their invocations, and of the steps within one op.
+    /// The sends, in invocation order, and in step order within one op.
     pub(super) sends: Vec<(usize, &'a Message, Option<Offset>)>,
     pub(super) passes: Vec<Pass<'a>>,
 }
 
-/// What one consumer has read without moving its position otherwise.
+/// A sequence of polls by one consumer, with no seek in between.
 pub(super) struct Pass<'a> {
     pub(super) start: Start,
     /// Whether a consumer group may have moved the position between two polls.
@@ -38,7 +38,8 @@ impl<'a> Pass<'a> {
         self.polls.iter().flat_map(|(op, records)| records.iter().map(|record| (*op, record)))
     }
 
-    /// The offset before which it says nothing.
+    /// Returns the offset that the pass was assigned to, if any. The pass proves nothing about earlier
+    /// offsets.
     pub(super) fn first_offset(&self) -> Option<Offset> {
         if let Start::Assigned(_, from) = self.start { from } else { None }
     }
@@ -52,7 +53,7 @@ pub(super) type Logs<'a> = BTreeMap<Option<&'a Key>, Log<'a>>;
 struct Consumer<'a> {
     node: Option<NodeId>,
     is_in_group: bool,
-    /// Its current pass through each log.
+    /// The index of the consumer's current pass in each log.
     passes: BTreeMap<Option<&'a Key>, usize>,
 }
 
@@ -106,7 +107,7 @@ pub(super) fn logs_of(attempts: &[Attempt<Op, Ret>]) -> Logs<'_> {
                                 consumer.polled(&mut logs, Some(key), op, records);
                             });
                         }
-                        // It has moved the positions, but not to known ones.
+                        // The poll advanced the consumer to unknown positions.
                         (Step::Poll, Some(Ret::Missing)) => consumer.passes.clear(),
                         (Step::Poll, _) => {}
                     }

@@ -1,7 +1,8 @@
 //! Topics: producers send unique messages to logs, and consumers poll them in the order of their offsets.
 //!
-//! Polls may be short, empty or stale. But all consumers must see the same message at an offset, skip none, and never go
-//! back by themselves. Each key is a log. Histories of Jepsen's tests for Kafka are read, too, without transactions.
+//! Each key is a log. Polls may be short, empty or stale. However, all consumers must see the same message at
+//! each offset, and must not skip messages or rewind unless they seek. Histories from Jepsen's Kafka tests
+//! are also supported, unless they contain transactions.
 
 mod check;
 mod generator;

@@ -1,6 +1,7 @@
-//! The ops of a topic, in our own form and in that of Jepsen's tests for Kafka.
+//! Topic ops, in our own format and in the format of Jepsen's Kafka tests.
 //!
-//! An op of ours is about its key. One of Jepsen has no key, and a list of steps that name theirs.
+//! In our format, an op applies to its key. A Jepsen op has no key of its own: it is a list of steps, and the
+//! keys appear in the steps.
 
 use history::{Answered, Asked, Key, Operation, SEEK_TO_BEGINNING, Unreadable};
 use serde_json::{Map, Value, json};
@@ -14,7 +15,7 @@ const STEPS: &str = "a list of steps that repeats those of its invocation, such 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Op {
     Send(Message),
-    /// Returns the next records, and moves this client's position behind them.
+    /// Returns the next records, and advances this client's position past them.
     Poll,
     /// Moves this client's position to an offset, or to the start.
     Assign(Option<Offset>),
@@ -27,7 +28,7 @@ pub(crate) enum Op {
         /// Whether it forgets its positions in these keys, too.
         starts_again: bool,
     },
-    /// An op of Jepsen that reads and changes nothing.
+    /// A Jepsen op that neither reads nor writes.
     Other(&'static str),
 }
 
@@ -40,16 +41,16 @@ pub(crate) enum Step {
 /// A message in a log.
 pub(crate) type Record = (Offset, Message);
 
-/// The answer to an op or to a step.
+/// The result of an op or a step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Ret {
     Sent(Option<Offset>),
     Polled(Box<[Record]>),
     Done,
-    /// One answer for each step.
+    /// One result for each step.
     Steps(Box<[Ret]>),
     PolledKeys(Box<[(Key, Box<[Record]>)]>),
-    /// A poll has succeeded, but the file does not have its records.
+    /// A poll succeeded, but the history file does not contain its records.
     Missing,
 }
 
@@ -157,7 +158,7 @@ impl Operation for Op {
         }
     }
 
-    /// A poll is, if it has a null among its records and is readable otherwise.
+    /// Returns true for a poll result that contains a null record but is otherwise well formed.
     fn is_impossible(&self, answered: &Answered) -> bool {
         let mut value = answered.value.clone();
         let lists: Vec<&mut Value> = match (self, &mut value) {
@@ -192,7 +193,8 @@ impl Operation for Op {
 }
 
 impl Step {
-    /// A step of an op with this name. An op with both kinds would be a transaction.
+    /// Parses a step of an op named `f`. The step must have the same name, because an op that mixes sends and
+    /// polls would be a transaction.
     fn read(f: &str, step: &Value) -> Option<Step> {
         match step.as_array()?.as_slice() {
             [name, key, message] if name == f && f == "send" => {

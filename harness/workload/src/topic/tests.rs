@@ -1,4 +1,4 @@
-//! The checker against a model of a broker, with and without bugs, and against short histories in Jepsen's form.
+//! Tests the checker against a model broker, with and without bugs, and against short scripted histories.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::*;
 use crate::messages::testing::{Call, run, script};
 use crate::messages::{Anomaly, Message, Offset};
 
-/// Logs whose offsets have gaps, and whose polls are short or stale. Its bug strikes now and then.
+/// A model broker whose offsets have gaps, and whose polls may be short or stale. It can be given a bug.
 #[derive(Default)]
 struct Broker {
     bug: Option<Anomaly>,
@@ -76,7 +76,7 @@ fn history(bug: Option<Anomaly>, seed: u64, ops: u64) -> History<Op, Ret> {
     run(&Topic, seed, ops, |call, op| broker.serve(call, op))
 }
 
-/// Without the one that every run has.
+/// Returns the anomalies in `history`, except `UnknownButDelivered`, which also occurs in correct runs.
 fn anomalies(history: &History<Op, Ret>) -> Vec<Anomaly> {
     let mut found = find(&history.attempts).anomalies();
     found.retain(|anomaly| *anomaly != Anomaly::UnknownButDelivered);
@@ -165,7 +165,7 @@ fn jepsens_consumers_keep_only_the_positions_of_their_keys() {
 }
 
 #[test]
-fn transactions_and_changed_steps_are_refused() {
+fn transactions_and_changed_steps_are_rejected() {
     let error = |op: &str| script::<Op>(&[op]).unwrap_err();
     assert!(error(r#"0 txn [["poll"]] -> ok [["poll",{}]]"#).contains("transactions are not supported"));
     assert!(error(r#"0 send [["send",7,1],["poll"]] -> info null"#).contains("steps of one kind"));

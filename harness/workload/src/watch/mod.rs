@@ -1,11 +1,12 @@
 //! Watches: clients change groups of keys, and watchers follow them.
 //!
-//! A watcher is a position in the history of a group. Each of its ops takes what has arrived since the last one. Usually
-//! the same client does that, whose stream stays open; now and then, and after each error, another client goes on from
-//! there, at its own node. At the end, each watcher must reach the last acknowledged change.
+//! A watcher is a position in the history of a group. Each watch op collects the events that have arrived
+//! since the previous op. A watcher usually stays with one client, which keeps its stream open. Occasionally,
+//! and after each error, a random client resumes the watch on its own node. At the end, each watcher must
+//! reach the last acknowledged change.
 //!
-//! Each group is watched in another way (`store`). After a compaction, a watcher begins at the compacted revision, the
-//! oldest one that must still be complete.
+//! Each group is watched with a different kind of key range (see `store`). After a compaction, a watcher
+//! restarts at the compacted revision, which is the oldest revision whose events must all still be available.
 
 mod store;
 
@@ -26,13 +27,14 @@ use store::{GROUPS, Shape};
 /// The first group has two watchers, which check each other.
 const WATCHERS: usize = GROUPS.len() + 1;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
-/// Once in so many ops, a watcher moves to another client, a watcher begins anew, and the history is compacted.
+/// The average number of ops between moving a watcher to another client (`MOVES`), restarting a watcher
+/// (`RESTARTS`), and compacting the history (`COMPACTIONS`).
 const MOVES: u32 = 20;
 const RESTARTS: u32 = 50;
 const COMPACTIONS: u32 = 100;
-/// How many revisions a watcher goes back at most when it begins anew.
+/// The limit on how many revisions a watcher goes back when it restarts.
 const BACK: u64 = 50;
-/// At the end, a watcher is given up after so many ops in a row without progress.
+/// In the final phase, a watcher is abandoned after this many consecutive ops without progress.
 const TRIES: u32 = 50;
 
 pub(crate) const NO_PROGRESS_REQUESTS: Flag = Flag::new(
@@ -59,7 +61,7 @@ pub(crate) fn definition() -> Definition<WithFlags> {
 /// A workload of watches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Watches {
-    /// Whether some watchers ask for a progress note with each op.
+    /// Whether some watchers request a progress notification with each op.
     pub requests_progress: bool,
 }
 
@@ -86,7 +88,7 @@ impl Workload for Watches {
     }
 }
 
-/// [`Watches`] with the flags for which that released type has no field.
+/// [`Watches`] plus newer flags. Adding fields to that public type would break its API.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WithFlags {
     watches: Watches,
@@ -136,15 +138,15 @@ struct Changed {
 
 struct Watcher {
     group: usize,
-    /// The next revision; `None` for the present.
+    /// The revision to resume at, or `None` to watch only future changes.
     next: Option<u64>,
-    /// The client that has its stream.
+    /// The client that holds the watcher's stream.
     process: Option<Process>,
-    /// How many ops in a row have not moved it, at the end.
+    /// The number of consecutive ops without progress in the final phase.
     tries: u32,
 }
 
-/// What an open op is for.
+/// The target of an op in flight.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Open {
     Group(usize),
@@ -159,10 +161,11 @@ struct Clients {
     /// For each group, the revision of its last acknowledged change.
     latest: [u64; GROUPS.len()],
     compacts_at_deletions: bool,
-    /// Where the history can be compacted next: at the last change without a deletion, and at the last with one.
+    /// The candidates for the next compaction: the last change without a deletion, and the last change with
+    /// one.
     last_put: Option<Changed>,
     last_deletion: Option<Changed>,
-    /// The last compaction, until a watcher has begun there.
+    /// The last compaction. Cleared once a watcher has restarted at its revision.
     compacted: Option<Changed>,
     watchers: [Watcher; WATCHERS],
     open: BTreeMap<Process, Open>,
@@ -209,7 +212,7 @@ impl Clients {
         self.invoke(process, Open::Watcher(number), Op::Watch(self.watchers[number].next))
     }
 
-    /// Where to compact, now and then.
+    /// Randomly decides whether to compact, and if so returns the change to compact at.
     fn compaction(&mut self) -> Option<Changed> {
         if !self.rng.random_ratio(1, COMPACTIONS) {
             return None;
@@ -310,7 +313,8 @@ impl Generator for Clients {
 mod tests {
     use super::*;
 
-    /// How many compactions are at a deletion, and how many at another change, if one client makes all ops.
+    /// Runs the generator with one client. Returns the numbers of compactions at deletions and at other
+    /// changes.
     fn compactions(compacts_at_deletions: bool) -> (usize, usize) {
         let mut clients = Clients::new(1, compacts_at_deletions);
         let (mut has_deletion, mut counts) = (BTreeMap::new(), (0, 0));

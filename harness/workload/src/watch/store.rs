@@ -1,5 +1,5 @@
-//! The keys of a group have a common prefix, and each group is watched in another way. A change is a transaction without
-//! conditions.
+//! Translates watch ops into store calls. The keys of a group share a prefix, and each group is watched with
+//! a different kind of key range. A change is an unconditional transaction.
 
 use bytes::Bytes;
 use checker::watch::{Change, Event, Op, Received, Ret};
@@ -11,15 +11,15 @@ use crate::store::{
     Answer, Asked, Asking, InvalidResponse, KeyValue, Keys, Put, Reply, Request, Revision, Step, Txn, Watch,
 };
 
-/// The range of a watch. Each contains the keys of its group and no others.
+/// The kind of key range that a watch uses. Each range covers exactly one group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
     Prefix,
     /// From the first key of the group up to the first key of the group with this name.
     UpTo(&'static str),
-    /// The first key, which is the only one of the group.
+    /// A single key, for a group that has only one.
     OneKey,
-    /// From the first key on, without an end.
+    /// An unbounded range that starts at the group's first key.
     Open,
 }
 
@@ -27,11 +27,11 @@ pub(super) enum Shape {
 pub(super) struct Group {
     pub(super) name: &'static str,
     pub(super) shape: Shape,
-    /// Whether its watchers request progress notes. The others get periodic ones.
+    /// Whether the group's watchers request progress notifications, instead of receiving them periodically.
     requests_progress: bool,
 }
 
-/// In the order of their keys.
+/// The groups, in key order.
 pub(super) const GROUPS: [Group; 4] = [
     Group { name: "w0", shape: Shape::Prefix, requests_progress: true },
     Group { name: "w1", shape: Shape::UpTo("w2"), requests_progress: true },
@@ -40,7 +40,7 @@ pub(super) const GROUPS: [Group; 4] = [
 ];
 
 impl Watches {
-    /// The watch of the group with this name. An unknown group is a prefix.
+    /// Builds the watch request for the group `name`. An unknown group is watched by prefix.
     fn watch(self, name: &str, from: Option<Revision>) -> Watch {
         let group = GROUPS.iter().find(|group| group.name == name);
         let first = part(name, KEYS[0]);

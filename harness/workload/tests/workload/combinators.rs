@@ -1,4 +1,4 @@
-//! Each combinator keeps its guarantees, whatever it combines and however ops end.
+//! Tests that each combinator keeps its guarantees for any generators and any op outcomes.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,8 +23,8 @@ type Lines = Vec<Observation<Op, ()>>;
 
 const FINAL: u32 = 1_000_000;
 
-/// Returns a number of ops for random processes, waits at random if `waits` is set, and has two final reads. It
-/// keeps the lines that it observes.
+/// Generates a fixed number of ops for random processes, followed by two final reads. Waits at random if
+/// `waits` is set, and records the history lines that it observes.
 #[derive(Clone)]
 struct TestGenerator {
     part: usize,
@@ -105,7 +105,7 @@ fn generators(ops: &[u32]) -> Vec<TestGenerator> {
     ops.iter().enumerate().map(|(part, &ops)| TestGenerator::new(part, ops)).collect()
 }
 
-/// The lines of each part's ops.
+/// Groups the history lines by the part that generated the op.
 fn by_part(run: &Run<Op, ()>, parts: usize) -> Vec<Lines> {
     let mut by_part = vec![Vec::new(); parts];
     let mut invoked_by = BTreeMap::new();
@@ -122,8 +122,8 @@ fn invoked(lines: &[Observation<Op, ()>]) -> Vec<u32> {
     lines.iter().filter_map(|line| if let Kind::Invoke(op) = line.kind { Some(op.1) } else { None }).collect()
 }
 
-/// What all combinators guarantee: every part returns all of its ops and then its final reads, and observes its
-/// own lines.
+/// Checks the guarantees common to all combinators: every part generates all of its ops and then its final
+/// reads, and observes exactly its own history lines.
 fn check_parts(run: &Run<Op, ()>, generators: &[TestGenerator]) -> Result<(), TestCaseError> {
     for (lines, generator) in by_part(run, generators.len()).iter().zip(generators) {
         prop_assert_eq!(lines, &*generator.seen.lock().unwrap());

@@ -20,7 +20,7 @@ type Lines = Vec<Observation<Op, Ret>>;
 struct System {
     rng: ChaCha8Rng,
     registers: BTreeMap<Key, u64>,
-    /// The percentage of ops that end as `fail`, and of those that end as `info`.
+    /// The percentages of ops that complete as `fail` and as `info`.
     fail: u32,
     info: u32,
     /// Whether reads return the value before the last change.
@@ -49,7 +49,7 @@ impl System {
         }
     }
 
-    /// Executes the op or not, and returns the outcome that the client gets.
+    /// Randomly executes, rejects or loses the op, and returns the outcome that the client sees.
     fn outcome(&mut self, key: &Key, op: Op) -> Outcome<Ret> {
         let sample = self.rng.random_range(0..100);
         if sample < self.fail {
@@ -64,9 +64,9 @@ impl System {
     }
 }
 
-/// Runs a generator through both phases in virtual time. An op takes effect at its invocation and ends some
-/// time later. The history writer refuses a second op of a busy or retired process, so each run proves that no
-/// process gets one.
+/// Runs a generator through both phases in virtual time. An op takes effect at its invocation and completes
+/// later. The history writer rejects an op for a busy or retired process, so each run also checks that the
+/// generator never picks such a process.
 fn drive(mut generator: impl Generator<Op = Op, Ret = Ret>, system: &mut System) -> Run {
     let mut run = Run { lines: Vec::new(), concluded_at: 0 };
     let mut writer = Writer::<_, Op>::new(std::io::sink());
@@ -334,7 +334,7 @@ fn final_reads_take_turns_when_all_processes_are_free() {
 
 #[test]
 fn unanswered_final_read_is_given_up_after_three_attempts() {
-    // Wrapped as in a run: the count of the inner generator must be visible outside.
+    // Wrap the generator as a real run does, to check that the wrappers forward `given_up`.
     let generator = stagger(0.0, 1, Registers::register().generator(1));
     let mut generator = until(u64::MAX, generator);
     let free = [Process(0)];

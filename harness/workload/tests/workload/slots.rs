@@ -8,7 +8,8 @@ use workload::{ClientSlots, Generator, Next, Now, Registers, Turn, Workload as _
 
 const MILLISECOND: u64 = 1_000_000;
 
-/// Gives numbers to the first free process, `left` in each phase, at most one each `every` nanoseconds.
+/// Generates numbered ops for the first free process: `left` ops in the main phase, and `finals` in the final
+/// phase. Ops are at least `every` nanoseconds apart.
 struct Numbers {
     left: u32,
     /// The time between two ops.
@@ -94,7 +95,7 @@ fn info() -> Outcome<()> {
 }
 
 #[test]
-fn backoff_grows_with_each_failure_and_ends_with_an_answer() {
+fn backoff_grows_with_each_failure_and_resets_on_success() {
     for refused in [fail(), info()] {
         let mut driver = Driver::new(1, 3, Numbers::of(100));
         let mut backoffs = Vec::new();
@@ -184,7 +185,7 @@ proptest! {
         let mut talked_to = nodes(count);
         let mut open: Vec<Process> = Vec::new();
         let mut retired = BTreeSet::new();
-        // By slot: the end of its backoff, and how many ops in a row were not answered.
+        // For each slot: the end of its backoff, and the number of consecutive unsuccessful ops.
         let mut backoffs: BTreeMap<u64, (u64, u32)> = BTreeMap::new();
         for (what, whom, pass) in steps {
             driver.now += pass * MILLISECOND;

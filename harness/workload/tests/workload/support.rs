@@ -16,7 +16,7 @@ pub(crate) struct Run<Op, Ret> {
     pub concluded_at: u64,
 }
 
-/// The outcome of an op, decided at its invocation.
+/// A callback that decides an op's outcome when the op is invoked.
 pub(crate) type Answer<'a, Op, Ret> = dyn FnMut(Option<&Key>, &Op, &mut ChaCha8Rng) -> Outcome<Ret> + 'a;
 
 /// Runs a generator through both phases in virtual time. An op takes effect at its invocation and ends some
@@ -82,7 +82,8 @@ impl<Op: Clone, Ret: Clone> Run<Op, Ret> {
     }
 }
 
-/// `fail` and `info` are percentages of ops. Half of the ops with an unknown outcome take effect.
+/// Picks a random outcome, and calls `execute` if the op takes effect. `fail` and `info` are percentages of
+/// ops. Half of the `info` ops take effect.
 pub(crate) fn mostly<Ret>(
     rng: &mut ChaCha8Rng,
     fail: u32,

@@ -1,5 +1,5 @@
-//! All other workloads in virtual time: a correct system is valid, and one with the bug that the workload is
-//! for is invalid.
+//! Tests workloads other than registers in virtual time. A correct system must be valid, and a system with
+//! the bug that the workload targets must be invalid.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use crate::support::{Run, drive, mostly};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Two seconds of a workload against this system.
+/// Runs a workload for two virtual seconds against the system that `execute` models.
 fn run<W: Workload<Op: Clone, Ret: Clone>>(
     workload: &W,
     seed: u64,
@@ -70,7 +70,7 @@ fn set_with_a_lost_add_is_invalid() {
     }
 }
 
-/// What is wrong with sets that lose one add in 100.
+/// A bug to plant in `lossy_sets`, which loses one add in 100 even without a bug.
 #[derive(Clone, Copy, PartialEq)]
 enum LossBug {
     None,
@@ -146,7 +146,7 @@ fn counter_with_a_repeated_add_is_invalid() {
     }
 }
 
-/// The bug of a bank.
+/// A bug to plant in the model bank.
 #[derive(Clone, Copy, PartialEq)]
 enum BankBug {
     None,
@@ -201,7 +201,7 @@ fn transfers_use_all_pairs_of_accounts() {
     assert_eq!(pairs.len(), 12);
 }
 
-/// Counts ids, and starts again after `restart`.
+/// Issues sequential IDs that wrap around at `restart`.
 fn ids(restart: u64) -> impl FnMut(Option<&Key>, &Generate) -> Id {
     let mut last = 0;
     move |_, Generate| {
@@ -278,7 +278,7 @@ fn generators_are_deterministic() {
 }
 
 #[test]
-fn unknown_name_is_refused_with_the_known_ones() {
+fn unknown_name_error_lists_known_workloads() {
     for name in Name::ALL {
         assert_eq!(name.to_string().parse(), Ok(name));
         assert!(!name.description().is_empty());
@@ -291,7 +291,7 @@ fn unknown_name_is_refused_with_the_known_ones() {
     );
 }
 
-/// Tells the system the time.
+/// A generator wrapper that publishes the virtual time to the model system.
 struct Clocked<G> {
     inner: G,
     clock: Arc<AtomicU64>,
@@ -315,7 +315,8 @@ impl<G: Generator> Generator for Clocked<G> {
     }
 }
 
-/// The verdict on locks that expire. `checks_writes` is whether writes with old numbers are refused.
+/// Runs `workload` against expiring locks and returns the verdict. If `checks_writes` is set, writes with
+/// stale fencing tokens are rejected.
 fn lock_verdict(workload: &Locks, rate: f64, checks_writes: bool) -> &'static str {
     let clock = Arc::new(AtomicU64::new(0));
     let time = Arc::clone(&clock);
@@ -376,7 +377,7 @@ fn lock_run_without_a_paused_holder_says_so() {
 }
 
 #[test]
-fn late_answer_to_acquire_gives_no_lock() {
+fn late_acquire_response_grants_no_lock() {
     let (acquire, given) = (lock::Op::Acquire(1), || Outcome::Ok(lock::Ret::Done));
     let taken = |op, ms| Locks::default().taken(&op, given(), Duration::from_millis(ms)).unwrap();
     assert_eq!(taken(acquire, 100), given());
