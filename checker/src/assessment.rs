@@ -1,4 +1,4 @@
-//! All that a checker can say about a complete history.
+//! The full result of checking a complete history.
 
 use history::{Attempt, Key, Moment, Operation, Outcome};
 use serde::Serialize;
@@ -11,19 +11,19 @@ use crate::interface::Caveat;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::{By, Standing, Verdict, Why, Witness, WitnessOp};
 
-/// A verdict, and what belongs to it.
+/// A verdict and its supporting details.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Assessment {
     /// Whether the history has a contradiction.
     pub verdict: Verdict,
-    /// Remarks for people.
+    /// Human-readable remarks.
     pub remarks: Vec<String>,
-    /// Why the verdict means less than it says.
+    /// A limitation that weakens the verdict.
     pub caveat: Option<Caveat>,
-    /// What became of the writes, if only this checker can tell.
+    /// Counts of the surviving and lost writes, if only this checker can determine them.
     pub fates: Option<Fates>,
-    /// The figures of the whole history, if the checker got only some of its keys.
+    /// Statistics for the whole history, if the checker received only some of its keys.
     pub totals: Option<Box<Totals>>,
     /// The anomaly that the witness describes, if the history consists of transactions.
     pub isolation_anomaly: Option<IsolationAnomaly>,
@@ -130,20 +130,21 @@ pub struct Property {
     pub(crate) description: String,
 }
 
-/// What became of the acknowledged writes. Those that are neither kept nor lost could not be checked.
+/// Counts of the acknowledged writes that survived or were lost. The remaining writes could not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Fates {
-    /// How many there are.
+    /// The number of acknowledged writes.
     pub acknowledged: usize,
-    /// How many have been read.
+    /// The number of acknowledged writes that a read observed.
     pub kept: usize,
-    /// When each lost one was acknowledged.
+    /// The time at which each lost write was acknowledged.
     pub lost: Vec<Moment>,
 }
 
 impl Witness {
-    /// The evidence that these ops break a rule, which is named by `by`. The last answer among them completes it.
+    /// Builds a witness from ops that violate the rule named by `by`. The invalid prefix ends at the last
+    /// invocation or response of these ops.
     pub fn of_rule<O: Operation>(by: By, sentence: String, ops: &[&Attempt<O, O::Ret>]) -> Witness {
         let key = ops.first().and_then(|attempt| attempt.key.clone());
         Witness::from_ops(by, sentence, key, ops.iter().map(|attempt| witness_op(attempt)).collect())

@@ -1,4 +1,4 @@
-//! Invocations and acknowledgements of one key's ops, in the order of their lines.
+//! The invocations and acknowledgements of one key's ops, in history order.
 
 use crate::evidence::certificate::small;
 use crate::testing::Mutant;
@@ -12,14 +12,15 @@ pub(crate) enum Event {
     Acknowledged(u32),
 }
 
-/// The events of ops that are sorted by invocation. Each op is given by the lines that invoke and acknowledge
-/// it. Only the ends of the ops open at the moment have to be sorted on the way.
+/// Returns the events of `ops` in history order. Each op is a pair of its invocation line and its
+/// acknowledgement line. The ops must be sorted by invocation, so only the acknowledgements of in-flight ops
+/// need sorting here.
 pub(crate) fn events(
     ops: &mut dyn ExactSizeIterator<Item = (u64, Option<u64>)>,
     mutant: Mutant,
 ) -> Vec<Event> {
     let mut events = Vec::with_capacity(2 * ops.len());
-    // The earliest is the last.
+    // Sorted in descending order, so that the earliest acknowledgement can be popped.
     let mut ends: Vec<(u64, u32)> = Vec::new();
     for (number, (from, to)) in ops.enumerate() {
         let number = small(number);

@@ -1,11 +1,10 @@
-//! The configurations that the plain search has visited (Lowe's memo), in little memory.
+//! A compact set of the configurations that the WGL search has visited (Lowe's memoization).
 //!
-//! A configuration is the set of linearized ops and the state they left. Stored plainly, the set has one bit
-//! for each op of the history and is copied at each step, so that memory and time grow with the square of the
-//! length. But the search moves along the history, and never linearizes an op long after its end. So the set
-//! of *required* ops is a solid run from the start, followed by a mixed window as wide as the concurrency.
-//! Only the window is stored, with the number of full words before it. *Open* ops may be linearized at any
-//! time; their bits are few and are stored separately.
+//! A configuration is the set of linearized ops and the resulting state. Copying a bitset of all ops at each
+//! step would take quadratic time and memory. But the search linearizes ops roughly in history order, so the
+//! bitset of *required* (acknowledged) ops is a run of ones followed by a short mixed window of concurrent
+//! ops. Only that window and the number of full words before it are stored. *Open* ops may be linearized at
+//! any time. There are few of them, so they have a separate bitset.
 //!
 //! All entries are in one buffer, and the hash table holds only their positions. So all memory can be
 //! reserved in the meter *before* it is allocated.
@@ -18,7 +17,7 @@ use rustc_hash::FxHasher;
 use crate::engine::meter::{Meter, Reserved, Stop, table_bytes};
 use crate::verdict::Why;
 
-/// A set of small numbers, most of them in one solid run from 0.
+/// A bitset that is optimized for a long run of ones at the start.
 #[derive(Debug)]
 pub(crate) struct Bits {
     words: Vec<u64>,
@@ -79,7 +78,7 @@ impl Memo<'_> {
         }
     }
 
-    /// Records a configuration. Returns false if it was known.
+    /// Records a configuration. Returns false if it was already visited.
     pub(crate) fn insert(&mut self, state: u32, required: &Bits, open: &Bits) -> Result<bool, Stop> {
         self.scratch.clear();
         self.scratch.push(pack(state as usize, required.low));
@@ -100,8 +99,8 @@ impl Memo<'_> {
         Ok(true)
     }
 
-    /// Makes room for the next entry, after reserving the memory. While a buffer grows, the old and the new
-    /// one both exist.
+    /// Grows the buffers to fit the next entry. The new size is charged before the old size is released,
+    /// because both allocations exist while a buffer grows.
     fn make_room(&mut self) -> Result<(), Stop> {
         let needed = self.entries.len() + self.scratch.len();
         if needed > self.entries.capacity() {
@@ -158,12 +157,12 @@ mod tests {
     }
 
     proptest! {
-        /// Configurations are equal exactly if their sets and states are.
+        /// Configurations are equal if and only if their sets and states are equal.
         #[test]
         fn configuration_is_new_once(
             places in proptest::collection::vec((0_u32..2, any::<[bool; 4]>(), any::<[bool; 2]>()), 1..40)
         ) {
-            // Bits far apart, so that windows and full words occur in all forms.
+            // Spread the bits out to cover different combinations of windows and full words.
             let far = [3, 64, 130, 191];
             let meter = meter(usize::MAX);
             let mut memo = Memo::new(&meter);

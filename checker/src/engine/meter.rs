@@ -23,7 +23,7 @@ impl Stop {
     }
 }
 
-/// Searches check their meter once in so many steps.
+/// The number of search steps between budget checks.
 pub(crate) const STRIDE: u32 = 256;
 
 /// Counts time, steps and memory of one check.
@@ -31,7 +31,7 @@ pub(crate) const STRIDE: u32 = 256;
 pub(crate) struct Meter {
     started: Instant,
     deadline: Option<Instant>,
-    /// Steps so far, of all meters that share this counter.
+    /// The number of steps taken so far, shared with all derived meters.
     steps: Arc<AtomicU64>,
     /// The limit for `steps`.
     most_steps: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Meter {
     invalid: Arc<AtomicUsize>,
 }
 
-/// A meter with a part of another one's budget. Its memory goes back when it is dropped.
+/// A meter that borrows part of another meter's budget, and returns the memory when dropped.
 #[derive(Debug)]
 pub(crate) struct Lent<'m> {
     from: &'m Meter,
@@ -60,7 +60,7 @@ impl Drop for Lent<'_> {
     }
 }
 
-/// Reserved memory. What is left of it goes back when this is dropped.
+/// A memory reservation that is released on drop.
 #[derive(Debug)]
 pub(crate) struct Reserved<'m> {
     meter: &'m Meter,
@@ -72,7 +72,7 @@ impl<'m> Reserved<'m> {
         Reserved { meter, bytes: 0 }
     }
 
-    /// Reserves `bytes` for each of so many things.
+    /// Reserves `things * bytes` bytes.
     pub(crate) fn new(meter: &'m Meter, things: usize, bytes: usize) -> Result<Reserved<'m>, Stop> {
         let mut reserved = Reserved::none(meter);
         reserved.charge(things.saturating_mul(bytes))?;
@@ -103,7 +103,7 @@ impl Meter {
     pub(crate) fn new(budget: &Budget) -> Meter {
         Meter {
             started: Instant::now(),
-            // A limit beyond what the clock can express is no limit.
+            // If the deadline overflows `Instant`, there is no time limit.
             deadline: Instant::now().checked_add(budget.time),
             steps: Arc::default(),
             most_steps: budget.steps,
@@ -123,7 +123,7 @@ impl Meter {
         Err(Stop::Budget(Why::OutOfMemory))
     }
 
-    /// Sets aside 1/`part` of the remaining memory, steps and time, for an attempt that may fail.
+    /// Lends 1/`part` of the remaining memory, steps and time to an attempt that may fail.
     pub(crate) fn lend(&self, part: u32) -> Result<Lent<'_>, Stop> {
         let left = self.memory.saturating_sub(self.used.load(Ordering::Relaxed));
         let memory = left / part as usize;
@@ -166,7 +166,7 @@ impl Meter {
         Meter { steps, ..Meter::new(&Budget { time, memory, steps: self.most_steps }) }
     }
 
-    /// A meter for a part of the work, with all that is left except that it may take at most this long.
+    /// Returns a meter for a subtask. It has the whole remaining budget, but at most `time` to run.
     pub(crate) fn part(&self, time: Duration) -> Meter {
         let deadline = Instant::now().checked_add(time);
         let deadline = deadline.into_iter().chain(self.deadline).min();
@@ -184,19 +184,19 @@ impl Meter {
         self.started.elapsed()
     }
 
-    /// How long it may still take.
+    /// Returns the time until the deadline.
     pub(crate) fn left(&self) -> Duration {
         self.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Reports that the key with this turn is invalid, so that those after it may stop.
+    /// Records that the key with this turn is invalid, which cancels the searches of later keys.
     pub(crate) fn found_invalid(&self, turn: usize) {
         self.invalid.fetch_min(turn, Ordering::Relaxed);
     }
 }
 
-/// How many bytes a hash table with this capacity takes. It keeps an eighth of its slots free; a slot takes
-/// its content and one byte, and there is a group of bytes at the end.
+/// Estimates the size in bytes of a hash table with this capacity. The table keeps an eighth of its slots
+/// free, has one control byte per slot, and ends with an extra group of control bytes.
 pub(crate) fn table_bytes<T>(capacity: usize) -> usize {
     match capacity {
         0 => 0,

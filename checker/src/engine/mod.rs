@@ -1,9 +1,9 @@
-//! How an order is found for the ops of one key, or found not to exist.
+//! Engines that find a linearization of one key's ops, or prove that none exists.
 //!
-//! A [`Task`] holds ops as intervals, and the states they may start from. For a search, it becomes a
-//! [`Problem`] of numbers, which no longer depends on the data type. [`frontier`] is the fast search; [`wgl`]
-//! is the plain one, which the other is tested against. [`rules`] decide without a search where the data type
-//! and the history allow it.
+//! A [`Task`] holds the ops as intervals, and the possible initial states. For a search, it is converted to a
+//! [`Problem`], which uses integer IDs and doesn't depend on the data type. [`frontier`] is the fast search,
+//! and [`wgl`] is the simple reference that it is tested against. [`rules`] avoid the search when the data
+//! type and the history allow it.
 
 pub(crate) mod events;
 pub(crate) mod frontier;
@@ -26,15 +26,16 @@ use crate::span::Span;
 /// The result of a search.
 #[derive(Debug)]
 pub(crate) enum Found<S> {
-    /// An order that explains everything: indexes into [`Task::spans`]. Open ops may be missing.
+    /// A linearization, as indexes into [`Task::spans`]. Open ops may be omitted.
     Order(Vec<u32>),
-    /// No order explains the task.
+    /// There is no linearization.
     NoOrder {
-        /// The line of the answer where the search got stuck. Any prefix that ends before it has an order.
+        /// The line of the response at which the search got stuck. Every prefix that ends before it is
+        /// linearizable.
         stuck: u64,
-        /// A line up to which there certainly is no order, whatever follows.
+        /// The last line of a prefix that is known not to be linearizable.
         bad: u64,
-        /// States in which the search met `stuck`; at most [`MOST_STATES`].
+        /// Up to [`MOST_STATES`] of the states in which the search reached `stuck`.
         states: Vec<S>,
     },
 }
@@ -45,17 +46,17 @@ pub(crate) const MOST_STATES: usize = 8;
 /// The input of a search.
 pub(crate) struct Task<'a, M: Model> {
     pub model: &'a M,
-    /// In the order of their invocations, without failed ops.
+    /// The ops in invocation order, excluding failed ops.
     pub spans: &'a [Span<'a, M::Op>],
-    /// The history may begin in any of these.
+    /// The possible initial states.
     pub initial: &'a [M::State],
     pub setup: Setup,
     pub meter: &'a Meter,
-    /// The turn of the key; see [`Meter::check`].
+    /// The key's position in the checking order. See [`Meter::check`].
     pub turn: usize,
 }
 
-/// A task without its data type. Ops are known by their indexes in [`Task::spans`].
+/// A type-erased task. Ops are identified by their indexes in [`Task::spans`].
 #[derive(Clone, Copy)]
 pub(crate) struct Problem<'a> {
     pub ops: &'a [Op],
@@ -66,21 +67,21 @@ pub(crate) struct Problem<'a> {
     pub turn: usize,
 }
 
-/// The result of a search for the order of a [`Problem`].
+/// The result of searching for a linearization of a [`Problem`].
 #[derive(Debug)]
 pub(crate) enum Solution {
     Order(Vec<u32>),
     NoOrder {
-        /// The op whose answer is [`Found::NoOrder::stuck`], if there is one.
+        /// The op that completes on line [`Found::NoOrder::stuck`], if any.
         stuck: Option<u32>,
-        /// The op whose answer is [`Found::NoOrder::bad`].
+        /// The op that completes on line [`Found::NoOrder::bad`].
         bad: u32,
-        /// Whether the search reported the states in which it met `stuck`.
+        /// True if the search saved the states in which it reached `stuck`.
         reported: bool,
     },
 }
 
-/// Searches for an order.
+/// Searches for a linearization with the configured engine.
 pub(crate) fn search<M: Model>(task: &Task<'_, M>) -> Result<Found<M::State>, Stop> {
     let numbering = Numbering::new(task.model, task.initial, task.meter);
     let solution = numbered(task, &numbering, |problem| match problem.setup.engine {
@@ -97,7 +98,7 @@ pub(crate) fn search<M: Model>(task: &Task<'_, M>) -> Result<Found<M::State>, St
     })
 }
 
-/// Solves a task as a problem of numbers.
+/// Converts a task to a [`Problem`] and calls `solve` on it.
 pub(crate) fn numbered<M: Model, T>(
     task: &Task<'_, M>,
     numbering: &Rc<Numbering<'_, M>>,

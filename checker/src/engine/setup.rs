@@ -1,7 +1,7 @@
-//! Settings of a check: which engine, which reductions.
+//! Settings that select the engine and its optimizations.
 //!
-//! They never change a verdict, only time and memory. They exist for benchmarks, which switch one reduction
-//! off to measure its effect, and for tests, which compare every engine with the plainest.
+//! The settings affect only time and memory use, not correctness. Benchmarks disable one reduction at a time
+//! to measure its effect, and tests compare every engine with the simplest one.
 
 use crate::testing::Mutant;
 use crate::verdict::By;
@@ -11,10 +11,10 @@ use crate::verdict::By;
 pub struct Setup {
     /// Which engine checks each key.
     pub engine: Choice,
-    /// What the frontier engine leaves out because it makes no difference.
+    /// The optimizations that the frontier engine uses to prune its search.
     pub reductions: Reductions,
-    /// Says only that a history is invalid, without a search for the shortest prefix and the few ops that
-    /// contradict each other. For measuring what that search costs.
+    /// Skips the search for the shortest invalid prefix and a minimal witness. Used to measure the cost of
+    /// that search.
     pub bare: bool,
     pub(crate) mutant: Mutant,
 }
@@ -34,12 +34,12 @@ pub enum Choice {
     Auto,
     /// The frontier, even where a rule would apply.
     Frontier,
-    /// The plain search, which the others are tested against.
+    /// The Wing-Gong-Lowe search, which the other engines are tested against.
     Wgl,
 }
 
 impl Choice {
-    /// Which engine searches if no rule decides, for reports.
+    /// Describes, for reports, the engine that runs if no rule applies.
     pub(crate) fn by(self) -> By {
         let (engine, since) = match self {
             Choice::Auto | Choice::Frontier => ("frontier", "no rule applies"),
@@ -53,15 +53,15 @@ impl Choice {
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reductions {
-    /// Unanswered ops with the same arguments are one class, of which only the number matters.
+    /// Unanswered ops with the same arguments are interchangeable, so only their count is tracked.
     pub classes: bool,
     /// A configuration is dropped if another one reached the same state with fewer unanswered ops.
     pub dominance: bool,
-    /// An op that changes nothing takes effect as soon as its answer fits.
+    /// A read-only op takes effect as soon as its result matches the state.
     pub greedy: bool,
-    /// An unanswered op takes effect only directly before an answer that needs it.
+    /// An unanswered op takes effect only directly before an op whose result depends on it.
     pub lazy: bool,
-    /// Cheaper searches, which are reliable in one direction only, run before the exact one.
+    /// Cheap approximate searches, which can each prove only one verdict, run before the exact search.
     pub race: bool,
 }
 

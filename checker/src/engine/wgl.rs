@@ -1,37 +1,35 @@
-//! The plain search for an order (Wing & Gong 1993, with the memo of Lowe 2017).
+//! The classic backtracking search for a linearization (Wing & Gong 1993, with memoization from Lowe 2017).
 //!
-//! Given the ops of one key as intervals, is there an order of them in which each takes effect within its
-//! interval and gives the answer that it gave? The problem is NP-complete, but in real histories few ops
-//! overlap.
+//! The search looks for an order of one key's ops in which each op takes effect within its interval and
+//! returns its recorded result. The problem is NP-complete, but in real histories few ops overlap.
 //!
-//! All invocations and ends are in one list, in the order of their lines. The search removes ops from it one
-//! by one, in the order in which they are assumed to have taken effect:
+//! All invocations and completions are in one list, in history order. The search linearizes an op by removing
+//! it from the list:
 //!
-//! 1. Walk from the head of the list. An op whose invocation comes before the first end still in the list may
-//!    be next: none of the remaining ops had ended before it began.
-//! 2. If the model allows its answer in the current state, remove its two entries, continue in the state it
-//!    leaves, and walk from the head again.
-//! 3. On reaching an end, no op before it could be next. So the last choice was wrong: put the entries of
-//!    that op back, and continue the walk behind it. If there is no choice left to undo, there is no order.
-//! 4. When no end is left in the list, the removed ops are the order. Open ops may remain: they never took
-//!    effect.
+//! 1. Walk from the head of the list. Any op that is invoked before the first remaining completion may be
+//!    next, because no remaining op precedes it in real time.
+//! 2. If the model allows the op's result in the current state, remove its entries, move to the resulting
+//!    state, and restart from the head.
+//! 3. Reaching a completion means that no candidate worked, so backtrack: restore the last removed op and
+//!    continue after its invocation. If there is nothing to undo, there is no linearization.
+//! 4. When no completions remain, the removed ops form a linearization. Any remaining ops are open, and are
+//!    treated as never having taken effect.
 //!
 //! Two orders of the same ops that leave the same state can continue in the same ways. So each configuration
 //! (the set of removed ops, and the state) is visited only once; [`Memo`] records them. This makes the search
 //! feasible: `k` overlapping ops have `k!` orders, but only `2^k` subsets.
 //!
-//! There are two differences to the papers. Only ends are required, so an open op is an invocation without an
-//! end. And an open op that would change nothing is not removed: an order with it there is also an order
-//! without it.
+//! This implementation differs from the papers in two ways. First, an open op has no completion in the list,
+//! so linearizing it is optional. Second, an open op is skipped if it wouldn't change the state, because the
+//! linearization is equally valid without it.
 //!
-//! If there is no order, the search has visited every configuration that can be reached. So the farthest end
-//! that the walk ever met says much: everything up to the line before it has an order (the one that led
-//! there), and the states in which it was met are all that were possible. [`crate::linearizable`] makes
-//! evidence of this.
+//! A search that fails has visited every reachable configuration. The history is therefore linearizable up to
+//! the line before the farthest completion that the search reached, and the search has seen every state that
+//! is possible there. [`crate::linearizable`] uses this to build a witness.
 //!
-//! Left out, since every faster engine is tested against this one: symmetry of open ops, dominance, and any
-//! knowledge of the data type. The price is memory on long histories with many open ops and no order; then
-//! the answer is *unknown*.
+//! The faster engines are tested against this one, so it deliberately omits symmetry reduction, dominance and
+//! any knowledge of the data type. It can run out of memory on a long invalid history with many open ops, and
+//! the verdict is then *unknown*.
 
 use crate::engine::events::Event;
 use crate::engine::memo::{Bits, Memo};
@@ -41,7 +39,7 @@ use crate::engine::{MOST_STATES, Problem, Solution};
 use crate::evidence::certificate::small;
 use crate::testing::Mutant;
 
-/// Searches for an order.
+/// Searches for a linearization.
 pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
     let states = problem.data_type.begin(problem.meter)?;
     let (begin, _) = states.known();
@@ -58,9 +56,9 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
 /// An op that was removed from the list.
 struct Choice {
     op: u32,
-    /// The state before it.
+    /// The state before the op.
     before: StateId,
-    /// Other states that it may have left, not tried yet.
+    /// The op's other possible next states, which have not been tried yet.
     alternatives: Next,
 }
 
@@ -70,18 +68,19 @@ struct Search<'a> {
     turn: usize,
     mutant: Mutant,
     list: List<'a>,
-    /// The bit of each op; required and open ones are counted separately.
+    /// Each op's bit index in either `required` or `open`.
     bit: Vec<u32>,
     required: Bits,
     open: Bits,
     no_open: Bits,
-    /// How many ends are left in the list.
+    /// The number of completions left in the list.
     ends: usize,
     memo: Memo<'a>,
     states: Box<dyn States + 'a>,
     state: StateId,
     choices: Vec<Choice>,
-    /// The entry of the farthest end met, and the states in which it was met.
+    /// The list entry of the farthest completion reached. `farthest_states` holds states in which it was
+    /// reached.
     farthest: usize,
     farthest_states: Vec<StateId>,
     steps: u32,
@@ -137,13 +136,14 @@ impl<'a> Search<'a> {
         Ok(Some(self.choices.iter().map(|choice| choice.op).collect()))
     }
 
-    /// Checks the budget once in [`STRIDE`] steps, since a look at the clock costs more than a step.
+    /// Checks the budget every [`STRIDE`] steps, because reading the clock costs more than a step.
     fn check_budget(&mut self) -> Result<(), Stop> {
         self.steps = self.steps.wrapping_add(1);
         if self.steps % STRIDE == 1 { self.meter.check(self.turn) } else { Ok(()) }
     }
 
-    /// Removes an op from the list as the next one, if its answer fits and the configuration is new.
+    /// Tries to linearize `op` next. Returns false if its result is impossible or it leads to no new
+    /// configuration.
     fn remove(&mut self, op: u32) -> Result<bool, Stop> {
         let Op { class, is_open, .. } = self.ops[op as usize];
         let mut alternatives = self.states.after(self.state, class)?;
@@ -166,8 +166,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Removes states from the end of `states` until one makes a new configuration with the ops removed so
-    /// far, and returns that one.
+    /// Pops `states` until a state forms an unvisited configuration with the linearized ops, and returns that
+    /// state.
     fn next_unvisited(&mut self, states: &mut Next) -> Result<Option<StateId>, Stop> {
         while let Some(state) = states.pop() {
             if self.is_new(state)? {
@@ -177,16 +177,16 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// Two orders can continue in the same ways only if they took the same ops, including open ones, and left
-    /// the same state.
+    /// Marks a configuration as visited, and returns true if it is new. Two partial linearizations are
+    /// equivalent only if they contain the same ops, including open ops, and end in the same state.
     fn is_new(&mut self, state: StateId) -> Result<bool, Stop> {
         let open = if self.mutant.is(Mutant::MemoIgnoresOpenOps) { &self.no_open } else { &self.open };
         let state = if self.mutant.is(Mutant::MemoIgnoresState) { 0 } else { state };
         self.memo.insert(state, &self.required, open)
     }
 
-    /// Undoes the last choice, or tries another state that the op may have left. Returns where the walk
-    /// continues, or `None` if no choice is left.
+    /// Tries the last op's next alternative state, or else undoes the op. Returns the list entry at which to
+    /// continue, or `None` if there is nothing to undo.
     fn undo(&mut self) -> Result<Option<usize>, Stop> {
         let Some(mut choice) = self.choices.pop() else { return Ok(None) };
         if let Some(state) = self.next_unvisited(&mut choice.alternatives)? {
@@ -220,7 +220,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The walk met an end. Remembers the farthest one, and the states in which it was met.
+    /// Tracks the farthest completion reached, and the states in which it was reached.
     fn reach_end(&mut self, end: usize) {
         if end > self.farthest {
             self.farthest = end;
@@ -249,16 +249,16 @@ impl<'a> Search<'a> {
 /// The entry before the first event.
 const HEAD: usize = 0;
 
-/// Invocations and ends in the order of their lines, as a linked list. Entries that are put back in the
-/// reverse order of their removal return to their places at no cost.
+/// A doubly linked list of invocations and completions in history order. Removed entries keep their links, so
+/// they can be restored in constant time, in reverse order of removal.
 struct List<'a> {
-    /// Entry 1 is the first one.
+    /// Entry `n` is `events[n - 1]`, because entry 0 is the head.
     events: &'a [Event],
     before: Vec<u32>,
     after: Vec<u32>,
     /// The entry of each op's invocation.
     invocation: Vec<u32>,
-    /// The entry of its end; [`HEAD`] if it has none.
+    /// The entry of each op's completion, or [`HEAD`] for an open op.
     end: Vec<u32>,
 }
 

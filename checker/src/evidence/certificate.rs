@@ -1,9 +1,12 @@
-//! Verifies the proof of a *valid*, without trusting the search that found it.
+//! Verifies the linearization behind a *valid* verdict, without trusting the search that found it.
 //!
-//! A linearization is an order of ops for each key. One walk along it is enough: every op that is known to
-//! have taken effect is in it exactly once, and no failed one is; no op comes after another that was invoked
-//! only after the first had ended; and the model, applied op by op, gives every known answer. This takes
-//! linear time and a page of code, however clever the search is.
+//! A linearization is an order of ops for each key. One pass over each order checks that:
+//!
+//! - Every acknowledged op appears exactly once, and no failed op appears.
+//! - No op completed before an earlier op in the order was invoked.
+//! - Applying the ops to the model produces every recorded result.
+//!
+//! This takes linear time and little code, however complex the search is.
 
 use history::{Attempt, History};
 use smallvec::{SmallVec, smallvec};
@@ -13,22 +16,22 @@ use crate::span::{Span, by_key, spans};
 use crate::testing::Mutant;
 use crate::verdict::{KeyOrder, Linearization};
 
-/// Why an order does not explain a history.
+/// The reason why an order is not a linearization of a history.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotALinearization {
-    /// Its keys are not those of the history.
+    /// The keys differ from the history's keys.
     #[error("the keys are not those of the history")]
     Keys,
-    /// It lists something that is not an op of this key, or failed, or was listed before.
+    /// An entry is not an op of this key, is a failed op, or is a duplicate.
     #[error("index {0} is not an op of this key, or failed, or is listed twice")]
     Unknown(u64),
-    /// It lacks an op that took effect.
+    /// An op that took effect is missing.
     #[error("the op of index {0} took effect, but is missing")]
     Missing(u64),
-    /// It lists an op after one that began only when the first had ended.
+    /// An op completed before an earlier op in the order was invoked.
     #[error("the op of index {0} is listed after one that began only when it had ended")]
     OutOfOrder(u64),
-    /// The model gives another answer.
+    /// The model doesn't allow the op's result at this position.
     #[error("the op of index {0} cannot have returned its result there")]
     WrongAnswer(u64),
 }
@@ -90,7 +93,7 @@ pub(crate) fn verify_order<M: Model>(
     }
 }
 
-/// Applies the op to these states; returns false if it fits none of them.
+/// Applies the op to `states`. Returns false if its result is impossible in all of them.
 fn apply<M: Model>(model: &M, states: &mut SmallVec<[M::State; 1]>, span: &Span<'_, M::Op>) -> bool {
     if let [state] = &mut states[..]
         && let Some(fits) = model.advance(state, &span.attempt.op, span.ret(), span.when())
@@ -101,7 +104,7 @@ fn apply<M: Model>(model: &M, states: &mut SmallVec<[M::State; 1]>, span: &Span<
     !states.is_empty()
 }
 
-/// All states that an op may leave, starting from any of these.
+/// Returns all states that the op can lead to from any of `states`.
 fn after<M: Model>(model: &M, states: &[M::State], span: &Span<'_, M::Op>) -> SmallVec<[M::State; 1]> {
     let mut left = SmallVec::new();
     for state in states {
@@ -116,7 +119,7 @@ fn after<M: Model>(model: &M, states: &[M::State], span: &Span<'_, M::Op>) -> Sm
     left
 }
 
-/// An index into spans, as 32 bits.
+/// Converts an index to `u32`. Panics if it doesn't fit.
 pub(crate) fn small(number: usize) -> u32 {
     u32::try_from(number).expect("a history in memory has fewer than four billion ops")
 }

@@ -21,14 +21,14 @@ type At = u32;
 /// The end of a group.
 const END_OF_GROUP: At = At::MAX;
 
-/// A configuration that is possible so far. `W` words have a bit for every op that is open at once.
+/// One possible configuration after the events so far. The `W` words hold one bit per concurrently open op.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Config<const W: usize> {
     /// Which of the open ops took effect.
     pub bits: [u64; W],
     pub state: StateId,
     pub used: UsedId,
-    /// The node of the trace that leads here, while a trace is kept.
+    /// The trace node that leads to this configuration. Only meaningful while tracing.
     pub node: u32,
 }
 
@@ -36,18 +36,18 @@ pub(crate) struct Config<const W: usize> {
 #[derive(Clone, Copy, Debug)]
 struct Entry<const W: usize> {
     config: Config<W>,
-    /// The next one with the same bits and state.
+    /// The next entry with the same bits and state.
     next_in_group: At,
-    /// Whether another one dominates it.
+    /// True if another configuration dominates this one.
     dominated: bool,
 }
 
-/// Which of several configurations with the same bits and state are kept.
+/// The policy for pruning configurations that have the same bits and state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Keep {
-    /// Only those that no other one dominates.
+    /// Whether to drop dominated configurations.
     pub dominance: bool,
-    /// At most this many, the first ones.
+    /// The maximum size of a group. A full group rejects new configurations.
     pub most: usize,
     pub mutant: Mutant,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Configs<'m, const W: usize> {
     reserved: Reserved<'m>,
     keep: Keep,
     all: Vec<Entry<W>>,
-    /// The first of each group with the same bits and state.
+    /// The first entry of each group. A group's configurations have the same bits and state.
     groups: HashTable<At>,
     live: usize,
 }
@@ -66,12 +66,12 @@ impl<'m, const W: usize> Configs<'m, W> {
         Configs { reserved: Reserved::none(meter), keep, all: Vec::new(), groups: HashTable::new(), live: 0 }
     }
 
-    /// How many were inserted, including dominated ones.
+    /// Returns the number of configurations, including dominated ones.
     pub(crate) fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// How many are not dominated.
+    /// Returns the number of configurations that are not dominated.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
@@ -82,12 +82,12 @@ impl<'m, const W: usize> Configs<'m, W> {
         if entry.dominated { None } else { Some(entry.config) }
     }
 
-    /// All that are not dominated.
+    /// Iterates over the configurations that are not dominated.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Config<W>> {
         self.all.iter().filter(|entry| !entry.dominated).map(|entry| entry.config)
     }
 
-    /// Removes all.
+    /// Removes all configurations.
     pub(crate) fn clear(&mut self) {
         // Clearing takes time in proportion to the capacity, so a table that was large once is replaced.
         if self.groups.capacity() > 64 && self.all.len() * 8 < self.groups.capacity() {
@@ -144,8 +144,8 @@ impl<'m, const W: usize> Configs<'m, W> {
         Ok(true)
     }
 
-    /// Makes room for one more, after reserving the memory. While a buffer grows, the old and the new one
-    /// both exist.
+    /// Grows the buffers to fit one more configuration. The new size is charged before the old size is
+    /// released, because both allocations exist while a buffer grows.
     fn make_room(&mut self) -> Result<(), Stop> {
         if self.all.len() == self.all.capacity() {
             let (old, new) = (self.all.capacity(), (2 * self.all.capacity()).max(16));
@@ -165,7 +165,8 @@ impl<'m, const W: usize> Configs<'m, W> {
 }
 
 impl Keep {
-    /// Whether a configuration that used `one` makes one that used `two` superfluous.
+    /// True if a configuration that used the ops in `one` dominates a configuration that used the ops in
+    /// `two`.
     fn dominates(self, one: UsedId, two: UsedId, used_sets: &UsedSets<'_>) -> bool {
         let within = |one, two| one == two || (self.dominance && used_sets.within(one, two));
         conditions::dominates(one, two, within, self.mutant)

@@ -1,48 +1,47 @@
-//! The frontier engine: all configurations that are possible so far, event by event (after Lowe's
-//! just-in-time linearization).
+//! The frontier engine, which tracks all possible configurations event by event. It is based on Lowe's
+//! just-in-time linearization.
 //!
-//! The plain search guesses which op took effect first, second, third, and backtracks. This engine never
-//! guesses. It walks along the history once and keeps *all* possible configurations. A configuration is the
-//! state, and which of the ops that are open right now have taken effect already. Nothing earlier has to be
-//! remembered, so the size of the frontier depends on the concurrency, not on the length of the history.
+//! The WGL search guesses the order in which ops took effect, and backtracks. This engine instead *sweeps*
+//! the history once and keeps the set of all possible configurations, the *frontier*. A configuration
+//! consists of the model state and the currently open ops that have already taken effect. Earlier ops can be
+//! forgotten, so the size of the frontier depends on the concurrency, not on the length of the history.
 //!
 //! - An **invocation** opens an op, which gets a bit. Nothing else changes, since the op need not take effect
 //!   yet.
-//! - An **acknowledgement** requires the op. Configurations in which it has taken effect stay, and its bit
-//!   becomes free. From the others, open ops take effect in all orders until it has. A configuration from
-//!   which that cannot be reached is dropped.
-//! - If no configuration is left, this acknowledgement cannot be explained.
+//! - An **acknowledgement** means that the op must have taken effect. Configurations in which it has are
+//!   kept, and its bit is freed. Every other configuration is extended by applying open ops in all orders
+//!   until the acknowledged op has been applied, or dropped if that is impossible.
+//! - If the frontier becomes empty, there is no linearization.
 //!
-//! Unanswered ops stay open for ever. With a bit for each, every one of them would double the frontier; this
-//! is where such searches fail. Hence these [`Reductions`](crate::Reductions), each with a switch:
+//! *Unanswered* ops, such as timeouts, stay open forever. If each had its own bit, each could double the
+//! frontier. These [`Reductions`](crate::Reductions) limit that growth, and can be disabled separately:
 //!
 //! 1. *Classes.* Unanswered ops with the same arguments are interchangeable once they are invoked. Only the
 //!    number used of each class is kept: the frontier grows with a product of small numbers instead of a
 //!    power of two.
-//! 2. *Dominance.* Of two configurations with the same state and bits, one that used no more of any class
-//!    than the other can continue in every way in which the other can. So the other is dropped.
-//! 3. *Greed.* An op that changes nothing takes effect as soon as its answer fits: it commutes with all that
-//!    follow. If it was never answered, it is left out.
-//! 4. *Laziness.* An unanswered op takes effect only directly before an op whose answer is known, or before
-//!    another unanswered op that does so; anywhere else it could be postponed. And it does so only if the op
-//!    with the known answer then leaves a state that it could not have left otherwise; if not, the unanswered
-//!    op was used for nothing. It is *not* enough to use only ops that enable an answer by themselves: from
-//!    0, unanswered cas(0,1) and cas(1,2) enable a read of 2 only together.
-//! 5. *A race.* The choice which unanswered ops were used, and which others could have been used instead,
-//!    still multiplies. So two cheap sweeps go first, each reliable in one direction. One keeps only a few
-//!    configurations with the same bits and state: if it finds an order, there is one. The other may use
-//!    unanswered ops any number of times: if it finds no order, there is none. They decide most histories. If
-//!    the frontier grows large all the same, [`reachable`] tests whether some answer fits no state at all,
-//!    and then the depth-first search gets a try.
+//! 2. *Dominance.* Suppose that configurations A and B have the same state and bits, and A used no more ops
+//!    of any class than B. Then A allows every continuation that B allows, so B is dropped.
+//! 3. *Greed.* A read-only op takes effect as soon as its result matches the state, because it can't affect
+//!    later ops. Unanswered read-only ops are ignored.
+//! 4. *Laziness.* A sequence of unanswered ops is applied only directly before an op with a known result,
+//!    because anywhere else it could be postponed. The sequence must also let that op reach a state that it
+//!    couldn't reach otherwise. Trying unanswered ops one at a time is *not* enough: from 0, a read of 2 may
+//!    need both an unanswered cas(0,1) and an unanswered cas(1,2).
+//! 5. *A race.* There can still be many combinations of unanswered ops, so two cheap approximate sweeps run
+//!    first. The beam sweep keeps only a few configurations with the same bits and state, so it can only
+//!    prove that a linearization exists. The relaxed sweep may reuse unanswered ops, so it can only prove
+//!    that none exists. Together they decide most histories. If the exact frontier grows too large,
+//!    [`reachable`] looks for a result that is impossible in every state, and then the depth-first search is
+//!    tried.
 //!
-//! A *yes* needs an order. The sweep saves the frontier at every √n-th event. A second pass, segment by
-//! segment from the end, records from which configuration each one came, and traces one back to the
-//! beginning. So memory grows with √n.
+//! A *valid* verdict needs a linearization as proof. The sweep checkpoints the frontier about every √n
+//! events. A second pass replays the segments from last to first, records the parent of each configuration,
+//! and follows one path back to the start. Memory therefore grows with √n.
 //!
-//! Left out: an op that is open at some event and answered later is held to that later answer from the
-//! beginning. For the verdict this is right. But the prefix that ends where the frontier became empty may
-//! still be explained by another answer of that op. To find the shortest bad prefix, search again with that
-//! cut.
+//! This engine doesn't find the shortest invalid prefix. It uses each op's eventual result from the moment of
+//! invocation, which is correct for the verdict. But the prefix that ends where the frontier became empty may
+//! still be linearizable, because its open ops could return other results. To find out, search that prefix
+//! separately.
 //!
 //! # Effect of each optimization
 //!
@@ -85,10 +84,10 @@ use crate::verdict::Why;
 /// How many configurations with the same bits and state the first cheap sweep keeps.
 const BEAM_WIDTH: usize = 2;
 
-/// The least time for the exact sweep after a cheap sweep has shown that there is no order.
+/// The minimum time limit for the exact sweep after a cheap sweep has shown that there is no linearization.
 const MIN_TIME_AFTER_VERDICT: Duration = Duration::from_secs(1);
 
-/// Searches for an order.
+/// Searches for a linearization.
 pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
     match max_open(problem) {
         0..=64 => search_with::<1>(problem),
@@ -99,7 +98,7 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
     }
 }
 
-/// The largest number of ops that are open at once, counting only those that are acknowledged later.
+/// Returns the maximum number of concurrently open ops, not counting unanswered ops.
 fn max_open(problem: &Problem<'_>) -> usize {
     let (mut open, mut most) = (0_usize, 0);
     for event in problem.events {
@@ -112,11 +111,11 @@ fn max_open(problem: &Problem<'_>) -> usize {
     most
 }
 
-/// Searches for an order, with `W` words of bits for the open ops.
+/// Searches for a linearization, using a bitset of `W` words for the open ops.
 fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> {
     let race = problem.setup.reductions.race;
-    // Results of the cheap sweeps: before the answer of `good` there is an order, with that of `bad` there is
-    // none.
+    // Bounds from the cheap sweeps. The history is linearizable before the response of `good`, and the
+    // relaxed sweep found a contradiction at the response of `bad`.
     let (mut good, mut bad) = (None, None);
     if race && problem.ops.iter().any(|op| op.is_open) {
         match cheap_sweep::<W>(problem, Precision::Beam(BEAM_WIDTH))? {
@@ -132,7 +131,8 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
             bad = Some(op);
         }
     }
-    // Once the verdict is certain, the exact sweep can only find an earlier answer. It must leave time for the evidence.
+    // Once the verdict is certain, the exact sweep can only find an earlier contradiction. Limit it, to leave
+    // time for building the witness.
     let limited = bad.map(|_| problem.meter.part(problem.meter.elapsed().max(MIN_TIME_AFTER_VERDICT)));
     let problem = &Problem { meter: limited.as_ref().unwrap_or(problem.meter), ..*problem };
     let swept = match sweep::<W>(problem, Precision::Exact, race) {
@@ -159,8 +159,7 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
     }
 }
 
-/// A sweep with a quarter of the remaining budget. If that is not enough, the sweep is no help and ends as
-/// `TooLarge`.
+/// Runs a sweep with a quarter of the remaining budget. Returns `TooLarge` if that budget runs out.
 fn cheap_sweep<const W: usize>(problem: &Problem<'_>, precision: Precision) -> Result<Swept, Stop> {
     let lent = problem.meter.lend(4)?;
     match sweep::<W>(&Problem { meter: lent.meter(), ..*problem }, precision, true) {
@@ -169,9 +168,11 @@ fn cheap_sweep<const W: usize>(problem: &Problem<'_>, precision: Precision) -> R
     }
 }
 
-/// Any prefix that ends before the answer of `stuck` has an order. The answer of `empty` cannot be explained,
-/// given the later answers of the ops that were open there. So up to the last of these there certainly is no
-/// order.
+/// Builds the result for a history with no linearization.
+///
+/// Every prefix that ends before the response of `stuck` is linearizable. The frontier became empty at the
+/// response of `empty`, but that relied on the later results of the ops that were open then. So a prefix is
+/// only known to be invalid if it includes all of those results.
 fn no_order(problem: &Problem<'_>, stuck: Option<u32>, empty: u32, reported: bool) -> Solution {
     let here = problem.events.iter().position(|event| *event == Event::Acknowledged(empty));
     let (before, after) = problem.events.split_at(here.expect("it was answered"));

@@ -1,4 +1,4 @@
-//! The open ops of a sweep, with a bit for each that will be acknowledged.
+//! The open ops of a sweep. Each op that will be acknowledged is assigned a bit.
 
 use crate::engine::numbering::ClassId;
 
@@ -13,23 +13,23 @@ pub(crate) struct Slot {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unanswered {
     pub class: ClassId,
-    /// How many were invoked so far.
+    /// The number of these ops invoked so far.
     pub count: u32,
 }
 
 /// The open ops and their bits.
 #[derive(Clone, Debug)]
 pub(crate) struct Open<const W: usize> {
-    /// The op of each bit; valid where the bit is taken.
+    /// The op assigned to each bit. An entry is valid only if its bit is set in `taken`.
     pub slots: Vec<Slot>,
     pub taken: [u64; W],
-    /// The bits of ops that take effect as soon as their answer fits.
+    /// The bits of the ops that take effect as soon as their result matches the state.
     pub eager: [u64; W],
     pub unanswered: Vec<Unanswered>,
 }
 
 impl<const W: usize> Open<W> {
-    /// How many bytes it takes.
+    /// Returns the memory usage in bytes.
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Open<W>>()
             + self.slots.len() * size_of::<Slot>()
@@ -40,7 +40,7 @@ impl<const W: usize> Open<W> {
         Open { slots: Vec::new(), taken: [0; W], eager: [0; W], unanswered: Vec::new() }
     }
 
-    /// The classes of all open ops, some repeatedly.
+    /// Iterates over the classes of all open ops. A class may appear more than once.
     pub(super) fn classes(&mut self) -> impl Iterator<Item = &mut ClassId> {
         let taken = self.taken;
         let slots = self.slots.iter_mut().enumerate();
@@ -54,7 +54,7 @@ impl<const W: usize> Open<W> {
     }
 }
 
-/// The bits that are set, from the lowest on.
+/// Iterates over the indexes of the set bits in ascending order.
 pub(super) fn bits<const W: usize>(words: [u64; W]) -> impl Iterator<Item = usize> {
     words.into_iter().enumerate().flat_map(|(number, word)| {
         let rest = |&rest: &u64| Some(rest & (rest - 1)).filter(|&rest| rest != 0);

@@ -1,10 +1,11 @@
-//! Finds answers that no order can explain, without a search.
+//! Finds results that are impossible in any order, without a search.
 //!
-//! Ignore the order of the ops, and how often each takes effect. Which states can the ops invoked so far
-//! leave at all? If there are few different values, there are few such states. An answer that fits none of
-//! them cannot be explained, however many ops are open. This is the last resort before the depth-first
-//! search. It finds, for example, a read of a value that was never written among hundreds of clients, where
-//! the exact frontier does not fit into memory.
+//! This check computes the states that the ops invoked so far could reach if they ran in any order and any
+//! number of times. With few distinct values, there are few such states. A result that matches none of them
+//! is impossible, however many ops are open.
+//!
+//! The check is the last resort before the depth-first search. For example, it finds a read of a value that
+//! was never written even with hundreds of clients, when the exact frontier doesn't fit in memory.
 
 use super::transitions::Transitions;
 use crate::engine::Problem;
@@ -14,10 +15,10 @@ use crate::engine::numbering::{ClassId, StateId};
 use crate::evidence::certificate::small;
 
 /// With more states or classes than this, the test gives up.
-const MANY: usize = 256;
+const MAX_TRACKED: usize = 256;
 
-/// The first op whose answer fits no state which the ops before it can leave. `None` if there is none, or if
-/// there are too many states.
+/// Returns the first op whose result is impossible in every reachable state. Returns `None` if there is no
+/// such op, or if there are too many states or classes.
 pub(crate) fn first_impossible_answer(problem: &Problem<'_>) -> Result<Option<u32>, Stop> {
     let states = problem.data_type.begin(problem.meter)?;
     let (begin, _) = states.known();
@@ -40,7 +41,7 @@ pub(crate) fn first_impossible_answer(problem: &Problem<'_>) -> Result<Option<u3
                 }
             }
         }
-        if reach.states.len() > MANY || reach.classes.len() > MANY {
+        if reach.states.len() > MAX_TRACKED || reach.classes.len() > MAX_TRACKED {
             return Ok(None);
         }
     }
@@ -49,14 +50,14 @@ pub(crate) fn first_impossible_answer(problem: &Problem<'_>) -> Result<Option<u3
 
 struct Reachable<'a> {
     transitions: Transitions<'a>,
-    /// The states that can be left.
+    /// The reachable states.
     states: Vec<StateId>,
     /// The classes of the ops invoked so far.
     classes: Vec<ClassId>,
 }
 
 impl Reachable<'_> {
-    /// Takes note that an op of this class was invoked.
+    /// Records that an op of this class was invoked, and adds the states that become reachable.
     fn allow(&mut self, class: ClassId) -> Result<(), Stop> {
         if self.classes.contains(&class) {
             return Ok(());
@@ -70,11 +71,11 @@ impl Reachable<'_> {
         Ok(())
     }
 
-    /// Adds a state, and all that follow from it.
+    /// Adds a state and all states that are reachable from it.
     fn add(&mut self, state: StateId) -> Result<(), Stop> {
         let mut new = vec![state];
         while let Some(state) = new.pop() {
-            if self.states.len() > MANY || self.states.contains(&state) {
+            if self.states.len() > MAX_TRACKED || self.states.contains(&state) {
                 continue;
             }
             self.states.push(state);
@@ -85,7 +86,7 @@ impl Reachable<'_> {
         Ok(())
     }
 
-    /// Whether an op of this class can have given its answer in any of the states.
+    /// True if an op of this class could return its result in some reachable state.
     fn fits(&mut self, class: ClassId) -> Result<bool, Stop> {
         for &state in &self.states {
             if !self.transitions.next(state, class)?.is_empty() {

@@ -1,8 +1,8 @@
 //! The states that unanswered ops can lead to.
 //!
-//! From a state, given the unanswered ops used so far, others can lead to further states. Which ones does not
-//! depend on anything else, and changes only when another op stays unanswered. So it is computed once and
-//! cached: many configurations differ only in their bits.
+//! A *route* is a sequence of unanswered ops. The routes from a configuration depend only on its state and on
+//! the unanswered ops that it has used. Many configurations differ only in their bits, so routes are cached
+//! until the next unanswered op is invoked.
 
 use std::ops::Range;
 
@@ -13,7 +13,7 @@ use crate::engine::meter::{Meter, Reserved, Stop};
 use crate::engine::numbering::StateId;
 use crate::evidence::certificate::small;
 
-/// A sequence of unanswered ops, by its last step.
+/// A sequence of unanswered ops, stored as its last step and a link to the earlier steps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     pub state: StateId,
@@ -24,13 +24,13 @@ pub(crate) struct Route {
     pub via: Option<u32>,
 }
 
-/// When more routes than this are cached, all are dropped and computed again as needed.
-const MOST: usize = 1 << 16;
+/// The cache is cleared when it has more entries than this.
+const MAX_CACHED: usize = 1 << 16;
 
 pub(crate) struct Routes<'m> {
     reserved: Reserved<'m>,
     all: Vec<Route>,
-    /// The routes that begin in a state after using these ops.
+    /// The range of routes in `all` for each starting state and set of used ops.
     from: FxHashMap<(StateId, UsedId), Range<u32>>,
 }
 
@@ -39,7 +39,7 @@ impl<'m> Routes<'m> {
         Routes { reserved: Reserved::none(meter), all: Vec::new(), from: FxHashMap::default() }
     }
 
-    /// To be called when the set of unanswered ops changes.
+    /// Clears the cache. Must be called when the set of unanswered ops changes.
     pub(crate) fn forget(&mut self) {
         self.all.clear();
         self.from.clear();
@@ -53,9 +53,9 @@ impl<'m> Routes<'m> {
         self.all[number as usize]
     }
 
-    /// The number of the next route.
+    /// Starts a batch of routes and returns its first index. Clears the cache if it is full.
     pub(crate) fn begin(&mut self) -> u32 {
-        if self.all.len() + self.from.len() > MOST {
+        if self.all.len() + self.from.len() > MAX_CACHED {
             self.forget();
         }
         small(self.all.len())
@@ -70,7 +70,7 @@ impl<'m> Routes<'m> {
         Ok(small(self.all.len() - 1))
     }
 
-    /// Records that the routes from `first` on begin here.
+    /// Ends the batch that starts at index `first`, and caches it under `state` and `used`.
     pub(crate) fn end(&mut self, state: StateId, used: UsedId, first: u32) -> Range<u32> {
         let range = first..small(self.all.len());
         self.from.insert((state, used), range.clone());

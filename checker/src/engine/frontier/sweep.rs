@@ -16,31 +16,31 @@ use crate::engine::setup::{Reductions, Setup};
 use crate::evidence::certificate::small;
 use crate::testing::Mutant;
 
-/// How exactly a sweep counts the unanswered ops.
+/// The precision with which a sweep tracks unanswered ops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Precision {
-    /// Every unanswered op can be used once. Both results are reliable.
+    /// Every unanswered op can be used once. The sweep finds a linearization if and only if one exists.
     Exact,
-    /// The same, but only this many configurations with the same bits and state are kept. If the sweep finds
-    /// an order, there is one; if not, there still may be one.
+    /// Like `Exact`, but keeps only this many configurations with the same bits and state. Any linearization
+    /// that the sweep finds is valid, but it may miss one.
     Beam(usize),
-    /// Unanswered ops can be used any number of times. If the sweep finds no order, there is none; if it
-    /// finds one, there still may be none.
+    /// Unanswered ops can be used any number of times. Failure proves that there is no linearization, but
+    /// success proves nothing.
     Relaxed,
 }
 
 /// A relaxed sweep gives up when unanswered ops lead to more states than this.
 const MAX_RELAXED_STATES: usize = 256;
 
-/// How many states and classes that can no longer occur may be kept.
+/// The number of obsolete states and classes to tolerate before garbage collection.
 const MAX_OBSOLETE: usize = 1 << 12;
 
 /// The result of an acknowledgement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
-    /// It can be explained.
+    /// At least one configuration is consistent with the acknowledgement.
     Explained,
-    /// It cannot.
+    /// No configuration is consistent with the acknowledgement.
     Stuck,
     /// There are more configurations than allowed.
     TooLarge,
@@ -57,17 +57,18 @@ pub(crate) enum TraceStep {
     Unanswered(u32),
 }
 
-/// A tree of traces: for each node the one before it, and the op that took effect in between.
+/// A tree of traces. Each node holds the index of its parent and the op that took effect.
 pub(crate) type Nodes = Vec<(u32, TraceStep)>;
 
-/// The read-only ops whose answers fit a state, as bits, and for which value of `changes` that holds.
+/// A cached bitset of the read-only ops whose results match a state. Valid while `at` equals
+/// `Sweep::changes`.
 #[derive(Clone, Copy, Debug)]
 struct Fits<const W: usize> {
     bits: [u64; W],
     at: u64,
 }
 
-/// The frontier, and what is needed to advance it.
+/// The frontier, with the caches and scratch buffers used to advance it.
 pub(crate) struct Sweep<'a, const W: usize> {
     pub transitions: Transitions<'a>,
     pub used_sets: UsedSets<'a>,
@@ -75,7 +76,7 @@ pub(crate) struct Sweep<'a, const W: usize> {
     /// The spans of the unanswered ops of each class, in the order of their invocations.
     pub unanswered_spans: Vec<Vec<u32>>,
     pub now: Configs<'a, W>,
-    /// `None` while no trace is kept.
+    /// The trace tree, or `None` if tracing is off.
     pub nodes: Option<Nodes>,
     /// How many bytes were charged for the trace.
     traced: usize,
@@ -83,14 +84,14 @@ pub(crate) struct Sweep<'a, const W: usize> {
     /// During an acknowledgement: configurations in which the acknowledged op has not taken effect yet.
     pending: Configs<'a, W>,
     routes: Routes<'a>,
-    /// What unanswered ops can lead to, while routes are computed.
+    /// Scratch space for `find_routes`: the configurations that unanswered ops can reach.
     reached: Configs<'a, W>,
-    /// By state.
+    /// The matching read-only ops, indexed by state ID.
     fits: Vec<Fits<W>>,
     /// Counts the changes of the set of open ops.
     changes: u64,
     precision: Precision,
-    /// How many configurations there may be.
+    /// The maximum number of configurations.
     max_configs: usize,
     reductions: Reductions,
     mutant: Mutant,
@@ -100,7 +101,7 @@ pub(crate) struct Sweep<'a, const W: usize> {
 }
 
 impl<'a, const W: usize> Sweep<'a, W> {
-    /// Begins in any of these states, with no open op.
+    /// Creates a sweep with one configuration per initial state and no open ops.
     pub(crate) fn new(
         states: Box<dyn States + 'a>,
         meter: &'a Meter,
@@ -174,7 +175,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Continues from these open ops, without any configurations yet.
+    /// Restores the open ops of a checkpoint and clears the frontier. The caller inserts the configurations.
     pub(crate) fn resume(&mut self, open: Open<W>) {
         self.open = open;
         self.nodes = None;
@@ -184,7 +185,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         self.now.clear();
     }
 
-    /// Takes an invocation.
+    /// Processes an invocation.
     pub(crate) fn invoke(&mut self, number: u32, op: Op) -> Result<(), Stop> {
         let Op { class, is_open, only_looks } = op;
         let only_looks = only_looks && self.reductions.greedy;
@@ -224,7 +225,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         if place == self.unanswered_spans.len() {
             self.unanswered_spans.push(Vec::new());
         }
-        // In the second pass they are known already.
+        // In the second pass, the span has already been recorded.
         if *count as usize == self.unanswered_spans[place].len() {
             self.unanswered_spans[place].push(number);
         }
@@ -232,8 +233,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         self.routes.forget();
     }
 
-    /// Takes an acknowledgement. If it cannot be explained, or there are too many configurations, the
-    /// configurations before it are kept.
+    /// Processes an acknowledgement. The frontier is unchanged if the result is `Stuck` or `TooLarge`.
     pub(crate) fn acknowledge(&mut self, number: u32) -> Result<Progress, Stop> {
         let acknowledged = self.open.bit(number).expect("only an invoked op is acknowledged");
         self.next.clear();
@@ -264,7 +264,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(Progress::Explained)
     }
 
-    /// Lets each open op take effect next.
+    /// Adds the successors of `from`, trying each open op as the next to take effect.
     fn apply_open_ops(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
         for bit in bits(self.waiting(&from)) {
             let slot = self.open.slots[bit];
@@ -287,7 +287,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         without(self.open.taken, config.bits)
     }
 
-    /// Lets each unanswered op take effect next.
+    /// Adds the successors of `from`, trying each unanswered op as the next to take effect.
     fn use_unanswered(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
         for class in 0..self.open.unanswered.len() {
             for next in self.after_one_more(class, from)? {
@@ -298,8 +298,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Lets unanswered ops take effect where an op with a known answer follows directly, and leaves a state
-    /// that it could not have left without them.
+    /// Adds the successors of `from` that apply a route of unanswered ops and then an op with a known result.
+    /// Skips states that the final op can reach without the route.
     fn use_unanswered_lazily(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
         let routes = match self.routes.known(from.state, from.used) {
             Some(known) => known,
@@ -323,7 +323,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Computes where unanswered ops lead from here. The bits do not matter.
+    /// Computes and caches the routes that start at `from`. They don't depend on its bits.
     fn find_routes(&mut self, from: Config<W>) -> Result<Range<u32>, Stop> {
         let first = self.routes.begin();
         let mut last_steps: Vec<(Option<u32>, u32)> = Vec::new();
@@ -334,7 +334,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
             self.check_budget()?;
             let here = self.reached.get(at);
             at += 1;
-            // Appends that may be repeated lead to more and more states.
+            // A relaxed sweep can repeat an append forever, reaching a new state each time.
             if self.precision == Precision::Relaxed && at > MAX_RELAXED_STATES {
                 return Err(Stop::out_of_memory());
             }
@@ -371,8 +371,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(node)
     }
 
-    /// The configurations after one more unanswered op of this class, if there is one left and it changes the
-    /// state.
+    /// Returns the configurations after one more unanswered op of this class. The list is empty if all such
+    /// ops have been used, or if the op can't change the state.
     fn after_one_more(&mut self, class: usize, from: Config<W>) -> Result<SmallVec<[Config<W>; 1]>, Stop> {
         let mut next = SmallVec::new();
         let number = small(class);
@@ -390,8 +390,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(next)
     }
 
-    /// Adds a configuration to those in which the acknowledged op has taken effect, or to those in which it
-    /// has not yet.
+    /// Adds a configuration to `next` if the acknowledged op has taken effect in it, and to `pending`
+    /// otherwise.
     fn add(&mut self, op: usize, mut config: Config<W>) -> Result<(), Stop> {
         self.apply_read_only(&mut config)?;
         let word = &mut config.bits[op / 64];
@@ -404,7 +404,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Lets read-only ops take effect if their answers fit.
+    /// Applies the read-only ops whose results match the configuration's state.
     fn apply_read_only(&mut self, config: &mut Config<W>) -> Result<(), Stop> {
         let fits = self.fits(config.state)?;
         if self.nodes.is_some() {
@@ -418,8 +418,7 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// The read-only ops whose answers fit a state. Computed once per state between two changes of the open
-    /// ops.
+    /// Returns the read-only ops whose results match `state`. The bitset is cached until the open ops change.
     fn fits(&mut self, state: StateId) -> Result<[u64; W], Stop> {
         let place = state as usize;
         if place >= self.fits.len() {
@@ -452,13 +451,13 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(small(nodes.len() - 1))
     }
 
-    /// Checks the budget once in [`STRIDE`] steps, since a look at the clock costs more than a step.
+    /// Checks the budget every [`STRIDE`] steps, because reading the clock costs more than a step.
     fn check_budget(&mut self) -> Result<(), Stop> {
         self.steps = self.steps.wrapping_add(1);
         if self.steps % STRIDE == 1 { self.meter.check(self.turn) } else { Ok(()) }
     }
 
-    /// Reports the possible states as evidence, at most so many.
+    /// Saves up to `most` of the possible states as evidence.
     pub(crate) fn report(&self, most: usize) {
         let mut states: Vec<StateId> = Vec::new();
         for config in self.now.iter() {

@@ -1,4 +1,4 @@
-//! The sweep over a whole history, and the reconstruction of an order.
+//! Sweeps a whole history and reconstructs a linearization.
 
 use rustc_hash::FxHashMap;
 
@@ -15,16 +15,16 @@ const LARGE_FRONTIER: usize = 1 << 12;
 
 /// The result of a sweep.
 pub(crate) enum Swept {
-    /// An order of the ops.
+    /// A linearization of the ops.
     Order(Vec<u32>),
-    /// The frontier became empty: the answer of this op could not be explained. Unless unanswered ops were not
-    /// counted, some of the states that were possible before it are reported.
+    /// The frontier became empty at this op's response. Unless the sweep is relaxed, it has saved some of the
+    /// states that were possible just before.
     Stuck(u32),
-    /// The frontier grew too large.
+    /// The sweep was inconclusive: the frontier grew too large, or a relaxed sweep found no contradiction.
     TooLarge,
 }
 
-/// A point of the sweep from which it can continue.
+/// A snapshot from which a sweep can resume.
 struct Checkpoint<const W: usize> {
     /// The next event.
     next: usize,
@@ -42,7 +42,7 @@ pub(crate) fn sweep<const W: usize>(
     let max_configs = if limited { LARGE_FRONTIER } else { usize::MAX };
     let states = data_type.begin(meter)?;
     let mut sweep = Sweep::<W>::new(states, meter, setup, turn, precision, max_configs)?;
-    // A relaxed sweep may use an op twice, so it is of no use for an order.
+    // A relaxed sweep may use an op twice, so it can't produce a linearization.
     let traces = precision != Precision::Relaxed;
     let interval = (2 * problem.ops.len()).isqrt().max(1);
     let (mut checkpoints, mut reserved) = (Vec::new(), Reserved::none(meter));
@@ -130,7 +130,7 @@ fn restore<const W: usize>(sweep: &mut Sweep<'_, W>, checkpoint: &Checkpoint<W>)
     Ok(())
 }
 
-/// The spans that took effect. Of unanswered ops of one class, those invoked first were used first.
+/// Converts trace steps to span indexes. The unanswered ops of a class are used in invocation order.
 fn spans_of(steps: &[TraceStep], unanswered_spans: &[Vec<u32>]) -> Vec<u32> {
     let mut used: FxHashMap<u32, usize> = FxHashMap::default();
     let span = |step: &TraceStep| match *step {

@@ -1,4 +1,4 @@
-//! What ops do to states, remembered: the data type is asked only once what a class does to a state.
+//! A cache of state transitions, which avoids calling the model again for the same state and class.
 
 use rustc_hash::FxHashMap;
 
@@ -16,15 +16,15 @@ pub(crate) struct Transitions<'a> {
     several: Vec<Next>,
 }
 
-/// The data type was not asked yet.
+/// The transition has not been computed yet.
 const UNKNOWN: u32 = u32::MAX;
-/// The class cannot have given its answer in this state.
+/// An op of this class can't return its result in this state.
 const NONE: u32 = u32::MAX - 1;
-/// More than one state may follow; the rest of the number is an index into `several`.
+/// Marks a transition with multiple next states. The lower bits are an index into `several`.
 const SEVERAL: u32 = 1 << 31;
-/// How many entries the full table may have.
+/// The maximum number of entries in `dense`.
 const DENSE: usize = 1 << 16;
-/// How many the hashed one may have, and how many transitions to several states are remembered.
+/// The maximum number of entries in each of `sparse` and `several`.
 const SPARSE: usize = 1 << 16;
 
 impl<'a> Transitions<'a> {
@@ -32,14 +32,14 @@ impl<'a> Transitions<'a> {
         Transitions { states, dense: Vec::new(), row: 0, sparse: FxHashMap::default(), several: Vec::new() }
     }
 
-    /// Forgets all other states and classes, and gives new numbers to these; see [`States::retain`].
+    /// Keeps only these states and classes, and renumbers them. See [`States::retain`].
     pub(crate) fn retain(&mut self, states: &[StateId], classes: &[ClassId]) {
         self.states.retain(states, classes);
         (self.row, self.dense, self.several) = Default::default();
         self.sparse.clear();
     }
 
-    /// The states that an op of this class may leave; none if it cannot have given its answer.
+    /// Returns the states that an op of this class can lead to. Empty if its result is impossible in `state`.
     pub(crate) fn next(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop> {
         let place = state as usize * self.row + class as usize;
         let known = if (class as usize) < self.row && place < self.dense.len() {
@@ -80,7 +80,7 @@ impl<'a> Transitions<'a> {
         let (states, classes) = self.states.known();
         let (states, classes) = (states.next_power_of_two(), classes.next_power_of_two());
         if states * classes > DENSE {
-            // It is only a cache: the data type can be asked again.
+            // Evicting is safe, because the model can recompute any transition.
             if self.sparse.len() >= SPARSE {
                 self.sparse.clear();
             }

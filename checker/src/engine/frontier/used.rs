@@ -1,14 +1,14 @@
-//! Which unanswered ops a configuration has used: how many of each class.
+//! Tracks how many unanswered ops of each class a configuration has used.
 //!
-//! There are many configurations, but most used the same ops. So each multiset of classes is stored once and
-//! referred to by a number; 0 is the empty one.
+//! Most configurations have used the same ops, so each multiset of classes is interned. ID 0 is the empty
+//! multiset.
 
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
 use crate::engine::meter::{Meter, Reserved, Stop};
 
-/// A multiset of classes, by its number.
+/// The ID of an interned multiset of classes.
 pub(crate) type UsedId = u32;
 
 /// The empty multiset.
@@ -21,11 +21,11 @@ pub(crate) struct UsedSets<'m> {
     reserved: Reserved<'m>,
     known: Vec<Counts>,
     numbers: FxHashMap<Counts, UsedId>,
-    /// The multiset with one more op of this class.
+    /// Caches the result of adding one op of a class to a multiset.
     more: FxHashMap<(UsedId, u32), UsedId>,
 }
 
-/// About how many bytes one multiset takes: twice itself with its heap, and its share of two tables.
+/// The estimated fixed cost of a multiset in bytes: two copies, and its entries in two hash tables.
 const BYTES: usize = 192;
 
 impl<'m> UsedSets<'m> {
@@ -46,7 +46,7 @@ impl<'m> UsedSets<'m> {
         counts.iter().find(|&&(of, _)| of == class).map_or(0, |&(_, count)| count)
     }
 
-    /// Adds one op of this class.
+    /// Returns the multiset `used` plus one op of this class.
     pub(crate) fn and(&mut self, used: UsedId, class: u32) -> Result<UsedId, Stop> {
         if let Some(&known) = self.more.get(&(used, class)) {
             return Ok(known);

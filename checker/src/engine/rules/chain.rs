@@ -1,22 +1,22 @@
-//! Orders values that are made from one another.
+//! Orders values that are derived from one another.
 //!
-//! A successful compare-and-set found exactly the value that it expected, and an append left the text that
-//! was there with its own at the end. So the *cluster* of the new value (the op that made it, and the reads
-//! that saw it) directly follows the cluster of the old value. Clusters linked like this form a *block*,
-//! whose inner order is fixed:
+//! A successful compare-and-set replaces the value that it expected, and an append extends the previous
+//! string. So the *cluster* of the new value (the op that wrote it and the reads that saw it) directly
+//! follows the cluster of the old value. Clusters linked like this form a *block*, whose internal order is
+//! fixed. With `F` for the first completion and `S` for the last invocation, two conditions must hold:
 //!
-//! 1. Within a block, no op of a later cluster may have ended before one of an earlier cluster began: the `F`
-//!    of each cluster must not lie before any `S` of the clusters before it. And no read may have ended
-//!    before its value was made.
-//! 2. Since nothing comes between its clusters, a block is one stretch of time, and blocks are ordered by
-//!    their `F` and `S` like single clusters ([`super::zone`]).
+//! 1. Within a block, no op of a later cluster may complete before an op of an earlier cluster is invoked.
+//!    That is, no cluster's `F` precedes an earlier cluster's `S`. Also, no read may complete before the
+//!    write of its value is invoked.
+//! 2. A block occupies one contiguous interval, so blocks can be ordered by their `F` and `S` like single
+//!    clusters ([`super::zone`]).
 //!
 //! These conditions are sufficient. A block that satisfies 1 can take effect anywhere between its `F` and
 //! `S`, op by op in its inner order; and an order of blocks that satisfies 2 respects real time between them.
 //!
-//! The evidence for a contradiction is a few ops, and the ops that show to which block they belong: each
-//! value was made by one op, from a value that was made by one op, back to the beginning. Those makers need
-//! not have been acknowledged; it is enough that some answer shows their effect.
+//! The evidence for a contradiction consists of the conflicting ops and the chain of writes that links each
+//! of them to the start of its block. Those writes need not be acknowledged, as long as some result shows
+//! their effect.
 
 use history::Operation;
 
@@ -27,32 +27,32 @@ use crate::evidence::certificate::small;
 use crate::span::Span;
 use crate::testing::Mutant;
 
-/// Clusters by number. Number 0 is the initial content.
+/// The clusters of one key. Cluster 0 is the initial value.
 #[derive(Default)]
 pub(super) struct Chain {
     /// For each span, its cluster; [`NONE`] if it has none.
     pub of: Vec<u32>,
-    /// By number.
+    /// The clusters, indexed by ID.
     pub clusters: Vec<Cluster>,
 }
 
 /// The cluster of one value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster {
-    /// The span that made the value; [`NONE`] if there is none, or if the value is the initial content.
+    /// The span that wrote the value. [`NONE`] for the initial value and for a value that was never written.
     pub maker: u32,
-    /// The line on which the maker began.
+    /// The line on which `maker` was invoked.
     pub made: u32,
-    /// When the value was present. The maker is one of the ops.
+    /// The zone of the cluster's ops, including `maker`.
     pub zone: Zone,
-    /// The cluster from which it was made; [`NONE`] if from none.
+    /// The cluster that this value was derived from, or [`NONE`].
     pub before: u32,
-    /// The cluster that was made from it; [`NONE`] if there is none.
+    /// The cluster that was derived from this value, or [`NONE`].
     pub after: u32,
-    /// An acknowledged span whose answer shows that this value was present, or one that was made from it.
-    /// [`NONE`] if there is none: then it may never have been present.
+    /// An acknowledged span whose result proves that the key held this value or a value derived from it. If
+    /// this is [`NONE`], the write may never have taken effect.
     pub shown_by: u32,
-    /// How many spans it has.
+    /// The number of spans in the cluster.
     pub size: u32,
 }
 
@@ -67,7 +67,7 @@ impl Cluster {
         size: 0,
     };
 
-    /// The cluster of the initial content.
+    /// The cluster of the initial value.
     pub(super) const BEGINNING: Cluster =
         Cluster { zone: Zone { first_end: 0, ..Zone::EMPTY }, ..Cluster::EMPTY };
 
@@ -86,11 +86,11 @@ impl Cluster {
 }
 
 impl Chain {
-    /// How many bytes a span takes at most, if each makes a value.
+    /// The bytes per span in the worst case, in which every span writes a value.
     pub(super) const BYTES: usize = 4 + 2 * size_of::<Cluster>() + (4 + 4 + 12 + 8) + 8;
 
-    /// This cluster, the one from which it was made, and so on. Ends after each was visited once, even in a
-    /// cycle.
+    /// Iterates over this cluster and the clusters that it was derived from. The length is capped at the
+    /// number of clusters, so the iterator ends even on a cycle.
     pub(super) fn ancestors(&self, cluster: u32) -> impl Iterator<Item = u32> {
         let before = move |&cluster: &u32| {
             let before = self.clusters[cluster as usize].before;
@@ -99,7 +99,7 @@ impl Chain {
         std::iter::successors(Some(cluster), before).take(self.clusters.len())
     }
 
-    /// Orders all ops, or returns what excludes an order.
+    /// Returns a linearization, or the conflict that makes one impossible.
     pub(super) fn order_all(&self, mutant: Mutant) -> Result<Vec<u32>, Conflict> {
         let mut blocks = Blocks::default();
         for (first, cluster) in (0..).zip(&self.clusters) {
@@ -140,7 +140,7 @@ impl Chain {
         Ok(block)
     }
 
-    /// A cluster that is linked, but in a cycle without a beginning.
+    /// Finds an observed cluster that belongs to no block, which means that its links form a cycle.
     fn find_cycle(&self, blocks: &Blocks) -> Option<u32> {
         let mut reached = vec![false; self.clusters.len()];
         for &first in &blocks.first_clusters {
@@ -195,16 +195,16 @@ impl Blocks {
     }
 }
 
-/// Why there is no order.
+/// The reason why there is no linearization.
 pub(super) enum Conflict {
     /// Each of these zones must come before the other.
     Zones([Zone; 2]),
-    /// Within a block, the op that ended on line `end` must come after the span `start`, but ended before
-    /// that began.
+    /// Within a block, the op that completed on line `end` must follow the span `start`, but completed before
+    /// `start` was invoked.
     Reversed { end: u32, start: u32 },
-    /// An op ended on this line, before its value was made.
+    /// An op completed on this line, before the write of its value was invoked.
     BeforeMaker { end: u32 },
-    /// This cluster was made from itself.
+    /// This cluster is derived from itself.
     Cycle(u32),
 }
 
@@ -215,7 +215,7 @@ pub(super) struct Evidence<'s, 'a, O: Operation> {
     chain: &'s Chain,
     spans: &'s [Span<'a, O>],
     ops: Vec<u32>,
-    /// Those whose answers are needed.
+    /// The ops whose results the contradiction depends on.
     answered: Vec<u32>,
 }
 
@@ -235,7 +235,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
         }
     }
 
-    /// Adds a span, and what is known of its cluster.
+    /// Adds a span and the evidence for its cluster.
     #[must_use]
     pub(super) fn op(mut self, span: u32) -> Evidence<'s, 'a, O> {
         if span == NONE {
@@ -246,7 +246,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
         self.cluster(cluster)
     }
 
-    /// Adds the ops that show that this cluster was present, and from what it was made.
+    /// Adds the op that observed this cluster's value, and the writes that the value was derived from.
     #[must_use]
     pub(super) fn cluster(mut self, cluster: u32) -> Evidence<'s, 'a, O> {
         if cluster == NONE {
@@ -265,7 +265,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
         self
     }
 
-    /// Adds the op that made this cluster's value; whether it was acknowledged makes no difference.
+    /// Adds the op that wrote this cluster's value, whether or not it was acknowledged.
     #[must_use]
     pub(super) fn made(mut self, cluster: u32) -> Evidence<'s, 'a, O> {
         self.ops.push(self.chain.clusters[cluster as usize].maker);

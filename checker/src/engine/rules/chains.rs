@@ -1,16 +1,16 @@
-//! Decides registers with compare-and-set in which every value is put in once, in linear time.
+//! Checks compare-and-set registers in linear time, if every value is written only once.
 //!
-//! A successful cas found its `from` and left its `to`, so `to` directly follows `from`, and [`super::chain`]
-//! orders the rest. This module decides which ops took effect. Acknowledged ones did. An open one did if its
-//! value was present: a read returned it, or a cas that took effect replaced it. An open one whose value was
-//! never found is left out, since no answer depends on it.
+//! A successful cas replaces `from` with `to`, so `to` directly follows `from`. This module determines which
+//! ops took effect, and [`super::chain`] orders them. Every acknowledged op took effect. An open op took
+//! effect if a read returned its value, or if a cas that took effect replaced its value. Other open ops are
+//! omitted, because no result depends on them.
 //!
-//! Two contradictions need no order at all: a value was present that no op put in; or two cas took away the
-//! same value, which was present only once.
+//! Two contradictions don't depend on the order: an op observed a value that was never written, or two cas
+//! ops replaced the same value.
 //!
-//! Left out: a cas that was answered with *found another value*. It needs a moment at which the register does
-//! not hold `from`. But when the other ops took effect is only known up to a block, so this is a question of
-//! gaps in the order. The general search decides those histories.
+//! Histories in which a cas reported a mismatch are left to the general search. Such a cas needs a moment at
+//! which the register doesn't hold `from`, and the order of the blocks is too coarse to show whether there is
+//! one.
 
 use super::NONE;
 use super::chain::{Chain, Cluster, Evidence};
@@ -40,7 +40,7 @@ fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -
     })
 }
 
-/// The initial content of the register.
+/// The cluster of the register's initial value.
 const NOTHING: u32 = 0;
 
 struct Swaps<'s, 'a> {
@@ -50,7 +50,7 @@ struct Swaps<'s, 'a> {
 }
 
 impl<'s, 'a> Swaps<'s, 'a> {
-    /// Groups ops by the value that they leave; `None` if the rule does not apply.
+    /// Groups ops by the value that the register holds after them. Returns `None` if the rule does not apply.
     fn gather(spans: &'s [Span<'a, Op>]) -> Option<Swaps<'s, 'a>> {
         let chain = Chain { of: Vec::with_capacity(spans.len()), clusters: vec![Cluster::BEGINNING] };
         let mut swaps = Swaps { spans, values: Values::new(spans.len(), NOTHING + 1), chain };
@@ -59,7 +59,7 @@ impl<'s, 'a> Swaps<'s, 'a> {
                 (Op::Read, Some(Ret::Value(Some(value)))) => swaps.value(*value),
                 (Op::Read, Some(_)) => NOTHING,
                 (Op::Cas { .. }, Some(Ret::Swapped(false))) => return None,
-                // It leaves what it found, like a read, and says nothing if it is open.
+                // This cas doesn't change the value, so treat it as a read. An open read proves nothing.
                 (Op::Cas { from, to }, ret) if from == to => match ret {
                     Some(_) => swaps.value(from),
                     None => NONE,
@@ -92,7 +92,8 @@ impl<'s, 'a> Swaps<'s, 'a> {
         }
     }
 
-    /// Records that this span puts the value in; `None` if another one does so, too.
+    /// Records that `span` writes `value`, and returns its cluster. Returns `None` if the value is written
+    /// twice.
     fn made(&mut self, value: u64, span: u32) -> Option<u32> {
         let value = self.value(value);
         let made = line(self.spans[span as usize].from())?;
@@ -104,7 +105,8 @@ impl<'s, 'a> Swaps<'s, 'a> {
         Some(value)
     }
 
-    /// Finds out which values were present, and links each with the one that replaced it.
+    /// Determines which values the register held, and links each value to its replacement. Returns a
+    /// contradiction if it finds one.
     fn link(&mut self, mutant: Mutant) -> Option<Ruling> {
         let answered = (0..).zip(&self.chain.clusters).filter(|(_, cluster)| cluster.shown_by != NONE);
         let mut found: Vec<u32> = answered.map(|(value, _)| value).collect();

@@ -3,11 +3,12 @@
 //! | rule | data type | assumption |
 //! |---|---|---|
 //! | [`zones`] | register | every value is written once, and there is no compare-and-set |
-//! | [`chains`] | register | every value is put in once, by a write or by a cas that found what it expected |
-//! | [`tokens`] | map of texts | every text that is put or appended shows which op it came from |
+//! | [`chains`] | register | every value is written once, by a write or a cas, and no cas reports a mismatch |
+//! | [`tokens`] | map of strings | every string that is put or appended identifies its op |
 //! | [`offsets`] | log | every value is appended once |
 //!
-//! All but the last are based on [`zone`], which orders the stretches of time in which values were present.
+//! All rules but the last are based on [`zone`], which orders the intervals during which a key held each
+//! value.
 //!
 //! If no rule applies, a [`Precheck`] looks for simple contradictions before the search.
 
@@ -30,11 +31,11 @@ use crate::register::Register;
 /// The rules for registers, the simplest first.
 pub(crate) static REGISTER: [Rule<Register>; 2] = [zones::RULE, chains::RULE];
 
-/// The rules for maps of texts.
+/// The rules for maps of strings.
 pub(crate) static KV: [Rule<Kv>; 1] = [tokens::RULE];
 
 /// The rules for logs.
 pub(crate) static LOG: [Rule<Log>; 1] = [offsets::RULE];
 
-/// Stands for "no span" and "no value" where these are numbers.
+/// The sentinel index for "no span" or "no value".
 const NONE: u32 = u32::MAX;

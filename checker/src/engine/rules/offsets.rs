@@ -1,22 +1,22 @@
-//! Decides logs in which every value is appended once: the offsets are the order.
+//! Checks logs in which every value is appended only once, using the offsets as the linearization order.
 //!
-//! An acknowledged append returns its offset. For an open one, any read that shows its value tells the
-//! offset. A read that shows values tells how long the log was; one that shows none tells that the log was
-//! not longer than the offset it asked for. So all ops can be sorted by the length of the log: first the
-//! reads of a length, then the append at that offset. What remains is to check real time: no op may have
-//! ended before one that precedes it began.
+//! An acknowledged append returns its offset. The offset of an open append is known if a read returns its
+//! value. A non-empty read gives the length of the log, and an empty read shows that the length was at most
+//! the requested offset. So all ops can be sorted by log length: first the reads at a length, then the append
+//! at that offset. This order must respect real time: no op may complete before an earlier op in the order is
+//! invoked.
 //!
-//! Two kinds of ops have some freedom:
+//! Two kinds of op have no fixed position:
 //!
-//! - A read that shows no values is placed as early as the ops allow that had ended before it began. Earlier
-//!   is never worse, since its answer only requires that the log was still short enough.
-//! - An offset that no answer mentions, below one that some answer does, holds the value of some open append
-//!   that was never read. Open appends have no end, so it only matters when they began. Free offsets are
-//!   filled from the front, with the appends that began first. Since lower offsets must have been filled
-//!   earlier, this works whenever any assignment does. The remaining open appends never took effect.
+//! - An empty read is placed as early as real time allows. Earlier is never worse, because its result only
+//!   requires the log to be short enough.
+//! - A gap between known offsets must hold an open append that was never read. Open appends never complete,
+//!   so only their invocations matter. Gaps are filled from the lowest offset up, with appends in invocation
+//!   order. Lower offsets are written earlier, so this assignment works if any does. The remaining open
+//!   appends are treated as never having taken effect.
 //!
-//! Contradictions are: two answers that disagree about an offset, a value that is in two places or was never
-//! appended, more offsets than appends, and two ops in the wrong order.
+//! The possible contradictions are two results that disagree about an offset, a value that is at two offsets
+//! or was never appended, more offsets than appends, and two ops that violate real-time order.
 
 use super::NONE;
 use super::values::{Number, Values};
@@ -41,12 +41,12 @@ fn decide(_: &Log, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Res
 #[derive(Clone, Copy)]
 struct Slot {
     append: u32,
-    /// The answer that tells the offset: that of the append itself, or of a read. [`NONE`] if the offset is a
+    /// The span whose result gives the offset: the append itself or a read. [`NONE`] if the offset is a
     /// guess.
     known_by: u32,
 }
 
-/// Spans whose answers contradict each other.
+/// Spans whose results contradict each other.
 type Culprits = Vec<u32>;
 
 struct Offsets<'s, 'a> {
@@ -64,7 +64,7 @@ struct Offsets<'s, 'a> {
 }
 
 impl<'s, 'a> Offsets<'s, 'a> {
-    /// How many bytes a span takes.
+    /// The memory needed per span, in bytes.
     const BYTES: usize = 4 + 4 + 12 + 8 + 8 + 4;
 
     /// `None` if the rule does not apply.
@@ -154,7 +154,8 @@ impl<'s, 'a> Offsets<'s, 'a> {
         Ok(())
     }
 
-    /// An offset that an answer mentions; `None` if there are not that many appends.
+    /// Converts an offset from a result to an index into `slots`, which grows to fit. Returns `None` if there
+    /// are too few appends to reach that offset.
     fn offset(&mut self, offset: u64) -> Option<usize> {
         let offset = usize::try_from(offset).ok().filter(|&offset| offset < self.appends.len())?;
         if offset >= self.slots.len() {
@@ -168,8 +169,8 @@ impl<'s, 'a> Offsets<'s, 'a> {
         self.slots[offset] = Some(Slot { append, known_by });
     }
 
-    /// Fills the offsets that no answer mentions. There are enough open appends, since every mentioned offset
-    /// is less than the number of appends, and all acknowledged appends have theirs.
+    /// Assigns open appends to the offsets that no result mentions. There are enough of them, because every
+    /// known offset is less than the number of appends, and every acknowledged append already has an offset.
     fn fill(&mut self) {
         let free = (0..self.slots.len()).filter(|&offset| self.slots[offset].is_none());
         let free: Vec<usize> = free.collect();
@@ -180,7 +181,7 @@ impl<'s, 'a> Offsets<'s, 'a> {
         }
     }
 
-    /// Adds the reads that show nothing, each with the least length that the log can have had.
+    /// Places each empty read at the smallest log length that real-time order allows.
     fn place_empty_reads(&mut self) -> Result<(), Culprits> {
         let empty: Vec<(u32, u64)> = (0..)
             .zip(self.spans)
@@ -210,8 +211,8 @@ impl<'s, 'a> Offsets<'s, 'a> {
         Ok(())
     }
 
-    /// For each acknowledged op, sorted by their ends: where it ended, the least length of the log after it,
-    /// and the span.
+    /// Returns `(completion line, minimum log length afterwards, span)` for each acknowledged op placed so
+    /// far, sorted by completion.
     fn lengths_by_end(&self) -> Vec<(u64, u32, u32)> {
         let reads = self.reads.iter().map(|&(length, span)| (self.spans[span as usize].end(), length, span));
         let appends = (1..).zip(&self.slots).filter_map(|(length, slot)| {
@@ -240,7 +241,7 @@ impl<'s, 'a> Offsets<'s, 'a> {
         order
     }
 
-    /// Checks that no op is placed after one that began only when the first had ended.
+    /// Checks that no op completed before an earlier op in `order` was invoked.
     fn check_real_time(&self, order: &[Item]) -> Result<(), Culprits> {
         let mut latest: Option<(u64, Item)> = None;
         for (at, item) in order.iter().enumerate() {
@@ -263,8 +264,8 @@ impl<'s, 'a> Offsets<'s, 'a> {
         Ok(())
     }
 
-    /// The evidence if an op ended, but too few appends had begun to fill all offsets before it: the ops that
-    /// had begun by then and are placed after it contribute to the contradiction, too.
+    /// Returns the evidence that `order[0]` completed before enough appends had been invoked to fill the
+    /// offsets below it. This includes the ops that had been invoked by then but are known to come later.
     fn too_few_appends(&self, order: &[Item]) -> Culprits {
         let end = self.spans[order[0].span as usize].end();
         let after = order.iter().filter(|item| self.spans[item.span as usize].from() < end);
@@ -284,6 +285,6 @@ impl<'s, 'a> Offsets<'s, 'a> {
 #[derive(Clone, Copy)]
 struct Item {
     span: u32,
-    /// The answer that tells its place; [`NONE`] if that is a guess.
+    /// The span whose result determines this op's position, or [`NONE`] if the position is a guess.
     known_by: u32,
 }

@@ -1,9 +1,9 @@
-//! What a rule is: a way to decide for one data type without a search, while its assumptions hold.
+//! The interface for rules, which check one data type without a search when their assumptions hold.
 //!
-//! A general search must be ready for everything, but most histories are simple. Where every value is written
-//! once, a read says which write it saw, and only intervals remain to be compared. A rule looks at the ops of
-//! one key, declines if its assumptions do not hold, and decides otherwise. It is not trusted: its orders are
-//! verified, and its contradictions are a few ops that the plain search can check.
+//! Most histories don't need a general search. For example, if every value is written only once, each read
+//! identifies its write, and it is enough to compare intervals. A rule takes the ops of one key, and declines
+//! if its assumptions don't hold. Rules are not trusted: their linearizations are verified, and their
+//! contradictions consist of a few ops that the WGL search can check.
 
 use std::fmt;
 
@@ -13,15 +13,14 @@ use crate::span::Span;
 use crate::testing::Mutant;
 use crate::verdict::By;
 
-/// The decision of a rule about one key's ops, which are in the order of their invocations and without failed
-/// ones.
+/// A rule's decision about one key's spans. The spans are in invocation order and exclude failed ops.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Ruling {
     /// The assumptions of the rule do not hold.
     Declined,
-    /// An order that explains the ops: indexes into the spans. Open ops may be missing.
+    /// A linearization, as indexes into the spans. Open ops may be omitted.
     Order(Vec<u32>),
-    /// No order explains them.
+    /// There is no linearization.
     Contradiction(Clash),
 }
 
@@ -30,10 +29,9 @@ pub(crate) enum Ruling {
 pub(crate) struct Clash {
     /// Indexes into the spans, in the order of the invocations.
     pub ops: Vec<u32>,
-    /// The line up to which they contradict each other already. The answers of ops that end later are not
-    /// needed.
+    /// The last line that the contradiction depends on. Later results are not needed.
     pub bad: u64,
-    /// Whether everything up to the line before can be explained.
+    /// True if the history is known to be linearizable before line `bad`.
     pub earliest: bool,
 }
 
@@ -51,15 +49,16 @@ impl<M: Model> fmt::Debug for Rule<M> {
 
 /// A rule, with its name and its assumption for reports: "checked by zones, since …".
 pub(crate) struct Rule<M: Model> {
-    /// Its name.
+    /// The name shown in reports.
     pub name: &'static str,
     /// The assumption, as the end of a sentence: "every value is written once".
     pub assumes: &'static str,
-    /// The rule itself.
+    /// The function that implements the rule.
     pub decide: Decide<M>,
 }
 
-/// A search that knows its data type. It comes after the rules and before the general search, and may decline.
+/// A search specialized for one data type. It runs after the rules and before the general search, and may
+/// decline.
 ///
 /// Unlike a rule, it starts from any state, and may take long. So it is not used to reduce a contradiction.
 #[derive(Debug)]

@@ -1,27 +1,27 @@
-//! Decides maps of texts in which every text that is put or appended shows which op it came from.
+//! Checks maps of strings in which every string that is put or appended (a *token*) identifies its op.
 //!
-//! Then a get's answer can be read as a list of ops: the put that it begins with, or none, and the appends
-//! that followed, each directly after the one before. So each op's text marks a cluster (the op, and the gets
-//! whose texts end with it), and the longest gets link the clusters into blocks. Each block begins with a put
-//! or with the empty text, and [`super::chain`] orders the rest. An append that no get shows may have come at
-//! the end of any block. That is the same as between blocks, so it is a block of its own.
+//! The result of a get can then be parsed as a list of ops: an optional put, followed by consecutive appends.
+//! Each token defines a cluster, which consists of its op and the gets whose results end with it. The longest
+//! gets link the clusters into blocks, which [`super::chain`] orders. Each block begins with a put or with
+//! the empty string. An append that no get observed could follow any block, so it forms its own block.
 //!
-//! To know which op a piece of text came from, no text may be the beginning of another one; then a text can
-//! be read in one way only. (This holds if texts number their ops and end with a mark that occurs nowhere
-//! else.) Most gets need not be read: all those of a block must be beginnings of its longest one, and
-//! comparing bytes shows whether they are.
+//! Parsing is unambiguous if no token is a prefix of another. That holds, for example, if each token contains
+//! an op number and ends with a delimiter. Most gets need no parsing: every get of a block must be a prefix
+//! of the longest, which a byte comparison can check.
 //!
-//! Where texts repeat, a get may not show which op it saw. Two things can still be decided:
+//! If tokens repeat, a get may not identify the ops that it saw. The rule can still decide two cases:
 //!
-//! - Up to the first op that repeats a text, the rule applies without restriction. A contradiction found
-//!   there is a contradiction of the whole history.
-//! - For an order, a guess is enough. Each piece is assigned to the first op with that text that real time
-//!   and the pieces read so far allow. If this leads to an order, the order is right. If not, another guess
-//!   might, and the general search must decide.
+//! - The rule applies as usual up to the first repeated token. A contradiction in that prefix makes the whole
+//!   history invalid.
+//! - A linearization can be guessed, by assigning each token to an op that is consistent with real time and
+//!   with the tokens parsed so far. If the guess yields a linearization, the history is valid. Otherwise, the
+//!   general search must decide.
 //!
-//! Some contradictions need no order. A text cannot be read, because it contains something that no op wrote,
-//! or a put that is not at its beginning, or one op twice. Two texts begin with the same put, but neither is
-//! the beginning of the other. Two blocks contain the same append.
+//! Some contradictions don't depend on the order:
+//!
+//! - A result contains data that no op wrote, a put that is not at the start, or the same op twice.
+//! - Two results begin with the same put, but neither is a prefix of the other.
+//! - Two blocks contain the same append.
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use smallvec::SmallVec;
@@ -52,13 +52,13 @@ fn decide(_: &Kv, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Resu
     }
 }
 
-/// The same ops, as they were known before this line.
+/// Truncates the history before `line`. Ops that had not completed by then become open.
 fn until<'a>(spans: &[Span<'a, Op>], line: u64) -> Vec<Span<'a, Op>> {
     let begun = spans.iter().take_while(|span| span.from() < line);
     begun.map(|span| if span.end() < line { *span } else { span.opened() }).collect()
 }
 
-/// Decides as if each piece could be read in one way only.
+/// Checks the history on the assumption that each token identifies one op.
 fn decide_unambiguous(
     spans: &[Span<'_, Op>],
     texts: &Texts<'_>,
@@ -83,26 +83,26 @@ fn decide_unambiguous(
     })
 }
 
-/// The cluster of the empty text before the first op.
+/// The cluster of the initial empty string.
 const EMPTY: u32 = 0;
 
 // --- texts ----------------------------------------------------------------------------------------
 
-/// The texts that were put or appended, none of which is the beginning of another one.
+/// The tokens that were put or appended. No token is a proper prefix of another.
 struct Texts<'s> {
-    /// The clusters of the ops with each text, in the order of their invocations.
+    /// The clusters of the ops that wrote each token, in invocation order.
     clusters: FxHashMap<&'s [u8], SmallVec<[u32; 2]>>,
-    /// The lengths that occur, rising.
+    /// The distinct token lengths, in ascending order.
     lengths: Vec<usize>,
-    /// The line of the first op that repeats a text.
+    /// The line of the first op that repeats a token.
     repeat_from: Option<u64>,
 }
 
 impl<'s> Texts<'s> {
-    /// How many bytes an op takes: a text in a table that may be half empty.
+    /// The bytes needed per op: one entry in a hash table that may be half empty.
     const BYTES: usize = 2 * (16 + size_of::<SmallVec<[u32; 2]>>());
 
-    /// `None` if some text is the beginning of another one.
+    /// Collects the tokens. Returns `None` if a token is empty or is a proper prefix of another.
     fn of(spans: &'s [Span<'_, Op>]) -> Option<Texts<'s>> {
         let clusters = FxHashMap::with_capacity_and_hasher(spans.len(), FxBuildHasher);
         let mut texts = Texts { clusters, lengths: Vec::new(), repeat_from: None };
@@ -126,7 +126,7 @@ impl<'s> Texts<'s> {
         (!ambiguous).then_some(texts)
     }
 
-    /// The text that this one begins with: the clusters that it may stand for, and its length.
+    /// Finds the token at the start of `text`, and returns its candidate clusters and its length.
     fn first_of(&self, text: &[u8]) -> Option<(&[u32], usize)> {
         let lengths = self.lengths.iter().take_while(|&&length| length <= text.len());
         { lengths }.find_map(|&length| Some((&self.clusters.get(&text[..length])?[..], length)))
@@ -142,21 +142,21 @@ fn written<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
 
 // --- reading gets -------------------------------------------------------------------------------
 
-/// Reads the answers of gets, one after the other.
+/// Parses the results of gets and links their tokens into a chain.
 struct Reading<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     texts: &'s Texts<'s>,
     chain: Chain,
-    /// For each cluster that is the first of a block, the longest text of the block that was read.
+    /// The longest result so far for each block, keyed by the block's first cluster.
     longest: FxHashMap<u32, Longest<'s>>,
     mutant: Mutant,
 }
 
-/// A text, and where its pieces end.
+/// A parsed result and its token boundaries.
 #[derive(Default)]
 struct Longest<'s> {
     text: &'s [u8],
-    /// Rising; each with the cluster of the piece that ends there.
+    /// The end offset and the cluster of each token, in ascending order of offset.
     ends: Vec<(usize, u32)>,
 }
 
@@ -177,7 +177,7 @@ impl<'s, 'a> Reading<'s, 'a> {
         Some(Reading { spans, texts, chain, longest: FxHashMap::default(), mutant })
     }
 
-    /// Reads the text that a get returned, or finds a contradiction.
+    /// Parses the result of a get, or returns a contradiction.
     fn read(&mut self, get: u32, text: &'s str) -> Result<(), Ruling> {
         let text = text.as_bytes();
         let (first, length) = match self.texts.first_of(text) {
@@ -193,15 +193,15 @@ impl<'s, 'a> Reading<'s, 'a> {
         };
         let longest = self.follow(get, text, known)?;
         let seen = longest.ends.binary_search_by_key(&text.len(), |&(end, _)| end);
-        // The text stops in the middle of a piece.
+        // If no boundary matches, the result ends in the middle of a token.
         let Ok(place) = seen else { return Err(self.unreadable(get)) };
         self.add_get(get, longest.ends[place].1);
         self.longest.insert(first, longest);
         Ok(())
     }
 
-    /// Compares a get's text with the longest known one of its block, one of which must be the beginning of
-    /// the other. Returns the longer one.
+    /// Compares a get's result with the longest known result of its block, and returns the longer of the two.
+    /// One must be a prefix of the other. Any new tokens are linked into the block.
     fn follow(&mut self, get: u32, text: &'s [u8], known: Longest<'s>) -> Result<Longest<'s>, Ruling> {
         let common = known.text.len().min(text.len());
         if known.text[..common] != text[..common] && !self.mutant.is(Mutant::ComparesOnlyLengths) {
@@ -226,8 +226,8 @@ impl<'s, 'a> Reading<'s, 'a> {
         Ok(Longest { text, ends })
     }
 
-    /// The put that a get's text begins with: of several, the last one that had begun when the get ended.
-    /// `None` if the text begins with an append.
+    /// Returns the put that a get's result starts with, or `None` if it starts with an append. Among several
+    /// candidates, prefers the last put that was invoked before the get completed.
     fn first_put(&self, get: u32, clusters: &[u32]) -> Option<u32> {
         let mut puts = clusters.iter().copied().filter(|&cluster| self.is_put(cluster));
         let first = puts.next()?;
@@ -236,7 +236,8 @@ impl<'s, 'a> Reading<'s, 'a> {
         Some(puts.rfind(begun).unwrap_or(first))
     }
 
-    /// Which of these appends follows the piece `before`: the first one that can.
+    /// Chooses the first unused append in `pieces` that can follow `before`. Falls back to the first
+    /// candidate.
     fn append_after(&self, get: u32, before: u32, pieces: &[u32]) -> u32 {
         let [first, .., _] = *pieces else { return pieces[0] };
         let earliest = if before == EMPTY { 0 } else { self.maker(before).from() };
@@ -253,8 +254,8 @@ impl<'s, 'a> Reading<'s, 'a> {
     fn link(&mut self, get: u32, before: u32, piece: u32) -> Result<(), Ruling> {
         let cluster = &mut self.chain.clusters[piece as usize];
         if cluster.before != NONE || self.is_put(piece) {
-            // The piece occurs twice, or also in another block, or it is a put and would have replaced what
-            // is before it.
+            // The token already occurs in this block or another, or it is a put, which would have overwritten
+            // the earlier tokens.
             return Err(self.duplicate(get, piece));
         }
         self.chain.clusters[piece as usize].before = before;
@@ -274,7 +275,7 @@ impl<'s, 'a> Reading<'s, 'a> {
         &self.spans[self.chain.clusters[cluster as usize].maker as usize]
     }
 
-    /// Records that a get's text ends with this cluster's piece.
+    /// Records that a get's result ends with this cluster's token.
     fn add_get(&mut self, get: u32, cluster: u32) {
         let span = &self.spans[get as usize];
         let lines = line(span.from()).zip(span.to().and_then(line));
@@ -285,32 +286,32 @@ impl<'s, 'a> Reading<'s, 'a> {
 
     // --- contradictions ---------------------------------------------------------------------------
 
-    /// The contradiction of a get whose text no ops can have made. The ops whose texts it contains are not
-    /// needed as evidence.
+    /// Builds the contradiction for a result that can't be parsed into tokens. The get alone is enough
+    /// evidence.
     fn unreadable(&self, get: u32) -> Ruling {
         Evidence::of(&self.chain, self.spans).op(get).ruling()
     }
 
-    /// The contradiction of a get that contains a piece which is elsewhere already, or a put that is not at
-    /// its beginning.
+    /// Builds the contradiction for a result that contains an already used token, or a put that is not at the
+    /// start.
     fn duplicate(&self, get: u32, piece: u32) -> Ruling {
         let pieces = self.pieces(get);
         let evidence = Evidence::of(&self.chain, self.spans).op(get).cluster(piece);
         pieces.into_iter().fold(evidence, Evidence::made).ruling()
     }
 
-    /// The contradiction between two gets of one block, neither of which is the beginning of the other.
+    /// Builds the contradiction for two results in one block, neither of which is a prefix of the other.
     fn disagree(&self, get: u32, text: &[u8], known: &Longest<'_>) -> Ruling {
         let mut evidence = Evidence::of(&self.chain, self.spans).op(get);
         let conflict = known.text.iter().zip(text).take_while(|(one, two)| one == two).count();
-        // The first piece that is in the other text and not in this one.
+        // Include the first token of the known result that differs from this result.
         if let Some(&(_, piece)) = known.ends.iter().find(|&&(end, _)| end > conflict) {
             evidence = evidence.cluster(piece);
         }
         self.pieces(get).into_iter().fold(evidence, Evidence::made).ruling()
     }
 
-    /// The ops whose texts a get contains, as far as it can be read.
+    /// Returns the candidate clusters of the tokens in a get's result, up to the first parse failure.
     fn pieces(&self, get: u32) -> Vec<u32> {
         let Some(Ret::Value(text)) = self.spans[get as usize].ret() else { return Vec::new() };
         let mut rest = text.as_bytes();

@@ -1,29 +1,29 @@
-//! Numbers values in the order in which they first occur.
+//! Assigns consecutive IDs to values in order of first occurrence.
 
 use rustc_hash::FxHashMap;
 
 use super::NONE;
 
-/// The number of each value. Most workloads count their values up from about zero. For these, a table is
-/// enough, which is fast enough for a million ops.
+/// A map from values to IDs. Most workloads count up from about zero, so small values index directly into a
+/// table, which is fast enough for a million ops.
 pub(super) struct Values {
     table: Vec<u32>,
-    /// The greatest length of the table. Values from there on are hashed.
+    /// The maximum length of `table`. Values at or above this limit go in `hashed`.
     limit: usize,
     hashed: FxHashMap<u64, u32>,
     next: u32,
 }
 
 impl Values {
-    /// How many bytes an op takes at most, whatever the values are.
+    /// The maximum memory needed per op, in bytes.
     pub(super) const BYTES: usize = 4 * WIDTH + 16 * 2;
 
-    /// For the values of so many ops. The first value gets the number `first`.
+    /// Creates a map sized for `ops` operations. IDs start at `first`.
     pub(super) fn new(ops: usize, first: u32) -> Values {
         Values { table: Vec::new(), limit: WIDTH * ops, hashed: FxHashMap::default(), next: first }
     }
 
-    /// The number of this value.
+    /// Returns the ID of `value`, assigning the next ID if the value is new.
     pub(super) fn number(&mut self, value: u64) -> Number {
         let place = usize::try_from(value).ok().filter(|&place| place < self.limit);
         let slot = match place {
@@ -44,7 +44,7 @@ impl Values {
     }
 }
 
-/// The number of a value.
+/// The ID of a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Number {
     /// The value occurred before.
@@ -53,5 +53,5 @@ pub(super) enum Number {
     New(u32),
 }
 
-/// The table may be this many times as long as there are ops.
+/// The maximum number of table entries per op.
 const WIDTH: usize = 4;

@@ -1,10 +1,9 @@
-//! Orders the stretches of time in which values were present.
+//! Orders the time intervals (*zones*) during which a key held each value.
 //!
-//! Take a register in which every value is written once. All ops that concern one value, the write and its
-//! reads, take effect in one unbroken stretch of time, since an overwritten value never returns. Call these
-//! ops a *cluster*. Let `F` be the end of the op that ended first, and `S` the start of the op that began
-//! last. If some op of X ended before some op of Y began, that is `F(X) < S(Y)`, then X's stretch comes
-//! before Y's.
+//! Consider a register in which every value is written once. A write and the reads of its value form a
+//! *cluster*. They are contiguous in any linearization, because an overwritten value never returns. Let `F`
+//! be the cluster's first completion, and `S` its last invocation. If `F(X) < S(Y)`, some op of X completed
+//! before some op of Y was invoked, so X must precede Y.
 //!
 //! ```text
 //! forward (F < S)                            backward (S < F)
@@ -14,26 +13,25 @@
 //!     the value was there from F to S           it was there at some moment between S and F
 //! ```
 //!
-//! The clusters can be ordered exactly if there are no two of which each must come before the other. For in
-//! any longer cycle, let X be the cluster with the least `F`. Every other cluster Y of the cycle follows some
-//! P with `F(P) < S(Y)`, hence `F(X) < S(Y)`, so X must come before all others. But one of them must come
-//! before X, and these two exclude each other. (Gibbons & Korach 1997; the zones are from Anderson, Li et
-//! al.) Two clusters exclude each other if both are forward and overlap, or if one is backward and lies
-//! completely inside a forward one.
+//! The clusters can be ordered if and only if no two of them must each precede the other (Gibbons & Korach
+//! 1997; the zones are from Anderson, Li et al.). To see why, take any longer cycle, and let X be its cluster
+//! with the smallest `F`. Every other cluster Y follows some P with `F(P) < S(Y)`, so `F(X) < S(Y)` and X
+//! must precede Y. But one such Y must also precede X, so those two conflict. Two zones conflict if both are
+//! forward and overlap, or if a backward zone lies entirely inside a forward zone.
 //!
-//! The order itself: forward zones do not overlap, and are sorted by `S`. A backward zone takes place at its
-//! `S`. If that lies inside a forward zone, it takes place directly after that zone instead, which is
-//! possible since it ends later. So one walk over the zones by rising `S` orders them, and visits each at
-//! most twice.
+//! To build the order, sort the forward zones by `S`, and place each backward zone at its `S`. If that point
+//! is inside a forward zone, place the backward zone directly after it, which is possible because the
+//! backward zone ends later. This takes one pass in ascending order of `S`, and visits each zone at most
+//! twice.
 
 use super::NONE;
 use crate::testing::Mutant;
 
-/// When the value of one cluster was present, as far as its ops tell. Lines are counted from 1; line 0 is
-/// before all.
+/// The first completion and the last invocation of a cluster's ops. Lines start at 1, and line 0 precedes the
+/// history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Zone {
-    /// The line on which the first op ended; [`NEVER`] if none did: then it is not known that any took
+    /// The line of the first completion. [`NEVER`] if no op completed, in which case none may have taken
     /// effect.
     pub first_end: u32,
     /// The line on which the last op began.
@@ -42,11 +40,11 @@ pub(super) struct Zone {
     pub last: u32,
 }
 
-/// The end of open ops.
+/// The completion line of an op that never completes.
 pub(super) const NEVER: u32 = u32::MAX;
 
 impl Zone {
-    /// The zone of no ops.
+    /// A zone that contains no ops.
     pub(super) const EMPTY: Zone = Zone { first_end: NEVER, last_start: 0, last: NONE };
 
     /// Whether it is known that the value was present.
@@ -62,20 +60,20 @@ impl Zone {
         }
     }
 
-    /// The zone of both together.
+    /// Returns the zone that contains the ops of both zones.
     pub(super) fn and(self, other: Zone) -> Zone {
         let later = if other.last_start >= self.last_start { other } else { self };
         Zone { first_end: self.first_end.min(other.first_end), ..later }
     }
 }
 
-/// The line of an index; `None` beyond four billion.
+/// Converts a 0-based history index to a 1-based line. Returns `None` unless the line is below [`NEVER`].
 pub(super) fn line(index: u64) -> Option<u32> {
     u32::try_from(index).ok()?.checked_add(1).filter(|&line| line != NEVER)
 }
 
-/// Orders the zones, given by their numbers; those not known to be present are left out. Fails with two zones
-/// of which each must come before the other.
+/// Returns the indexes of the zones in linearization order, omitting zones without a completed op. On
+/// failure, returns two zones that must each precede the other.
 pub(super) fn arrange(zones: &[Zone], spans: usize, mutant: Mutant) -> Result<Vec<u32>, [u32; 2]> {
     let mut sequence =
         Arrangement { zones, mutant, placed: Vec::with_capacity(zones.len()), waiting: Vec::new() };
@@ -98,8 +96,8 @@ pub(super) fn arrange(zones: &[Zone], spans: usize, mutant: Mutant) -> Result<Ve
     Ok(placed)
 }
 
-/// The numbers of the zones by rising `last_start`. Every op starts on a line of its own, so no sorting is
-/// needed.
+/// Returns the zone indexes in ascending order of `last_start`. Spans are in invocation order, so indexing by
+/// span avoids a sort.
 fn by_last_start(zones: &[Zone], spans: usize) -> impl Iterator<Item = u32> {
     let mut starting = vec![NONE; spans];
     for (number, zone) in (0..).zip(zones) {
@@ -119,7 +117,7 @@ struct Arrangement<'z> {
 }
 
 impl Arrangement<'_> {
-    /// Whether a forward zone begins before the one before it ends.
+    /// True if the forward zone `zone` begins before the previous forward zone ends.
     fn overlap(&self, zone: u32, before: u32) -> bool {
         let slack = u32::from(self.mutant.is(Mutant::OverlapOffByOne));
         self.zones[zone as usize].first_end + slack < self.zones[before as usize].last_start

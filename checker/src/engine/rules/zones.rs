@@ -1,20 +1,18 @@
-//! Decides registers in which every value is written once, in linear time.
+//! Checks registers in linear time, if every value is written only once.
 //!
-//! A read says which write it saw, so each value has its cluster, and [`super::zone`] orders the clusters.
-//! The initial content is a cluster, too, whose write ended before everything else.
+//! Each read identifies its write, so the ops form one cluster per value, and [`super::zone`] orders the
+//! clusters. The initial value has a cluster too, as if its write had completed before the history began.
 //!
-//! Open writes cost nothing here. One whose value was never read is left out. One whose value was read has
-//! taken effect after it began, and has no end.
+//! Open writes add no cost. An open write is omitted if its value was never read. Otherwise, it took effect
+//! at some point after its invocation.
 //!
-//! If the clusters cannot be ordered, the shortest bad prefix is wanted. For this a second sweep goes over
-//! the ends of the ops in the order of their lines. On the way, `F` of a value is set once, when the first of
-//! its ops ends, and `S` only grows, when a read ends that began later than all before. So a contradiction
-//! can only arise when `S` grows: with a value whose `F` lies before the new `S`, and whose `S` lies behind
-//! the `F` of this value. Values get their `F` in the order of the sweep, so the candidates are a range of
-//! them, and a tree of maxima gives the greatest `S` in a range. Sorting and the tree take `n log n`, but
-//! only for invalid histories.
+//! If the clusters can't be ordered, a second pass over the completions finds the shortest invalid prefix.
+//! During this pass, a value's `F` is set once, when its first op completes, and its `S` only grows. So two
+//! zones can only start to conflict when some `S(X)` grows. The other value Y must have `F(Y) < S(X)` and
+//! `F(X) < S(Y)`. Values are ranked by `F`, so the candidates form a range, and a segment tree finds a large
+//! enough `S` in that range. This takes `n log n` time, but only for invalid histories.
 //!
-//! Left out: compare-and-set; see [`super::chains`].
+//! See [`super::chains`] for compare-and-set.
 
 use super::NONE;
 use super::values::{Number, Values};
@@ -41,24 +39,24 @@ fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -
     }
 }
 
-/// The initial content of the register.
+/// The ID of the register's initial value.
 const NOTHING: u32 = 0;
 
-/// Ops grouped by the value they concern.
+/// Ops grouped by the value that they read or write.
 struct Clusters {
-    /// For each span, the number of its value; [`NONE`] if it concerns none.
+    /// The value ID of each span, or [`NONE`] for a read without a result.
     of: Vec<u32>,
     zones: Vec<Zone>,
     /// For each value, the span that writes it.
     writes: Vec<u32>,
-    /// For each value, how many spans concern it.
+    /// The number of spans that read or write each value.
     sizes: Vec<u32>,
     /// Whether some value was read that is never written, or was read before its write began.
     unwritten: bool,
 }
 
 impl Clusters {
-    /// How many bytes an op takes at most: as a span, as a value of its own, and in the order.
+    /// The maximum bytes per op: its entry in `of`, a cluster of its own, and the buffers for ordering.
     const BYTES: usize = 4 + (12 + 4 + 4) + (4 + 4 + 4) + Values::BYTES;
 
     /// Groups the ops; `None` if the rule does not apply.
@@ -163,23 +161,23 @@ impl Lines {
 
 // --- the earliest contradiction -------------------------------------------------------------------
 
-/// The sweep over the ends of the ops.
+/// A pass over the completions that finds the earliest contradiction.
 struct EndSweep<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     clusters: &'s Clusters,
     mutant: Mutant,
-    /// For each value, its rank among those of which some op has ended; [`NONE`] if none has.
+    /// The rank of each value in order of first completion. [`NONE`] until one of its ops completes.
     place: Vec<u32>,
     /// For each rank, the value, and its first op to end.
     first: Vec<(u32, u32)>,
-    /// For each rank, the line on which that op ended: rising.
+    /// For each rank, the line of the first completion. The lines are in ascending order.
     first_end: Vec<u32>,
-    /// For each rank, the line on which the last op began, of those that have ended.
+    /// For each rank, the latest invocation line among the value's write and its completed reads.
     last_start: Maxima,
 }
 
 impl<'s, 'a> EndSweep<'s, 'a> {
-    /// How many bytes an op takes: as an end, and its value in all of the tables.
+    /// The bytes needed per op: its completion, and its value's entry in each table.
     const BYTES: usize = 8 + (4 + 8 + 4 + 16);
 
     fn new(spans: &'s [Span<'a, Op>], clusters: &'s Clusters, mutant: Mutant) -> EndSweep<'s, 'a> {
@@ -201,7 +199,7 @@ impl<'s, 'a> EndSweep<'s, 'a> {
         let ends = spans.filter_map(|((number, span), _)| Some((Lines::of(span, self.mutant)?.to, number)));
         let mut ends: Vec<(u32, u32)> = ends.filter(|&(end, _)| end != NEVER).collect();
         ends.sort_unstable();
-        // The initial content was present before everything else.
+        // The initial value precedes all ops.
         self.note_first(NOTHING, NONE, 0, 0);
         for (at, &(end, number)) in ends.iter().enumerate() {
             if at % (1 << 16) == 0 {
@@ -214,7 +212,7 @@ impl<'s, 'a> EndSweep<'s, 'a> {
         unreachable!("zones that cannot be ordered contradict each other at some end")
     }
 
-    /// Takes the end of an op. Returns the ops that contradict it, if there are any.
+    /// Processes an op's completion. If that causes a contradiction, returns the other ops involved.
     fn end(&mut self, number: u32, end: u32) -> Option<Vec<u32>> {
         let value = self.clusters.of[number as usize];
         let from = self.from(number);
@@ -246,8 +244,8 @@ impl<'s, 'a> EndSweep<'s, 'a> {
         self.last_start.set(place, last_start);
     }
 
-    /// A value that must come before the one of this rank, since it ended before `from`, and that must also
-    /// come after it.
+    /// Finds the rank of a value that must both precede and follow the value at rank `place`, whose last
+    /// invocation is on line `from`.
     fn between(&self, place: u32, from: u32) -> Option<u32> {
         let first_end = self.first_end[place as usize];
         let before = small(self.first_end.partition_point(|&end| end < from));
@@ -274,7 +272,7 @@ impl<'s, 'a> EndSweep<'s, 'a> {
     }
 }
 
-/// Numbers that only grow, and the greatest one of any range.
+/// A segment tree for range maximum queries. Its values can only increase.
 struct Maxima {
     /// A binary tree in one array: the children of `n` are `2n` and `2n + 1`, the leaves its second half.
     tree: Vec<u32>,
