@@ -1,7 +1,7 @@
-//! A quick way to read a transaction in EDN.
+//! A fast path for parsing transactions in EDN.
 //!
-//! Most maps of Elle's histories have the same few fields. They are read here. All others, and those with a mistake, are
-//! left to the general parser, which also says what is wrong.
+//! Most maps in Elle's histories use the same few fields, which this module parses directly. Everything else,
+//! including invalid input, falls back to the general parser, which reports any errors.
 
 use crate::flat_json::once;
 use crate::flat_steps::{Cursor, StepParser};
@@ -20,7 +20,7 @@ pub(crate) struct TxnMap {
     pub(crate) error: Option<String>,
 }
 
-/// The fields of a map, or `None` if the general parser has to look at it.
+/// Parses a transaction map, or returns `None` to fall back to the general parser.
 pub(crate) fn read(text: &str, parser: &mut StepParser) -> Option<TxnMap> {
     let mut cursor = Cursor::<true>::new(text.strip_prefix("#jepsen.history.Op").unwrap_or(text));
     let (mut index, mut time, mut process, mut kind) = (None, None, None, None);

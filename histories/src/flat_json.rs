@@ -1,8 +1,8 @@
-//! A quick way to read a line as JSON.
+//! A fast path for parsing JSON lines.
 //!
-//! Most lines are flat objects of short texts and whole numbers, or have the [steps of a transaction](crate::flat_steps).
-//! They are read here, which is faster. All others, and those with a mistake, are left to `serde_json`, which also says
-//! what is wrong.
+//! Most lines are flat objects of short strings and integers, possibly with the [steps of a
+//! transaction](crate::flat_steps). This module parses them directly. Everything else, including invalid
+//! input, falls back to `serde_json`, which reports any errors.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::json::{Actor, JsonLine, RawLine, Type};
 use crate::names::{Key, NodeId, Process};
 use crate::times::Written;
 
-/// The fields of a line, or `None` if another reader has to look at it. With a parser, the value may be steps.
+/// Parses a line, or returns `None` to fall back to `serde_json`. Transaction steps require a `parser`.
 pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<JsonLine> {
     let mut rest = Rest(str::from_utf8(line).ok()?);
     let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
@@ -74,13 +74,13 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
     Some(JsonLine { index, rest })
 }
 
-/// The usual names need no allocation, which is costly if one thread parses a line and another drops it.
+/// Avoids allocating common op names. Allocating on one thread and freeing on another is expensive.
 fn name_of_op(name: &str) -> Cow<'static, str> {
     const USUAL: [&str; 8] = ["txn", "read", "write", "cas", "add", "enqueue", "dequeue", "ack"];
     USUAL.into_iter().find(|usual| *usual == name).map_or_else(|| name.to_owned().into(), Cow::Borrowed)
 }
 
-/// The names of the fields as numbers, which are compared faster.
+/// Field names are packed into integers, which compare faster than strings.
 const INDEX: u64 = packed(b"index");
 const TIME: u64 = packed(b"time");
 const PROCESS: u64 = packed(b"process");
@@ -92,7 +92,7 @@ const RESULT: u64 = packed(b"result");
 const ERROR: u64 = packed(b"error");
 const NODE: u64 = packed(b"node");
 
-/// The bytes of a short name as one number; 0 for longer ones.
+/// Packs a name of up to 8 bytes into an integer. Returns 0 for longer names.
 const fn packed(name: &[u8]) -> u64 {
     let (mut number, mut at) = (0, 0);
     while at < name.len() {
@@ -105,21 +105,21 @@ const fn packed(name: &[u8]) -> u64 {
     number
 }
 
-/// Sets a field, which may occur once.
+/// Sets a field. Returns `None` if it was already set.
 pub(crate) fn once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
-/// Without spaces, as JSON knows them, at the start.
+/// Strips leading JSON whitespace.
 fn trim(text: &str) -> &str {
     text.trim_start_matches([' ', '\t', '\n', '\r'])
 }
 
-/// What is left of the line.
+/// The unparsed remainder of the line.
 struct Rest<'a>(&'a str);
 
 impl<'a> Rest<'a> {
-    /// Skips spaces, and this ASCII character.
+    /// Skips whitespace and consumes the ASCII character `sign`.
     fn take(&mut self, sign: u8) -> Option<()> {
         if self.0.as_bytes().first() != Some(&sign) {
             self.0 = trim(self.0);
@@ -128,7 +128,7 @@ impl<'a> Rest<'a> {
         Some(())
     }
 
-    /// A text without escapes and control characters.
+    /// Parses a string that has no escapes or control characters.
     fn text(&mut self) -> Option<&'a str> {
         self.take(b'"')?;
         let length = self.0.bytes().position(|byte| byte == b'"' || byte == b'\\' || byte < b' ')?;
@@ -137,7 +137,7 @@ impl<'a> Rest<'a> {
         Some(text)
     }
 
-    /// A whole number of less than 64 bits.
+    /// Parses an unsigned integer of up to 19 digits, which always fits in a `u64`.
     fn number(&mut self) -> Option<u64> {
         let text = trim(self.0);
         let length = text.bytes().position(|byte| !byte.is_ascii_digit())?;
@@ -150,7 +150,7 @@ impl<'a> Rest<'a> {
         Some(digits.bytes().fold(0, |number, digit| number * 10 + u64::from(digit - b'0')))
     }
 
-    /// A time, which may have a fraction.
+    /// Parses an integer or floating-point timestamp.
     fn time(&mut self) -> Option<Written> {
         if let Some(time) = self.number() {
             return Some(Written::Whole(time));
@@ -160,7 +160,7 @@ impl<'a> Rest<'a> {
         serde_json::from_str(number).ok()
     }
 
-    /// A value that contains no others.
+    /// Parses a scalar value.
     fn value(&mut self) -> Option<Value> {
         let text = trim(self.0);
         let (word, value) = match text.as_bytes().first()? {
@@ -179,7 +179,7 @@ impl<'a> Rest<'a> {
 mod tests {
     use super::*;
 
-    /// Whatever is read here is read in the same way by `serde_json`.
+    /// Returns whether the fast path accepts the line. If it does, asserts that `serde_json` agrees.
     fn agrees(line: &str) -> bool {
         let Some(JsonLine { index, rest }) = read(line.as_bytes(), None) else { return false };
         let other: JsonLine = serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn flat_lines_are_read_as_by_serde() {
+    fn fast_path_matches_serde() {
         for line in [
             r#"{"index":0,"time":10,"process":2,"type":"invoke","f":"write","key":"k1","value":3,"node":"n1"}"#,
             r#" { "process" : 2 , "type" : "OK" , "f" : "read" , "value" : null } "#.trim(),
@@ -200,9 +200,9 @@ mod tests {
         }
     }
 
-    /// Each line with one byte replaced, removed or repeated.
+    /// Mutates a valid line by inserting, replacing or deleting bytes at each position.
     #[test]
-    fn whatever_is_accepted_is_read_as_by_serde() {
+    fn fast_path_matches_serde_on_mutated_lines() {
         let line =
             r#"{"index":10,"time":20,"process":2,"type":"ok","f":"cas","key":"k","value":"x","result":true}"#;
         let mut read = 0;

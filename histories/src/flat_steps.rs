@@ -1,18 +1,18 @@
-//! A quick way to read the steps of a transaction, in JSON or EDN.
+//! A fast path for parsing the steps (micro-ops) of a transaction in JSON or EDN.
 //!
-//! Steps on plain keys and whole numbers are read straight from the text, into vectors without spare capacity. For
-//! anything else, mistakes included, the result is `None`: then the general parser reads the line, and says what is
-//! wrong.
+//! Steps with simple keys and integer values are parsed directly into exactly sized vectors. Anything else,
+//! including invalid input, returns `None`. The caller then falls back to the general parser, which reports
+//! any errors.
 
 use crate::json::Type;
 use crate::keys::Keys;
 use crate::names::Key;
 use crate::ops::txn::{MicroOp, Seen, Steps, Txn, TxnRead};
 
-/// Numbers of up to so many digits fit 64 bits, and [stand for themselves](crate::value_number).
-const MOST_DIGITS: usize = 18;
+/// Integers with at most this many digits fit in an `i64` and need no [interning](crate::value_number).
+const MAX_DIGITS: usize = 18;
 
-/// Reads steps. It keeps its buffers from one line to the next.
+/// A parser for transaction steps that reuses its buffers across lines.
 #[derive(Clone, Debug)]
 pub(crate) struct StepParser {
     keys: Keys,
@@ -35,7 +35,7 @@ impl StepParser {
         Some(cursor.rest())
     }
 
-    /// The steps that were just parsed, for a line of this type.
+    /// Takes the steps from the last call to `parse`. `kind` is the type of their line.
     pub(crate) fn take(&mut self, kind: Type) -> Steps {
         let txn = Txn(without_spare_capacity(&mut self.ops));
         let has_reads = kind == Type::Ok || self.reads.iter().any(|seen| *seen != Seen::Nothing);
@@ -94,7 +94,7 @@ fn without_spare_capacity<T>(items: &mut Vec<T>) -> Vec<T> {
     exact
 }
 
-/// A position in a text of JSON or EDN.
+/// A position in JSON or EDN input.
 pub(crate) struct Cursor<'a, const EDN: bool> {
     text: &'a str,
     at: usize,
@@ -124,7 +124,7 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
         }
     }
 
-    /// Skips spaces, and this ASCII character.
+    /// Skips spaces and consumes the ASCII character `sign`.
     pub(crate) fn take(&mut self, sign: u8) -> Option<()> {
         (self.peek()? == sign).then(|| self.at += 1)
     }
@@ -158,7 +158,7 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
         self.end_of_word()
     }
 
-    /// A text without escapes and control characters, or a plain keyword.
+    /// Parses a simple EDN keyword, or a string that has no escapes or control characters.
     pub(crate) fn name(&mut self) -> Option<&'a str> {
         if EDN && self.take(b':').is_some() {
             let rest = self.rest();
@@ -174,7 +174,7 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
         (rest.as_bytes()[length] == b'"').then(|| &rest[..length])
     }
 
-    /// A whole number in its shortest form.
+    /// Parses an integer in canonical form, so not `07` or `-0`.
     pub(crate) fn number(&mut self) -> Option<i64> {
         let is_negative = self.take(b'-').is_some();
         let (start, mut number) = (self.at, 0_i64);
@@ -185,7 +185,7 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
         self.end_of_word()?;
         let digits = self.at - start;
         let has_needless_zero = self.text.as_bytes()[start] == b'0' && (digits > 1 || is_negative);
-        if !(1..=MOST_DIGITS).contains(&digits) || has_needless_zero {
+        if !(1..=MAX_DIGITS).contains(&digits) || has_needless_zero {
             return None;
         }
         Some(if is_negative { -number } else { number })

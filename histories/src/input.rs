@@ -1,19 +1,19 @@
-//! Any text file as UTF-8 with line feeds.
+//! Normalizes text input to UTF-8 with LF line endings.
 //!
-//! Editors, spreadsheets and shells also save a byte-order mark, UTF-16 (`>` in PowerShell), and lines that
-//! end with a carriage return, alone or before a line feed. All formats are read through this conversion.
+//! Editors, spreadsheets and shells may produce byte-order marks, UTF-16 (`>` in PowerShell), and CR or CRLF
+//! line endings. All formats are read through this conversion.
 //!
-//! Not here: code pages. Nothing in a file says which one it uses, so text that is not UTF-8 is refused by
-//! the format's reader.
+//! Legacy code pages are not supported, because a file does not say which one it uses. The format's parser
+//! rejects such input as invalid UTF-8.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-/// The text of a file in UTF-8 or UTF-16, with line feeds and without a byte-order mark.
+/// Reads a UTF-8 or UTF-16 file, converting line endings to LF and removing any byte-order mark.
 ///
 /// # Errors
-/// The file cannot be read, or has another encoding.
+/// Fails if the file cannot be read or uses a different encoding.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut text = Vec::new();
     Input::new(BufReader::new(File::open(path)?)).read_to_end(&mut text)?;
@@ -21,7 +21,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     String::from_utf8(text).map_err(other)
 }
 
-/// A source as UTF-8 with line feeds and without a byte-order mark.
+/// A reader that converts its source to UTF-8 with LF line endings and no byte-order mark.
 #[derive(Debug)]
 pub(crate) struct Input<R> {
     from: R,
@@ -30,9 +30,9 @@ pub(crate) struct Input<R> {
     /// Decoded text, and how much of it has been consumed.
     ready: Vec<u8>,
     taken: usize,
-    /// Bytes that are not decoded yet: the first ones, or a part of a character.
+    /// Undecoded bytes: either a partial character, or the start of the file during encoding detection.
     rest: Vec<u8>,
-    /// The last character was a carriage return, which ended the line: a line feed after it is skipped.
+    /// True if the last character was CR, so a following LF must be skipped.
     after_return: bool,
     ended: bool,
 }
@@ -108,7 +108,7 @@ impl<R: BufRead> Input<R> {
     }
 }
 
-/// Appends the text, with a line feed for each line end.
+/// Appends `text` to `into`, converting CR and CRLF to LF.
 fn normalize_line_ends(text: &[u8], after_return: &mut bool, into: &mut Vec<u8>) {
     let mut rest = text;
     if *after_return && rest.first() == Some(&b'\n') {
@@ -117,7 +117,7 @@ fn normalize_line_ends(text: &[u8], after_return: &mut bool, into: &mut Vec<u8>)
     if !text.is_empty() {
         *after_return = text.last() == Some(&b'\r');
     }
-    // `contains` looks at many bytes at a time, and most texts have no carriage return.
+    // Most input has no CR, and `contains` finds that out faster than `position`.
     while rest.contains(&b'\r')
         && let Some(at) = rest.iter().position(|&byte| byte == b'\r')
     {
@@ -128,7 +128,7 @@ fn normalize_line_ends(text: &[u8], after_return: &mut bool, into: &mut Vec<u8>)
     into.extend_from_slice(rest);
 }
 
-/// Appends all complete characters as UTF-8, and returns how many bytes they had.
+/// Appends all complete characters as UTF-8, and returns the number of input bytes consumed.
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, ended: bool, into: &mut Vec<u8>) -> usize {
     let mut units: Vec<u16> = bytes.as_chunks().0.iter().map(|&pair| unit(pair)).collect();
     // The other half of a surrogate pair may follow.
@@ -172,7 +172,7 @@ mod tests {
 
     use super::*;
 
-    /// Reads in pieces of several sizes, which must make no difference.
+    /// Reads with several buffer sizes and asserts that the results are equal.
     fn read(bytes: &[u8]) -> String {
         let in_pieces_of = |piece| {
             let mut text = String::new();

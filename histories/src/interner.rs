@@ -1,12 +1,12 @@
-//! Numbers for texts.
+//! String interning.
 //!
-//! Ops and node ids are copied and compared millions of times, so they hold a small number instead of a text.
-//! Each text is stored here once, until the program ends.
+//! Ops and node IDs are copied and compared millions of times, so they hold a small integer instead of a
+//! string. Each string is stored once and never removed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// Maps each text to a number, always the same one.
+/// Assigns a stable integer ID to each distinct string.
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: RwLock<Texts>,
@@ -19,14 +19,14 @@ struct Texts {
 }
 
 impl Interner {
-    /// An empty one.
+    /// Creates an empty interner.
     pub const fn new() -> Interner {
         Interner { texts: RwLock::new(Texts { numbers: BTreeMap::new(), texts: Vec::new() }) }
     }
 
-    /// The number of this text. New texts are numbered from 0.
+    /// Interns `text` and returns its ID. IDs are assigned sequentially from 0.
     pub fn number(&self, text: &str) -> usize {
-        // Nothing panics between the two changes, so the data behind a poisoned lock is intact.
+        // Nothing can panic between the two insertions below, so a poisoned lock is safe to use.
         if let Some(&number) = self.texts.read().unwrap_or_else(PoisonError::into_inner).numbers.get(text) {
             return number;
         }
@@ -40,7 +40,7 @@ impl Interner {
         number
     }
 
-    /// The text with this number, if there is one.
+    /// Looks up the string with this ID.
     pub fn text(&self, number: usize) -> Option<Arc<str>> {
         self.texts.read().unwrap_or_else(PoisonError::into_inner).texts.get(number).cloned()
     }

@@ -1,7 +1,8 @@
-//! A line as JSON.
+//! The JSON encoding of a history line.
 //!
-//! It is written in one way and read in several, since other recorders differ: index and time may be missing,
-//! whole numbers may be written `1.0` or `"1"`, keys and nodes may be numbers, and an error may be any JSON.
+//! We write one canonical form, but parse leniently to support other recorders. The index and time may be
+//! missing, integers may appear as `1.0` or `"1"`, keys and nodes may be numbers, and an error may be any
+//! JSON value.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -25,7 +26,7 @@ pub(crate) struct RawLine {
     pub(crate) process: Actor,
     #[serde(rename = "type")]
     pub(crate) kind: Type,
-    /// Borrowed for the usual names, which saves an allocation for each of millions of lines.
+    /// The op name. Common names are borrowed to save an allocation per line.
     pub(crate) f: Cow<'static, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<Key>,
@@ -36,7 +37,7 @@ pub(crate) struct RawLine {
     pub(crate) error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<NodeId>,
-    /// The time as the file has it. `time` is made of it when the line is [read](crate::Reader).
+    /// The raw timestamp from the file. The [reader](crate::Reader) converts it to `time`.
     #[serde(skip)]
     pub(crate) written: Option<Written>,
     /// The names of unknown fields.
@@ -44,10 +45,10 @@ pub(crate) struct RawLine {
     pub(crate) unknown: Vec<String>,
     #[serde(flatten)]
     pub(crate) extras: Extras,
-    /// The steps of a transaction, if a quick parser has read them. `value` is null then.
+    /// The transaction steps, if a fast-path parser read them. In that case `value` is null.
     #[serde(skip)]
     pub(crate) steps: Option<Steps>,
-    /// Whether the [reading](crate::Reading) has decided what the line means.
+    /// True if the line's meaning depends on the [reading](crate::Reading).
     #[serde(skip)]
     pub(crate) is_ambiguous: bool,
 }
@@ -80,7 +81,7 @@ impl Type {
     }
 }
 
-/// Whose line it is: a process number, or `"nemesis"`.
+/// The `process` field: a client's process number, or `"nemesis"`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Actor {
     Client(Process),
@@ -119,11 +120,11 @@ impl<'de> Deserialize<'de> for JsonLine {
     }
 }
 
-/// A text, which is copied only if it contains an escape.
+/// A string that is borrowed from the input unless it contains an escape.
 #[derive(serde::Deserialize)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// The name of a node. Numbers name nodes, too.
+/// The `node` field, which may be a name or a number.
 #[derive(serde::Deserialize)]
 #[serde(untagged)]
 enum Node<'a> {
@@ -199,7 +200,7 @@ impl<'de> Visitor<'de> for LineVisitor {
             f: required(f.or_else(|| txn::implied(value.as_ref())), "f", &unknown)?.into(),
             key: key.flatten(),
             value: value.unwrap_or(Value::Null),
-            // `null` is an answer, and not the lack of one.
+            // A `null` result is different from a missing result.
             result: result.map(|Unique(result)| result),
             error: error.flatten().map(|error: Value| match error {
                 Value::String(text) => text,
@@ -219,7 +220,7 @@ impl<'de> Visitor<'de> for LineVisitor {
     }
 }
 
-/// A value in which no object has a name twice. `Value` would keep the last one.
+/// A JSON value that rejects duplicate object keys. A plain `Value` would silently keep the last one.
 struct Unique(Value);
 
 impl<'de> Deserialize<'de> for Unique {
@@ -281,7 +282,7 @@ impl<'de> Visitor<'de> for UniqueVisitor {
     }
 }
 
-/// Reads the value of a field, which may occur once.
+/// Reads a field's value, and fails if the field is a duplicate.
 fn read_once<'de, A: MapAccess<'de>, T: Deserialize<'de>>(
     map: &mut A,
     field: &mut Option<T>,
@@ -307,7 +308,7 @@ pub(crate) fn misspelt_field(unknown: &str, field: &str) -> String {
     format!("unknown field `{}`: did you mean `{field}`?", shortened(unknown))
 }
 
-/// The start of a text from a file, for messages.
+/// Escapes and truncates a string from the input for use in a message.
 pub(crate) fn shortened(text: &str) -> String {
     crate::printable(text).chars().take(64).collect()
 }
@@ -339,7 +340,7 @@ impl<'de> Deserialize<'de> for LineIndex {
     }
 }
 
-/// Reads a whole number, also from `1.0` and `"1"`; none for `"nemesis"`.
+/// Parses a non-negative integer, also accepting `1.0` and `"1"`. Yields `None` for `"nemesis"`.
 struct WholeNumber(&'static str);
 
 impl Visitor<'_> for WholeNumber {
@@ -390,15 +391,16 @@ impl<'de> Deserialize<'de> for Written {
     }
 }
 
-/// The whole number that was written like `1.0`. None above 2^53, where floats are not exact.
+/// Converts a float like `1.0` to an integer. Returns `None` for fractions, and above 2^53, where floats are
+/// inexact.
 fn whole_number(number: f64) -> Option<i64> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     #[expect(clippy::cast_possible_truncation, reason = "it is whole, and less than 64 bits")]
     (number.fract() == 0.0 && number.abs() <= EXACT).then_some(number as i64)
 }
 
-/// A whole number of more than 64 bits anywhere in this value. JSON reads it as the nearest float, so
-/// different numbers would become equal.
+/// Finds an integer that was parsed as a float too large to be exact. This happens to integers beyond 64
+/// bits, and could make different numbers compare equal.
 pub(crate) fn inexact_number(value: &Value) -> Option<f64> {
     match value {
         Value::Number(number) => number
@@ -410,8 +412,8 @@ pub(crate) fn inexact_number(value: &Value) -> Option<f64> {
     }
 }
 
-/// Whether a value says something else than the one that it should repeat. What only one of them has does not count, nor
-/// does a text in place of the whole value: Jepsen's clients put the error there.
+/// True if `repeated` conflicts with the `original` that it should echo. Parts that appear in only one of
+/// them are ignored. So is a top-level string, because Jepsen clients put errors there.
 pub(crate) fn contradicts(repeated: &Value, original: &Value) -> bool {
     let differs = |one: &Value, other: &Value| match (one, other) {
         (Value::String(one), Value::String(other)) => one != other,
@@ -429,7 +431,8 @@ pub(crate) fn contradicts(repeated: &Value, original: &Value) -> bool {
     }
 }
 
-/// Replaces each `1.0` by 1: spreadsheets and data frames write all numbers of a column in one form.
+/// Recursively converts floats like `1.0` to integers. Spreadsheets and data frames write such floats because
+/// they use one number format per column.
 pub(crate) fn make_numbers_whole(value: &mut Value) {
     match value {
         Value::Number(number) if number.is_f64() => {

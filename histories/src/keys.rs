@@ -1,18 +1,18 @@
-//! One copy of each key. Keys occur on many lines, and the whole history is held in memory.
+//! Interns keys to save memory. Each key occurs on many lines, and the whole history stays in memory.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::names::Key;
 
-/// How many recent keys are found without the lock.
+/// The size of the per-clone cache, which avoids taking the lock.
 const RECENT: usize = 256;
 
-/// The keys of one history. Clones share them, and may be used on other threads.
+/// The interned keys of one history. Clones share the set and may be used on other threads.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     all: Arc<Mutex<HashSet<Arc<str>>>>,
-    /// The last key with each hash.
+    /// A direct-mapped cache of recently used keys.
     recent: Vec<Option<Key>>,
 }
 

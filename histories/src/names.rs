@@ -1,4 +1,4 @@
-//! What the lines of a history refer to: nodes, processes, keys, moments.
+//! Identifiers for the nodes, processes, keys and positions in a history.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,16 +16,16 @@ use crate::printable::printable;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(pub u16);
 
-/// Names of nodes that are not called n1, n2, …: the first one is the node with the number `FIRST_NAMED`.
+/// Interned node names other than n1, n2 and so on. Their IDs start at `FIRST_NAMED`.
 static NAMES: Interner = Interner::new();
 
-/// No cluster has this many nodes.
+/// The first ID for custom node names, chosen to exceed any real cluster size.
 const FIRST_NAMED: u16 = 60_000;
 
 impl NodeId {
-    /// The node with this name. None if too many other names are known already (some 5,500).
+    /// Returns the ID for a node name, or `None` if the limit of about 5,500 custom names is exceeded.
     pub fn named(name: &str) -> Option<NodeId> {
-        // `n01` is another name than `n1`.
+        // `n01` and `n1` are different nodes.
         let is_usual = !name.starts_with("n0") || name == "n0";
         if let Ok(node) = name.parse::<NodeId>()
             && node.0 < FIRST_NAMED
@@ -37,21 +37,21 @@ impl NodeId {
         FIRST_NAMED.checked_add(number).map(NodeId)
     }
 
-    /// Its name, as written in histories.
+    /// The node's name, as written in histories.
     pub fn name(self) -> Arc<str> {
         let named = self.0.checked_sub(FIRST_NAMED).and_then(|number| NAMES.text(number.into()));
         named.unwrap_or_else(|| format!("n{}", self.0).into())
     }
 }
 
-/// For terminals: control characters are escaped.
+/// Escapes control characters, so the output is safe for terminals.
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 < FIRST_NAMED { write!(f, "n{}", self.0) } else { f.write_str(&printable(&self.name())) }
     }
 }
 
-/// A text that is not the name of a node.
+/// An error for an invalid node name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{0}` is not a node: use n1, n2, …")]
 pub struct NotANode(String);
@@ -93,12 +93,12 @@ impl fmt::Display for Process {
     }
 }
 
-/// A key: the register, set, … that an op works on. Cheap to clone.
+/// The name of the object that an op accesses, such as a register or set. Cheap to clone.
 #[derive(Clone, Eq, PartialOrd, Ord, Debug)]
 pub struct Key(Arc<str>);
 
 impl PartialEq for Key {
-    /// A reader shares one copy of each key, so equal keys rarely need a comparison of their text.
+    /// Compares pointers first. Readers intern keys, so equal keys rarely need a string comparison.
     fn eq(&self, other: &Key) -> bool {
         Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
     }
@@ -116,13 +116,13 @@ impl Key {
         Key(name.into())
     }
 
-    /// Its name.
+    /// The key's name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// For terminals: control characters are escaped.
+/// Escapes control characters, so the output is safe for terminals.
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&printable(&self.0))
@@ -137,7 +137,7 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Key, D::Error> {
-        // Keys occur on every line of a history, so the text is copied once, not twice.
+        // Keys occur on every line, so use a visitor to avoid an intermediate `String`.
         struct Name;
         impl Visitor<'_> for Name {
             type Value = Key;
@@ -171,11 +171,11 @@ impl<'de> Deserialize<'de> for Key {
 
 /// The position of a line in its history, and when it was written.
 ///
-/// The index orders all lines, also those of the same nanosecond. It is the only order that checkers use. The
-/// time is for display, and for models in which time matters.
+/// The index orders all lines, even if their timestamps are equal, and is the only order that checkers use.
+/// The time is for display and for time-dependent models.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Moment {
-    /// The number of the line, dense from 0.
+    /// The line's index, counted consecutively from 0.
     pub index: u64,
     /// Nanoseconds since the start of the run, by a monotonic clock.
     pub time: u64,

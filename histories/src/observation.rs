@@ -4,16 +4,16 @@ use serde_json::Value;
 
 use crate::names::{Key, NodeId, Process};
 
-/// A client's line: it invokes an op, or ends one.
+/// A client line: the invocation or completion of an op.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observation<Op, Ret> {
-    /// The number of the line. Dense from 0 in histories that this crate writes.
+    /// The line's index. This crate's writer numbers lines consecutively from 0.
     pub index: u64,
     /// Nanoseconds since the start of the run.
     pub time: u64,
     /// The client.
     pub process: Process,
-    /// The node that it asked.
+    /// The node that the client sent the request to.
     pub node: Option<NodeId>,
     /// The key, in workloads that have keys.
     pub key: Option<Key>,
@@ -26,28 +26,28 @@ pub struct Observation<Op, Ret> {
 pub enum Kind<Op, Ret> {
     /// The op begins. Written *before* the client sends the request.
     Invoke(Op),
-    /// It happened, at some time between its invocation and this line, and this was the answer.
+    /// The op took effect between its invocation and this line, and returned this result.
     Ok(Ret),
-    /// It certainly did not happen and never will.
+    /// The op definitely did not take effect and never will.
     Fail(String),
-    /// Unknown: it may take effect at any later time, or never.
+    /// The outcome is unknown. The op may take effect at any time after its invocation, or never.
     Info(String),
 }
 
 /// How an op ended, as reported by a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome<Ret> {
-    /// It happened, and this was the answer.
+    /// The op took effect and returned this result.
     Ok(Ret),
-    /// It certainly did not happen and never will. When in doubt, use [`Outcome::Info`]: a needless `Info`
-    /// makes checking slower, a wrong `Fail` makes the verdict wrong.
+    /// The op definitely did not take effect and never will. When in doubt, use [`Outcome::Info`]. An
+    /// unnecessary `Info` slows the check down, but an incorrect `Fail` can produce a wrong verdict.
     Fail(String),
-    /// Unknown.
+    /// The op may or may not take effect.
     Info(String),
 }
 
 impl<Ret> Outcome<Ret> {
-    /// Converts the answer, if there is one.
+    /// Converts the result of an `Ok` outcome.
     pub fn map<T>(&self, convert: impl FnOnce(&Ret) -> T) -> Outcome<T> {
         match self {
             Outcome::Ok(ret) => Outcome::Ok(convert(ret)),
@@ -67,27 +67,27 @@ impl<Op, Ret> From<Outcome<Ret>> for Kind<Op, Ret> {
     }
 }
 
-/// A line of the nemesis. A fault, and its healing, have two lines each: one before it is carried out, and
-/// one after it, with the evidence. The value is kept as JSON; the crate `nemesis` defines it.
+/// A nemesis line. Injecting or healing a fault writes two lines: one before the action, and one after it
+/// with evidence of its effect. The `nemesis` crate defines the JSON in `value`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NemesisOp {
-    /// The number of the line. Dense from 0 in histories that this crate writes.
+    /// The line's index. This crate's writer numbers lines consecutively from 0.
     pub index: u64,
     /// Nanoseconds since the start of the run.
     pub time: u64,
     /// The name of the fault.
     pub f: String,
-    /// Which nodes or links it affects, and how; after it was carried out, its effect and the evidence.
+    /// The fault's targets and parameters. On the second line, this holds its effect and the evidence.
     pub value: Value,
-    /// What failed while carrying it out.
+    /// The error, if the action failed.
     pub error: Option<String>,
 }
 
-/// Any line.
+/// A line of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Line<Op, Ret> {
-    /// Of a client.
+    /// A client's invocation or completion.
     Client(Observation<Op, Ret>),
-    /// Of the nemesis.
+    /// A nemesis action.
     Nemesis(NemesisOp),
 }

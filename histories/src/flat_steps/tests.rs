@@ -1,4 +1,4 @@
-//! The quick parsers and the general ones read the same ops from a history, or report the same error.
+//! Tests that the fast-path parsers and the general parsers produce the same ops and errors.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -6,7 +6,7 @@ use proptest::sample::{Index, select};
 use super::*;
 use crate::{Format, Reader, flat_edn, flat_json};
 
-/// All that a reader reports.
+/// Formats everything that a reader reports, for comparison.
 fn outcome(mut reader: Reader<&[u8], Txn>) -> String {
     let lines: Vec<_> = reader.by_ref().map(|line| line.map_err(|error| error.to_string())).collect();
     let unknown: Vec<&str> = reader.unknown_fields().collect();
@@ -32,7 +32,7 @@ const EDN: &str = r#"{:process 7, :type :invoke, :f :txn, :value []}
 {:process 7, :type :fail, :f :txn, :value [[:append 1 2]], :error :no}
 "#;
 
-/// What replaces a part of a line.
+/// Fragments that the tests splice into valid lines.
 const PIECES: [&str; 28] = [
     "",
     "0",
@@ -65,7 +65,7 @@ const PIECES: [&str; 28] = [
 ];
 
 #[test]
-fn usual_lines_take_the_quick_path() {
+fn common_lines_take_the_fast_path() {
     let mut parser = StepParser::new(Keys::new());
     for line in JSON.lines() {
         let line = flat_json::read(line.as_bytes(), Some(&mut parser)).unwrap();
@@ -78,8 +78,8 @@ fn usual_lines_take_the_quick_path() {
 }
 
 #[test]
-fn steps_share_the_text_of_their_key() {
-    // The escape leaves the second line to the general parser.
+fn step_keys_are_interned() {
+    // The escape forces the second line through the general parser.
     let text = JSON.replace("\"x\",null", "\"\\u0033\",null");
     let mut lines = Reader::<_, Txn>::new(text.as_bytes());
     let Some(Ok(crate::Line::Client(seen))) = lines.nth(1) else { panic!("{text}") };
@@ -104,7 +104,7 @@ fn parsers_agree_after_single_edit() {
     }
 }
 
-/// A step in JSON, as it is asked and as it is answered.
+/// Generates a step in JSON, as it appears in the invocation and in the completion.
 fn step() -> impl Strategy<Value = [String; 2]> {
     let name = select(vec!["r", "r", "r", "w", "w", "append", "append", "read", "write"]);
     let key = select(vec!["1", "2", "-3", "\"1\"", "\"x\"", "\"ключ\"", "\"\"", "1.0"]);
@@ -122,7 +122,7 @@ fn step() -> impl Strategy<Value = [String; 2]> {
     })
 }
 
-/// Transactions in JSON, one after the other.
+/// Generates a sequential history of transactions in JSON.
 fn history() -> impl Strategy<Value = String> {
     let end = select(vec!["ok", "ok", "ok", "fail", "info"]);
     let more = select(vec!["", "", "", "", ",\"key\":\"k\"", ",\"result\":false", ",\"error\":\"no\""]);

@@ -1,8 +1,8 @@
-//! The known formats, and how to detect the one of a file.
+//! The supported history formats, and format detection.
 //!
-//! Test tools differ in notation, but their lines have the same content: the process, whether an op began or
-//! how it ended, the op, and a value. So a [`Format`] only extracts these fields. [`Reader`] does the rest
-//! for all formats: pairing, rules, incomplete ends, errors with a line number.
+//! Test tools use different syntax, but their lines have the same fields: process, type, op and value. A
+//! [`Format`] therefore only extracts these fields. [`Reader`] handles pairing, validation, truncated files
+//! and error positions for all formats.
 //!
 //! [`Opening`] reads the start of a file to detect its format and its ops.
 
@@ -40,10 +40,10 @@ pub enum Format {
 }
 
 impl Format {
-    /// Detects the format by the first line that is not blank; none if no format matches.
+    /// Detects the format from the first non-blank line. Returns `None` if no format matches.
     ///
-    /// JSON and EDN both begin with a brace. In JSON a string and a colon follow, in EDN usually a keyword.
-    /// Porcupine's maps are EDN, too, but have string values and no time.
+    /// JSON and EDN both start with a brace, followed by a string and a colon in JSON, and usually by a
+    /// keyword in EDN. Porcupine's maps are also EDN, but have string values and no timestamps.
     pub fn of_line(line: &[u8]) -> Option<Format> {
         let line = line.trim_ascii_start();
         match line.first()? {
@@ -78,8 +78,8 @@ fn is_array_of_json(line: &[u8]) -> bool {
     inside.len() > 1 && inside.starts_with(b"{") && begins_as_json(inside)
 }
 
-/// Whether a string and a colon follow the brace, as far as the line goes. A brace alone, without a line end,
-/// also counts: the start of an incomplete line.
+/// True if the opening brace is followed by a string and a colon, or by a truncated prefix of them. A lone
+/// brace counts only if no newline follows it.
 fn begins_as_json(line: &[u8]) -> bool {
     let Some(name) = line[1..].trim_ascii_start().strip_prefix(b"\"") else {
         return line[1..].trim_ascii().is_empty() && !line.ends_with(b"\n");
@@ -108,8 +108,8 @@ impl fmt::Display for Format {
     }
 }
 
-/// The start of a history, read ahead to detect its format and its ops. Both must be known before it can be
-/// read: the ops determine the workload.
+/// The buffered start of a history, used to detect its format and ops. Both are needed to create a reader,
+/// because the ops determine the workload.
 #[derive(Debug)]
 pub struct Opening<R> {
     /// All bytes that were taken from the source, unchanged.
@@ -127,17 +127,17 @@ pub struct Opening<R> {
 pub struct Glimpse<'a> {
     /// The name of the op.
     pub f: &'a str,
-    /// The argument; if the op was answered, the answer.
+    /// The line's `value`: the op's argument, or the value that it read.
     pub value: &'a Value,
-    /// Whether the op happened.
+    /// True for an `ok` line.
     pub answered: bool,
-    /// The answer, for ops that have both an argument and an answer.
+    /// The result, for ops that have both an argument and a result.
     pub result: Option<&'a Value>,
 }
 
 impl<R: BufRead> Opening<R> {
-    /// Reads up to the first line of a client, or the first invalid line; the reader will report that one.
-    /// Without a format, the first line that is not blank decides.
+    /// Reads up to the first client line. Also stops at an invalid line, which the reader reports later. If
+    /// `format` is `None`, it is detected from the first non-blank line.
     pub fn read(from: R, format: Option<Format>) -> io::Result<Opening<R>> {
         Opening::read_until(from, format, |_| true)
     }
@@ -200,15 +200,15 @@ impl<R: BufRead> Opening<R> {
         self.begins.clone()
     }
 
-    /// The kind of file, if it has transactions without their order in real time. Such a file cannot be read line by line.
+    /// The file's layout, if its transactions have no real-time order. Such a file cannot be streamed.
     pub fn untimed(&self) -> Option<Untimed> {
         self.untimed
     }
 
-    /// Whether any read of the history is marked as final. Those come last, so this takes the whole file into memory.
+    /// True if any read is marked as final. Final reads come last, so this buffers the whole file.
     pub fn has_final_reads(&mut self) -> io::Result<bool> {
         self.rest.read_to_end(&mut self.bytes)?;
-        // Most files need no parsing. Zero bytes are a sign of UTF-16.
+        // Skip parsing if the word "final" is absent. That test fails for UTF-16, which has zero bytes.
         let has_word = self.bytes.utf8_chunks().any(|chunk| chunk.valid().contains("final"));
         let Some(format) = self.format.filter(|_| has_word || self.bytes.contains(&0)) else {
             return Ok(false);
@@ -224,8 +224,8 @@ impl<R: BufRead> Opening<R> {
         Ok(false)
     }
 
-    /// Reads the whole history from lines like `w(key,value,session,txn)`. All its transactions overlap, and each
-    /// begins at the index that is the number of its first line.
+    /// Reads a whole history of lines like `w(key,value,session,txn)`. All transactions are treated as
+    /// concurrent. Each transaction's invocation index is the number of its first line.
     pub fn read_steps(self) -> Result<History<Txn, TxnRead>, ReadError> {
         step_lines::read(Cursor::new(self.bytes).chain(self.rest))
     }
@@ -236,10 +236,10 @@ impl<R: BufRead> Opening<R> {
     }
 }
 
-/// The lines needed to detect the format: up to the first that has more than brackets.
+/// Reads enough to detect the format: up to the first line with more than whitespace and opening brackets.
 fn first_lines(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut lines = Vec::new();
-    while read_line(from, &mut lines, MOST_EXAMINED)? > 0 {
+    while read_line(from, &mut lines, MAX_DETECTION_BYTES)? > 0 {
         if lines.iter().any(|byte| !byte.is_ascii_whitespace() && !b"[{".contains(byte)) {
             break;
         }
@@ -275,8 +275,8 @@ impl<R: BufRead> BufRead for Tee<R> {
     }
 }
 
-/// The most bytes of a line that are examined.
-const MOST_EXAMINED: usize = 1 << 16;
+/// The limit in bytes on each line read during detection.
+const MAX_DETECTION_BYTES: usize = 1 << 16;
 
 /// How many characters of a line are shown in messages.
 const SHOWN: usize = 24;

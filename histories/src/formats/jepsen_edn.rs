@@ -11,27 +11,27 @@
 //! strings. Unknown fields are skipped. Known ones must not occur twice.
 //!
 //! Ambiguities are resolved as follows:
-//! - **The order of the file counts.** `:time` may go back a little, since Jepsen's threads write
-//!   concurrently; it is then raised to the time before it.
-//!   `:index` may have gaps, since histories are filtered, but must rise. Lines without an index are
-//!   numbered.
-//! - **Keys.** Jepsen's independent keys are part of the value: `[k v]`, and `[k old new]` or `[k [old new]]`
-//!   for a `cas`. A value is read as such a tuple only where it can hardly be anything else. If the field
-//!   `:key` is present, even as nil, the value is no tuple: that is how registers that hold pairs are
-//!   written.
-//! - **Versions.** Jepsen's test of etcd writes `[version value]`, with nil for the version in the invocation. The
-//!   version is left out.
-//! - **The value of a read is its answer**, unless it is the steps of a transaction. Knossos fills the answer into the
-//!   invocation; it is removed there, and must be the same at the end. A read that has an argument has it in `:asked`.
-//! - **Refused compare-and-sets and nils** depend on the [`Reading`]; the default is [`Reading::Knossos`].
-//! - Without `:process`, all lines are of one process. Without `:f`, a vector of vectors is a `txn`, and the
-//!   line that ends an op has the `f` of its invocation. A line whose `:f` is nil is no op, and is kept like
-//!   a line of the nemesis, unless it invokes or answers something with a value.
+//! - **File order is authoritative.** Jepsen's threads write concurrently, so `:time` may decrease slightly.
+//!   It is then raised to the previous timestamp. `:index` must increase, but may have gaps because histories
+//!   get filtered. Lines without an index are numbered automatically.
+//! - **Keys.** Jepsen stores independent keys in the value: `[k v]`, or for a `cas`, `[k old new]` or `[k
+//!   [old new]]`. A value is treated as such a tuple only if no other interpretation is plausible. A `:key`
+//!   field, even a nil one, disables this, which allows registers to hold pairs.
+//! - **Versions.** Jepsen's etcd test writes `[version value]`, with a nil version in the invocation. The
+//!   version is dropped.
+//! - **The value of a read is its result**, unless it holds transaction steps. Knossos copies the result into
+//!   the invocation. We remove that copy and check that the completion matches it. If a read has an argument,
+//!   it goes in `:asked`.
+//! - **Failed compare-and-sets and nil reads** depend on the [`Reading`], which defaults to
+//!   [`Reading::Knossos`].
+//! - **Missing fields.** Lines without `:process` belong to a single process. Without `:f`, a vector of
+//!   vectors is a `txn`, and a completion inherits the `f` of its invocation. Any other line with a nil `:f`
+//!   is kept as a nemesis line, provided that it is an `:info` or has no value.
 //!
-//! Export writes one map per line. An op that was answered with *false* becomes a `:fail`, as in Jepsen's
-//! clients, so that other tools check it correctly; `:result false` marks it for our own reader. In the same
-//! way `:absent true` marks a `nil` that was read as an answer, and `:refused false` a compare-and-set that failed
-//! for another reason than the value.
+//! The exporter writes one map per line. An op that returned *false* becomes a `:fail`, as in Jepsen's
+//! clients, so that other tools check it correctly. Three markers let our own reader recover the exact
+//! meaning: `:result false` for such an op, `:absent true` for a read that really returned `nil`, and
+//! `:refused false` for a compare-and-set that failed for a reason other than a value mismatch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ use crate::names::{Key, NodeId, Process};
 use crate::ops::txn;
 use crate::times::Written;
 
-/// What must be remembered from one map to the next.
+/// Decodes maps into lines, tracking open ops and the last index.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     /// The index of the last map, if it had one.
@@ -59,7 +59,7 @@ pub(crate) struct Decoder {
     pub(crate) lacks_process: bool,
 }
 
-/// What the map that ends an op may omit.
+/// The parts of an invocation that are needed to decode its completion.
 #[derive(Debug)]
 struct Begun {
     f: String,
@@ -67,12 +67,12 @@ struct Begun {
     tuple: bool,
     /// Whether its value includes the version of the register.
     versioned: bool,
-    /// The answer that the invocation of a read has filled in.
+    /// The result that was already filled in on a read's invocation, as Knossos does.
     announced: Option<Value>,
 }
 
 impl Decoder {
-    /// The fields of a line. Its index is at least `next`.
+    /// Decodes a map into a line whose index is at least `next`.
     pub(crate) fn read(&mut self, datum: Edn, next: u64, reading: Reading) -> Result<RawLine, NotALine> {
         let Edn::Map(pairs) = datum.untagged() else { return Err(NotALine::NoMap) };
         let mut fields = Fields(pairs);
@@ -93,7 +93,7 @@ impl Decoder {
         Ok(RawLine { written, node, unknown: fields.unknown(), extras, ..found.at(index) })
     }
 
-    /// The same for a map that the quick parser has read. None if the map has to be [read](Decoder::read) in full.
+    /// Decodes a map from the fast-path parser. Returns `None` if the map needs a full [read](Decoder::read).
     pub(crate) fn read_txn(&mut self, map: TxnMap, next: u64) -> Option<RawLine> {
         let TxnMap { index, time, process, kind, steps, error } = map;
         let is_plain = |begun: &Begun| begun.f == "txn" && !begun.tuple;
@@ -112,12 +112,12 @@ impl Decoder {
         Some(RawLine { written: time.map(Written::Whole), steps: Some(steps), error, ..raw })
     }
 
-    /// The index of this line: its own where possible, so that it can be found in the file.
+    /// Chooses the line's index. Keeps the file's index where possible, so that users can find the line.
     fn index(&mut self, given: Option<Edn>, next: u64) -> Result<u64, NotALine> {
         match given {
             None | Some(Edn::Nil) => Ok(next),
             Some(Edn::Integer(index))
-                if self.index.is_none_or(|last| last < index) && index < MOST_INDEX.into() =>
+                if self.index.is_none_or(|last| last < index) && index < INDEX_LIMIT.into() =>
             {
                 self.index = Some(index);
                 Ok(next.max(u64::try_from(index).unwrap_or(0)))
@@ -165,7 +165,7 @@ impl Decoder {
             Some(f) => f.name().ok_or_else(|| NotALine::wrong("f", "a keyword", &f))?.to_owned(),
         };
         let key = fields.take("key")?;
-        // With this field, the value is nothing but a value.
+        // With an explicit `:key`, the value contains neither a key nor a version.
         let is_plain = key.is_some();
         let (key, value) = match key {
             Some(key) => (Some(key).filter(|key| *key != Edn::Nil).map(|key| key_named(&key)), value),
@@ -194,7 +194,8 @@ impl Decoder {
     }
 }
 
-/// Replaces the value in the invocation of a read by its argument. Returns the value, unless it is only a placeholder.
+/// Replaces the value of a read's invocation with its `:asked` argument. Returns the old value unless it is a
+/// placeholder.
 fn take_announced(found: &mut LineFields, fields: &mut Fields) -> Result<Option<Value>, NotALine> {
     if found.f != "read" || txn::is_txn(&found.f, &found.value) {
         return Ok(None);
@@ -213,7 +214,7 @@ fn is_placeholder(value: &Value) -> bool {
     }
 }
 
-/// Checks that the value which was removed from the invocation of a read was its answer.
+/// Checks that a successful read returned the value that was filled in on its invocation.
 fn check_announced(end: &LineFields, announced: &Value) -> Result<(), NotALine> {
     let has_result = end.result.as_ref().is_some_and(|result| !result.is_null() && result != announced);
     if end.kind == Type::Ok && (end.value != *announced || has_result) {
@@ -223,7 +224,7 @@ fn check_announced(end: &LineFields, announced: &Value) -> Result<(), NotALine> 
     Ok(())
 }
 
-/// A set of several elements that a step of a transaction has read.
+/// Finds a read step whose result is a set with more than one element.
 fn set_in_steps(value: &Edn) -> Option<&Edn> {
     items(value)?.iter().find_map(|step| match items(step)? {
         [Edn::Keyword(name), _, set @ Edn::Set(all)] if matches!(&**name, "r" | "read") && all.len() > 1 => {
@@ -234,7 +235,7 @@ fn set_in_steps(value: &Edn) -> Option<&Edn> {
 }
 
 /// The checker stores indexes in 32 bits.
-const MOST_INDEX: u32 = u32::MAX;
+const INDEX_LIMIT: u32 = u32::MAX;
 
 fn fault_name(f: Option<&Edn>) -> String {
     f.map_or_else(|| "nil".to_owned(), |f| f.name().map_or_else(|| f.to_string(), str::to_owned))
@@ -252,7 +253,7 @@ fn split_tuple(value: Edn) -> (Option<Key>, Edn) {
     }
 }
 
-/// Interprets the end of an op.
+/// Resolves the meaning of a completion, using our export markers and the chosen `reading`.
 fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result<LineFields, NotALine> {
     let absent = fields.take("absent")? == Some(Edn::Bool(true));
     let may_be_refusal = fields.take("refused")? != Some(Edn::Bool(false));
@@ -269,7 +270,7 @@ fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result
     })
 }
 
-/// Whether an op with this result was answered with *false*. A transaction has no such answer.
+/// True if the op returned *false*. Transactions never do.
 fn is_refusal(f: &str, result: Option<&Value>) -> bool {
     f != "txn" && result == Some(&Value::Bool(false))
 }
@@ -284,7 +285,8 @@ fn failed_cas(mut found: LineFields, reading: Reading) -> LineFields {
     if reading::may_be_refusal(found.error.as_deref()) { reading::refused_cas(found, reading) } else { found }
 }
 
-/// Whether the invocation of an op on a register asks for its version, too: `[nil 3]`, `[nil [3 4]]`, `[nil nil]`.
+/// True if a register op's invocation has a version placeholder, as in `[nil 3]`, `[nil [3 4]]` or `[nil
+/// nil]`.
 fn has_version(f: &str, value: &Edn) -> bool {
     let Edn::Vector(all) = value else { return false };
     match (f, all.as_slice()) {
@@ -342,12 +344,13 @@ fn has_key_tuple(f: &str, value: &Edn) -> bool {
 /// Writes lines as maps.
 #[derive(Debug, Default)]
 pub(crate) struct Encoder {
-    /// The keys of logs that sends have named by a text. In the answer to a poll, JSON makes every key a text.
+    /// Log keys that appeared as strings in sends. Poll results are JSON objects, whose keys are always
+    /// strings, so this is the only way to distinguish `"1"` from `1` there.
     text_keys: BTreeSet<String>,
 }
 
 impl Encoder {
-    /// A line as one map, with its newline.
+    /// Encodes a line as a map followed by a newline.
     pub(crate) fn write(&mut self, raw: &RawLine) -> Vec<u8> {
         let value = self.log_steps(raw).unwrap_or_else(|| with_number_keys(&raw.value));
         write(raw, value)
@@ -379,20 +382,21 @@ impl Encoder {
     }
 }
 
-/// The value with numbers as the keys of its map where they are digits, as Jepsen has the accounts of a bank.
+/// Converts a value to EDN, turning numeric object keys into integers, as in Jepsen's bank accounts.
 fn with_number_keys(value: &Value) -> Edn {
     let Value::Object(pairs) = value else { return Edn::from_json(value) };
     let key = |name: &str| number_named(name).unwrap_or_else(|| Edn::keyword_or_text(name));
     Edn::Map(pairs.iter().map(|(name, value)| (key(name), Edn::from_json(value))).collect())
 }
 
-/// The number that is written exactly like this name.
+/// Parses `name` if it is an integer in canonical form.
 fn number_named(name: &str) -> Option<Edn> {
     let number = name.parse::<i64>().ok().filter(|number| number.to_string() == name)?;
     Some(Edn::Integer(number.into()))
 }
 
-/// `value` is that of the line, unless the line is of a transaction or asks for a read.
+/// Encodes a line with its already converted `value`, which is ignored for transactions and for a client's
+/// read lines other than `ok`.
 fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
     let refused = raw.kind == Type::Ok && is_refusal(&raw.f, raw.result.as_ref());
     let kind = if refused { Type::Fail } else { raw.kind };
@@ -439,7 +443,7 @@ fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
     line
 }
 
-/// `["append", 1, 2]` as `[:append 1 2]`, which Elle requires.
+/// Converts steps like `["append", 1, 2]` to `[:append 1 2]`, which Elle requires.
 fn micro_ops(value: &Value) -> Edn {
     let mut value = Edn::from_json(value);
     if let Edn::Vector(all) = &mut value {

@@ -6,23 +6,22 @@
 //! 1 :ok :write [0 2]
 //! ```
 //!
-//! The first line is from 2014, the second from a current `jepsen.log`, the third from a `history.txt`. The
-//! columns are process, type, `f` and value, separated by tabs or spaces; newer files also have an error,
-//! which may have several lines. No
-//! time can order the ops, so the order of the lines is the order of events.
+//! The first line is from 2014, the second from a current `jepsen.log`, and the third from a `history.txt`.
+//! The columns are process, type, `f` and value, separated by tabs or spaces. Newer files add an error, which
+//! may span several lines. There are no usable timestamps, so line order defines event order.
 //!
-//! **The logs of 2014** are from the first test of etcd: one register without a name. Ambiguities are
+//! **The 2014 logs** come from the first etcd test, which used a single unnamed register. Ambiguities are
 //! resolved as follows:
-//! - **A failed compare-and-set that repeats its value is an answer.** `:fail :cas [0 3]` says that the
-//!   register did *not* hold 0 at some moment in between. So it is read as `ok` with the result false, and is
-//!   checked. Knossos ignores it, and misses wrong refusals. *This is right for these logs only*, whose
-//!   client is known to fail a compare-and-set for no other reason. All other files are read by
-//!   [`Reading::Knossos`] unless the user chooses otherwise.
-//! - A `:fail` with a keyword, such as `:timed-out`, is a failure: the op certainly did not happen. In these
-//!   logs only reads end like that, and a read changes nothing.
-//! - `:info` means that the end is unknown; the op stays open to the end.
-//! - A `nil` that was read means that the register was absent; by [`Reading::Knossos`], it means nothing.
-//! - Lines of other loggers are an error: these logs contain only selected lines.
+//! - **A failed compare-and-set that repeats its value is an observation.** `:fail :cas [0 3]` means that the
+//!   register did *not* hold 0 at some point during the op, so it is checked as an `ok` with the result
+//!   false. Knossos ignores these lines and misses incorrect rejections. *This is only sound for these logs*,
+//!   whose client is known to fail a compare-and-set for no other reason. All other files default to
+//!   [`Reading::Knossos`].
+//! - A `:fail` with a keyword, such as `:timed-out`, means that the op definitely did not happen. In these
+//!   logs only reads fail this way, and reads have no effect.
+//! - `:info` means that the outcome is unknown, so the op stays open until the history ends.
+//! - A read of `nil` means that the register was absent. [`Reading::Knossos`] ignores such reads.
+//! - Lines from other loggers are an error, because these logs are already filtered.
 //!
 //! **A `jepsen.log`** contains the lines of all loggers, and stack traces. Everything but the ops is skipped.
 //!
@@ -38,18 +37,18 @@ use crate::formats::line::{LineFields, NotALine, client};
 use crate::formats::reading::{self, Reading};
 use crate::json::{RawLine, Type};
 
-/// How each line of 2014 begins, in columns.
+/// The first three columns of every line in a 2014 log.
 const LOGGER: [&str; 3] = ["INFO", "jepsen.util", "-"];
 
 /// The logger of ops, in current and in older versions of Jepsen.
 const OP_LOGGERS: [&str; 2] = ["jepsen.print", "jepsen.util"];
 
-/// A log of one of the three kinds. The first line decides which.
+/// A parser for all three kinds of log. It detects the kind from the first line.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     kind: Option<Kind>,
     decoder: Decoder,
-    /// Whether the last op had an error, whose text may go on in the next lines.
+    /// True if the previous op had an error message, which may continue on the following lines.
     is_in_error: bool,
 }
 
@@ -76,7 +75,7 @@ impl Kind {
     }
 }
 
-/// `2024-02-26`
+/// True if `word` looks like `2024-02-26`.
 fn is_date(word: &str) -> bool {
     word.len() == 10
         && word.bytes().enumerate().all(|(at, byte)| match at {
@@ -96,7 +95,7 @@ impl Log {
         if matches!(self.kind, None | Some(Kind::Log2014)) { Reading::Literal } else { Reading::Knossos }
     }
 
-    /// The fields of a line; none if it contains no op.
+    /// Parses a line. Returns `None` if it contains no op.
     pub(crate) fn read(
         &mut self,
         line: &str,
@@ -116,11 +115,11 @@ impl Log {
                 None => return Err(NotALine::Columns { found: line.split_whitespace().count() }),
             },
             Kind::JepsenLog => {
-                // The error of an op may name the other logger, so the first name counts.
+                // An op's error message may mention the other logger, so split at the earliest match.
                 let splits = OP_LOGGERS.iter().filter_map(|logger| line.split_once(logger));
                 let Some((_, op)) = splits.min_by_key(|(before, _)| before.len()) else { return Ok(None) };
                 let op = op.trim_start_matches([' ', '-', ':']);
-                // The colon of `:nemesis` was removed with the logger's.
+                // Trimming the logger's colon also removed the colon of `:nemesis`.
                 let op = if op.starts_with("nemesis") { format!(":{op}") } else { op.to_owned() };
                 match columns(&op)? {
                     Some(columns) => columns,
@@ -132,20 +131,21 @@ impl Log {
     }
 }
 
-/// Whether this line is meant as an op, even a damaged one. Skipping it could drop an answer.
+/// True if the line looks like an op, even a malformed one. Skipping it could lose a completion.
 fn begins_with_process(line: &str) -> bool {
     let first_column = line.split_once('\t').map(|(first, _)| first.trim());
     first_column.is_some_and(|first| first.parse::<u64>().is_ok()) || misspelt_type(line).is_some()
 }
 
-/// The error for a line that begins with a process and a keyword, which is no type. Skipping it would drop an answer.
+/// Returns an error if the line starts with a process and an unknown type keyword. Skipping such a line could
+/// lose a completion.
 fn misspelt_type(mut line: &str) -> Option<NotALine> {
     next_word(&mut line).parse::<u64>().ok()?;
     let kind = next_word(&mut line).strip_prefix(':')?;
     Type::from_edn(&Edn::Keyword(kind.to_owned())).err()
 }
 
-/// The columns of a line as the fields of a map; none if it does not begin like an op.
+/// Converts a line's columns to map entries. Returns `None` if the line does not start like an op.
 fn columns(line: &str) -> Result<Option<Vec<(Edn, Edn)>>, NotALine> {
     let mut rest = line;
     let (process, kind) = (next_word(&mut rest), next_word(&mut rest));

@@ -1,7 +1,7 @@
-//! What the readers of foreign formats share: the fields of a line, and the errors.
+//! The line and error types shared by the parsers of third-party formats.
 //!
-//! A format only extracts the fields. The rules of histories and the meaning of ops are checked later, for
-//! all formats alike.
+//! A parser only extracts fields. The reader later validates the history and decodes its ops in the same way
+//! for every format.
 
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ pub(crate) struct LineFields {
     pub(crate) error: Option<String>,
     /// The names of unknown fields.
     pub(crate) unknown: Vec<String>,
-    /// Whether the [reading](crate::Reading) has decided what the line means.
+    /// True if the line's meaning depends on the [reading](crate::Reading).
     pub(crate) is_ambiguous: bool,
 }
 
@@ -71,36 +71,36 @@ impl LineFields {
     }
 }
 
-/// Why a line does not match its format.
+/// An error for a line that does not match its format.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotALine {
-    /// It is not valid UTF-8.
+    /// The line is not valid UTF-8.
     #[error(
         "it is not UTF-8: if the file is in Windows-1252, Latin-1 or another code page, save it as UTF-8"
     )]
     NotText,
-    /// It has no newline, in a format in which only that shows that a line is complete.
+    /// The line has no trailing newline, which this format needs to rule out truncation.
     #[error("it has no newline")]
     Torn,
-    /// It is from another logger.
+    /// The line comes from a different logger.
     #[error("it does not begin with `{expected}`")]
     Logger {
-        /// How lines must begin.
+        /// The required prefix.
         expected: String,
     },
-    /// It has too few columns, or too many.
+    /// The line has too few or too many columns.
     #[error("it must have a process, a type, an f and a value, found {found} columns")]
     Columns {
-        /// How many it has.
+        /// The actual number of columns.
         found: usize,
     },
-    /// It exceeds the maximum length.
+    /// The line exceeds the maximum length.
     #[error("it is longer than {} MiB", crate::lines::MOST_BYTES >> 20)]
     TooLong,
-    /// It is not a single map.
+    /// The line is not a single map.
     #[error("it is not a map")]
     NoMap,
-    /// It is not valid EDN.
+    /// The line is not valid EDN.
     #[error("{0}")]
     Edn(#[from] NotEdn),
     /// A required field is missing.
@@ -120,9 +120,9 @@ pub enum NotALine {
     Wrong {
         /// The name of the field.
         field: &'static str,
-        /// What the field must be.
+        /// A description of the valid values.
         expected: &'static str,
-        /// What it is.
+        /// The actual value.
         found: String,
     },
 }
@@ -136,7 +136,7 @@ impl NotALine {
 /// How many characters of an invalid value are shown in messages.
 const SHOWN: usize = 120;
 
-/// The client whose line it is; none for the nemesis.
+/// Parses a process field. Returns `None` for the nemesis.
 pub(crate) fn client(datum: &Edn) -> Result<Option<Process>, NotALine> {
     match datum {
         Edn::Keyword(name) if name == "nemesis" => Ok(None),

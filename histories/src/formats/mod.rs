@@ -1,8 +1,8 @@
 //! Formats of other tools: EDN (Jepsen, Knossos, Elle), Jepsen's logs, Porcupine's histories, and the lines of
 //! PolySI, Plume and IsoVista.
 //!
-//! Each reader only extracts the fields of a line ([`line::LineFields`]). Whether the lines together are a
-//! history is checked by the same rules as for our own format, in [`rules`](crate::rules).
+//! Each parser only extracts the fields of a line ([`line::LineFields`]). The history is then validated by
+//! the same [`rules`](crate::rules) as our own format.
 
 pub(crate) mod detect;
 pub(crate) mod edn;

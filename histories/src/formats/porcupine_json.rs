@@ -10,13 +10,12 @@
 //! The names are those of Porcupine's struct `Operation`, so Go's `json.Unmarshal` can fill a
 //! `[]porcupine.Operation`.
 //!
-//! - **`Output` null**: the end of the op is unknown. It returns after the end of the history, so that it may
-//!   take effect at any time, or so late that no other op can observe it. A model must accept any answer.
-//! - **Failed ops are omitted**: they did not happen.
-//! - **Times** are those of the lines in nanoseconds, but no two are equal: the later line gets the next
-//!   nanosecond. Porcupine takes ops that touch in one moment for concurrent, while the order of the lines
-//!   says that they are not.
-//! - Lines of the nemesis are omitted.
+//! - **A null `Output`** means that the outcome is unknown. The op returns after the history ends, so it may
+//!   take effect at any time, or too late for any other op to observe. A model must accept any result.
+//! - **Failed ops are omitted** because they did not happen.
+//! - **Timestamps** are in nanoseconds. Ties are broken by moving the later line to the next nanosecond,
+//!   because Porcupine would otherwise treat ops as concurrent that the line order shows to be sequential.
+//! - Nemesis lines are omitted.
 
 use std::io;
 
@@ -63,9 +62,9 @@ fn operation<O: Operation>(attempt: &Attempt<O, O::Ret>, times: &Times) -> Value
 
 /// A unique time for each line that begins or ends an op.
 struct Times {
-    /// Pairs of index and time, by index.
+    /// (index, time) pairs, sorted by index.
     lines: Vec<(u64, u64)>,
-    /// After the last line.
+    /// A timestamp after the last line.
     end: u64,
 }
 

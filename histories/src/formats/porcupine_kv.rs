@@ -10,9 +10,8 @@
 //! One EDN map per line, with `get`, `put` and `append` on strings. An absent key reads as the empty string.
 //! There are no times: the order of the lines is the order of events.
 //!
-//! Unknown fields are skipped, as in our own format, and no field may occur twice. Porcupine's own files
-//! contain only ops that were answered. `:fail` and `:info` have their usual meaning, with the reason in
-//! `:error`.
+//! Unknown fields are skipped, as in our own format, and known fields must not repeat. Porcupine's own files
+//! contain only successful ops. `:fail` and `:info` have their usual meaning, with the reason in `:error`.
 
 use crate::formats::edn::Edn;
 use crate::formats::edn::fields::Fields;
@@ -20,7 +19,7 @@ use crate::formats::line::{LineFields, NotALine, client};
 use crate::json::Type;
 use crate::names::Key;
 
-/// Whether this is the first map of such a file: an op on strings, without a time.
+/// True if `map` looks like this format: a `get`, `put` or `append` with a string key and no timestamp.
 pub(crate) fn matches(map: &Edn) -> bool {
     let Edn::Map(pairs) = map else { return false };
     let value_of =

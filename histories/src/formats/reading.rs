@@ -1,9 +1,8 @@
 //! The interpretation of ambiguous lines.
 //!
-//! Clients differ, so the same line may mean different things. Jepsen's `:fail` says that an op did not
-//! happen, and no more. But if a client is known to fail a compare-and-set for one reason only, namely that
-//! the register held another value, then the line is evidence. And a `nil` that was read may mean that there
-//! was no value, or that there was no answer.
+//! The same line can mean different things depending on the client. Jepsen's `:fail` only says that an op did
+//! not happen. But if a client fails a compare-and-set only on a value mismatch, the failure also tells us
+//! something about the register. Similarly, a read of `nil` may mean either no value or no response.
 
 use std::collections::BTreeSet;
 
@@ -13,19 +12,20 @@ use crate::formats::line::LineFields;
 use crate::json::{RawLine, Type, shortened};
 use crate::ops::{Answered, Asked, Operation};
 
-/// How to interpret a refused compare-and-set, and a `nil` that was read.
+/// The interpretation of failed compare-and-sets and reads of `nil`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reading {
-    /// A refused compare-and-set is an answer: the register held another value at some moment in between. A
-    /// `nil` that was read means that there was no value.
+    /// A failed compare-and-set means that the register held a different value at some point during the op. A
+    /// read of `nil` means that the register had no value.
     ///
-    /// Right for the logs of Jepsen's test of etcd in 2014. Wrong for clients that fail for other reasons,
-    /// too: then correct systems look broken.
+    /// This is correct for the logs of Jepsen's 2014 etcd test. It causes false positives if the client also
+    /// fails for other reasons.
     Literal,
-    /// As in Knossos: a refused compare-and-set did not happen, and says no more than that. A `nil` that was
-    /// read from a register may stand for any value, so the read is ignored, like a failed one.
+    /// Follows Knossos: a failed compare-and-set only means that the op did not happen. A register read of
+    /// `nil` matches any value, so it is ignored like a failed read.
     ///
-    /// Always safe, but blind to wrong refusals and to lost values that were read as `nil`.
+    /// This never causes false positives, but it misses incorrect rejections and lost values that read as
+    /// `nil`.
     Knossos,
 }
 
@@ -39,8 +39,8 @@ impl Reading {
     }
 }
 
-/// Parts of errors that name another cause than the value of the register. Clients have too many names for a refusal to
-/// list those instead.
+/// Substrings of errors that indicate a cause other than a value mismatch. We list these because clients have
+/// too many different names for a mismatch.
 const OTHER_CAUSES: &[&str] = &[
     "abort",
     "busy",
@@ -70,13 +70,13 @@ const OTHER_CAUSES: &[&str] = &[
     "unreachable",
 ];
 
-/// Whether a compare-and-set that failed with this error may have found another value.
+/// True if this compare-and-set error could mean a value mismatch.
 pub(crate) fn may_be_refusal(error: Option<&str>) -> bool {
     let error = error.unwrap_or_default().to_lowercase();
     !OTHER_CAUSES.iter().any(|cause| error.contains(cause))
 }
 
-/// A compare-and-set that was refused, without another reason.
+/// Interprets a failed compare-and-set that may have been a value mismatch.
 pub(crate) fn refused_cas(found: LineFields, reading: Reading) -> LineFields {
     let found = LineFields { is_ambiguous: true, ..found };
     match reading {
@@ -88,7 +88,7 @@ pub(crate) fn refused_cas(found: LineFields, reading: Reading) -> LineFields {
     }
 }
 
-/// A read that was answered with `nil`.
+/// Interprets a read that returned `nil`.
 pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
     let found = LineFields { is_ambiguous: true, ..found };
     match reading {
@@ -105,7 +105,8 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
 /// Clojure client naturally returns `nil` for a set or counter that is gone.
 #[derive(Debug, Default)]
 pub(crate) struct NilReads {
-    /// True once the history had an op that no register has. Some models accept any op, so we need this to tell.
+    /// True once a non-register op has been seen. Probing the model is not enough, because some models accept
+    /// any op.
     has_other_ops: bool,
 }
 
@@ -135,11 +136,11 @@ impl NilReads {
     }
 }
 
-/// How many different errors are named in a remark.
+/// The maximum number of distinct errors listed in a remark.
 const MOST_NAMED: usize = 8;
 
-/// The errors of failed compare-and-sets under the [literal](Reading::Literal) reading. Their names are all that tells a
-/// refusal from another failure, so the user has to see how they were sorted.
+/// Collects compare-and-set errors under the [literal](Reading::Literal) reading. Mismatches are told from
+/// other failures only by the error text, so we show the user how each error was classified.
 #[derive(Debug, Default)]
 pub(crate) struct CasErrors {
     refusals: BTreeSet<String>,

@@ -9,11 +9,12 @@
 //! The numbers are the key, the value, the session and the transaction. The transactions of a session are in the order of
 //! their first lines. There is [no real time](crate::untimed).
 //!
-//! - The transaction -1 stands for all that were aborted. Only their writes matter.
-//! - Registers begin with 0, so a read of 0 is a read of nothing. Some files spell that out with a transaction that only
-//!   writes zeros, and is the first one or has the number 0. It is left out. Any other committed write of 0 is refused:
-//!   a read could not tell it from the first value.
-//! - An incomplete last line is refused, since the rest of its transaction is missing, too.
+//! - All aborted transactions have the ID -1. Only their writes matter.
+//! - Registers start at 0, so a read of 0 observes the initial state. Some files initialize them explicitly
+//!   with a transaction that writes only zeros, and either comes first or has ID 0. That transaction is
+//!   dropped. Any other committed write of 0 is rejected, because a read could not distinguish it from the
+//!   initial value.
+//! - A truncated last line is rejected, because the rest of its transaction is missing too.
 
 use std::collections::{HashMap, HashSet};
 use std::io::BufRead;
@@ -29,13 +30,13 @@ use crate::ops::values::value_number;
 use crate::reader::{Flaw, ReadError};
 use crate::untimed;
 
-/// The number of transactions that were aborted.
+/// The ID shared by all aborted transactions.
 const ABORTED: i64 = -1;
 
-/// No line of four numbers is longer.
+/// The line length limit in bytes, which is ample for four numbers.
 const LONGEST_LINE: usize = 1 << 10;
 
-/// Whether a file that begins like this has this format.
+/// True if the start of a file looks like this format.
 pub(crate) fn matches(start: &[u8]) -> bool {
     matches!(start.trim_ascii_start(), [b'r' | b'w', b'(', ..])
 }
@@ -66,12 +67,12 @@ impl Step {
 /// The transactions so far.
 struct Transactions {
     attempts: Vec<Attempt<Txn, TxnRead>>,
-    /// The position of each committed transaction, by its number.
+    /// Maps each committed transaction's ID to its position in `attempts`.
     places: HashMap<i64, usize>,
     keys: Keys,
 }
 
-/// Reads the whole file. Each transaction begins at the index that is the number of its first line.
+/// Reads the whole file. Each transaction's invocation index is the number of its first line.
 pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadError> {
     let mut all = Transactions { attempts: Vec::new(), places: HashMap::new(), keys: Keys::new() };
     let (mut from, mut bytes, mut line) = (Input::new(from), Vec::new(), 0);
@@ -93,20 +94,20 @@ pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadErro
     })?;
     let mut history = History { attempts, lines: line + 1, ..History::default() };
     untimed::overlap(&mut history).map_err(|what| error(line, what))?;
-    end_evenly(&mut history.attempts);
+    interleave_completions(&mut history.attempts);
     Ok(history)
 }
 
-/// If the file has one session after the other, lets the sessions advance side by side instead. The order of the ends says
-/// nothing, but a search tries it first.
-fn end_evenly(attempts: &mut [Attempt<Txn, TxnRead>]) {
+/// Interleaves the sessions' completions evenly if the file lists one session after another. Completion order
+/// has no meaning here, but it is the first order that the search tries.
+fn interleave_completions(attempts: &mut [Attempt<Txn, TxnRead>]) {
     let mut committed: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.failed()).collect();
     let (mut sessions, mut progress) = (HashSet::new(), Vec::with_capacity(committed.len()));
     for session in committed.chunk_by(|one, next| one.process == next.process) {
         if !sessions.insert(session[0].process) {
             return;
         }
-        // How far the session has come, as a fraction of 2^32.
+        // Compute each transaction's relative position in its session, scaled to 2^32.
         let count = session.len() as u64;
         progress.extend((0..count).map(|done| (done << 32) / count));
     }
@@ -124,7 +125,7 @@ impl Transactions {
         let Step { is_write, key, value, session, txn } = Step::parse(text).ok_or(expected)?;
         let key = self.keys.named(&key.to_string());
         if txn == ABORTED {
-            // A read of 0 is explained by the first value, so an aborted write of 0 shows nothing.
+            // The initial value explains any read of 0, so an aborted write of 0 is irrelevant.
             if is_write && value != 0 {
                 let (op, outcome) = (MicroOp::Write(key, value), Outcome::Fail("aborted".to_owned()));
                 self.attempts.push(Attempt { op: Txn(vec![op]), outcome, ..empty(session, line) });
@@ -148,7 +149,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Removes the transaction that sets the registers to 0. The error is the first line of another one that writes 0.
+    /// Removes the transaction that initializes the registers. If any other transaction writes 0, returns its
+    /// first line number as the error.
     fn without_initial_values(mut self) -> Result<Vec<Attempt<Txn, TxnRead>>, u64> {
         let writes_zero = |op: &MicroOp| matches!(op, MicroOp::Write(_, 0));
         let mut candidates = self.places.get(&0).into_iter().chain(self.places.values().min());
@@ -162,7 +164,7 @@ impl Transactions {
     }
 }
 
-/// A committed transaction without steps, which begins in this line.
+/// Creates an empty committed transaction that is invoked at `line`.
 fn empty(process: Process, line: u64) -> Attempt<Txn, TxnRead> {
     let (op, outcome) = (Txn(Vec::new()), Outcome::Ok(TxnRead(Vec::new())));
     let invoked = Moment { index: line, time: line };

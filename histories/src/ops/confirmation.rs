@@ -1,22 +1,22 @@
-//! Tells a result that only confirms an op from a result that could change a verdict.
+//! Distinguishes results that only acknowledge an op from results that could change a verdict.
 //!
 //! Recorders often copy the reply of a server into `result`, such as `"OK"` or `{"revision":7}`. A model can ignore
 //! these. It must not ignore `false` or `{"error":"conflict"}`, since the op would count as done.
 
 use serde_json::Value;
 
-/// Parts of the names of fields that report a failure, unless they are empty.
+/// A non-empty field reports a failure if its name contains one of these strings.
 const FAILURES: &[&str] =
     &["abort", "conflict", "denied", "err", "exception", "fail", "refus", "reject", "timeout"];
 
-/// Endings of the names of fields that report the outcome of an op.
+/// Suffixes of field names that report an op's outcome.
 const OUTCOMES: &[&str] =
     &["code", "message", "msg", "outcome", "reason", "result", "state", "status", "type"];
 
-/// Fields that hold what an op has read.
+/// Names of fields that hold data returned by an op.
 const ANSWERS: &[&str] = &["data", "old", "prev", "previous", "read", "rows", "val", "value", "values"];
 
-/// Whether the `result` of an acknowledged op says no more than that the op succeeded.
+/// True if `result` only says that the op succeeded.
 pub fn only_confirms(result: &Value) -> bool {
     match result {
         Value::Null | Value::Bool(true) => true,
@@ -38,7 +38,7 @@ pub(crate) fn denies(name: &str, value: &Value) -> bool {
         || (is_message && FAILURES.iter().any(|part| name.starts_with(part)) && name != "timeout")
 }
 
-/// Whether a field of a result neither denies the op nor holds an answer.
+/// True if a result field is only metadata: it neither reports a failure nor returns data.
 fn is_descriptive(name: &str, value: &Value) -> bool {
     if FAILURES.iter().any(|part| name.contains(part)) {
         return value.is_null() || *value == false || *value == 0 || *value == "";
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_may_describe_itself_but_not_an_error() {
+    fn lease_metadata_is_distinguished_from_errors() {
         for (name, value) in [("status", json!("held")), ("timeout", json!("30s")), ("error", json!(null))] {
             assert!(!denies(name, &value), "{name}");
         }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn denials_and_answers_do_not_confirm() {
+    fn failures_and_data_do_not_confirm() {
         for result in [
             json!(false),
             json!(5),

@@ -1,4 +1,4 @@
-//! Ops and their answers, as JSON.
+//! Converts ops and their results to and from JSON.
 
 pub(crate) mod confirmation;
 pub(crate) mod mutex;
@@ -10,76 +10,76 @@ use serde_json::Value;
 
 use txn::AsTxn;
 
-/// The ops of a workload, and their answers.
+/// The op type of a workload, and its encoding in a history.
 ///
-/// To be readable without tools, an op is written as two plain fields: `f`, its name, and `value`, its
-/// argument. The line that ends it repeats both; the `ok` line of a read has the value that was read instead
-/// of the `null` in its invocation.
+/// To keep histories readable without tools, an op is written as two plain fields: its name in `f` and its
+/// argument in `value`. The completion repeats both, except that a successful read replaces the `null`
+/// argument with the value that it read.
 pub trait Operation: Sized + Clone {
-    /// The answer to an op that happened.
+    /// The result of a successful op.
     type Ret: Clone;
 
-    /// Set only by [`Txn`](crate::Txn): readers parse its steps without the detour through JSON values.
+    /// Lets readers parse steps directly, without building JSON values. Only [`Txn`](crate::Txn) sets this.
     #[doc(hidden)]
     const TXN: Option<AsTxn<Self>> = None;
 
     /// Whether the [details](crate::DETAILS) of an `ok` line belong to its `result`.
     const HAS_DETAILS: bool = false;
 
-    /// Whether a line of JSON may have an earlier time than the line before it, as when several threads write one
-    /// file. Times that contradict the order of two ops are refused in any case.
+    /// Whether timestamps in a JSON history may decrease, as when several threads write to one file.
+    /// Timestamps that contradict the order of two ops are always rejected.
     const TIMES_MAY_DECREASE: bool = false;
 
-    /// The fields of this op.
+    /// Encodes this op as the fields of an invocation.
     fn ask(&self) -> Asked;
 
-    /// The op with these fields.
+    /// Decodes an op from the fields of an invocation.
     fn read_ask(asked: &Asked) -> Result<Self, Unreadable>;
 
-    /// The same op with a field that changes what was asked, such as [`FINAL_READ`](crate::FINAL_READ). `None` if it does
-    /// not know that modifier.
+    /// Returns this op with a modifier such as [`FINAL_READ`](crate::FINAL_READ) applied, or `None` if the op
+    /// does not support the modifier.
     fn modified(&self, _name: &str) -> Option<Self> {
         None
     }
 
-    /// Whether the op concerns all keys, so that it needs none even if the other ops have keys.
+    /// True if the op applies to all keys, so it needs no key even when other ops have one.
     fn is_about_all_keys(&self) -> bool {
         false
     }
 
-    /// The fields of an `ok` line with this answer.
+    /// Encodes a result as the fields of an `ok` line.
     ///
     /// If the op has an argument, repeat it in `value` and put the response in `result`. Diagrams then show both, as in
     /// `withdraw 2 → 4`.
     fn answer(&self, ret: &Self::Ret) -> Answered;
 
-    /// The answer to this op, from the fields of its `ok` line.
+    /// Decodes this op's result from the fields of its `ok` line.
     fn read_answer(&self, answered: &Answered) -> Result<Self::Ret, Unreadable>;
 
-    /// Whether an answer that cannot be read still is one, from a system that is broken: a list with one element
-    /// of a set twice, a negative offset. Otherwise the recorder has a bug.
+    /// True if an undecodable result points to a bug in the system under test instead of the recorder.
+    /// Examples are a set with a duplicate element, or a negative offset.
     fn is_impossible(&self, _: &Answered) -> bool {
         false
     }
 
-    /// For an [impossible](Operation::is_impossible) answer in a file: an answer that the checker will find wrong.
-    /// `None` if the mistake may as well be the recorder's. Then the file is refused.
+    /// Converts an [impossible](Operation::is_impossible) result in a file to one that the checker will flag.
+    /// Returns `None` if the recorder could equally be at fault, in which case the file is rejected.
     fn read_impossible(&self, _: &Answered) -> Option<Self::Ret> {
         None
     }
 
-    /// Whether the op asks for a change of the state. By default, every op does that is not named like a read.
+    /// True if the op tries to change the state. By default, any op without a read-like name is a write.
     fn is_write(&self) -> bool {
         !matches!(self.ask().f.as_str(), "read" | "get" | "query" | "losses" | "watch")
     }
 
-    /// Whether the op asks to be shown the state. A transaction can be both a read and a write.
+    /// True if the op observes the state. A transaction can be both a read and a write.
     fn is_read(&self) -> bool {
         !self.is_write()
     }
 
-    /// Whether this answer says that the op was turned down: it has neither changed nor shown what it asked for.
-    /// By default, that is a write with the result `false`.
+    /// True if the result means that the op was rejected, so it neither wrote nor read what it requested. By
+    /// default, this holds for a write that returned `false`.
     fn is_refused(&self, ret: &Self::Ret) -> bool {
         self.is_write() && self.answer(ret).result == Some(Value::Bool(false))
     }
@@ -97,21 +97,21 @@ pub struct Asked {
 /// The fields of an `ok` line, except for the name of the op.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answered {
-    /// The argument again, or what was read.
+    /// The repeated argument, or the value that was read.
     pub value: Value,
-    /// The answer, for ops that have both an argument and an answer, such as a compare-and-set.
+    /// The result, for ops that have both an argument and a result, such as a compare-and-set.
     pub result: Option<Value>,
 }
 
-/// Fields that are no op of this workload, or no answer to the op.
+/// An error while decoding an op or its result.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unreadable {
     /// There is no such op.
     #[error("unknown f `{f}`: this model supports {known}")]
     UnknownF {
-        /// Its name.
+        /// The unknown op name.
         f: String,
-        /// The names of all ops.
+        /// The names of the supported ops.
         known: &'static str,
     },
     /// A value has the wrong type.
@@ -121,14 +121,14 @@ pub enum Unreadable {
         field: &'static str,
         /// The name of the op.
         f: String,
-        /// What the field must be.
+        /// A description of the valid values.
         expected: &'static str,
-        /// What it is, as JSON.
+        /// The actual value, as JSON.
         found: String,
     },
 }
 
-/// As much of a value as a message can hold.
+/// Truncates a value for use in an error message.
 fn start_of(value: &str) -> String {
     const SHOWN: usize = 200;
     match value.char_indices().nth(SHOWN) {

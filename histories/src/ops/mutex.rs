@@ -1,14 +1,14 @@
 //! The ops of a mutex.
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | acquire | `"f":"acquire","value":null` | the same |
 //! | release | `"f":"release","value":null` | the same |
 //!
 //! A number or a string in `value`, such as a request ID, is ignored.
 //!
-//! To acquire a held mutex is a `fail`, and so is a release by a process that does not hold it: neither
-//! changes anything. An `ok` line that says `false` is therefore refused.
+//! Acquiring a held mutex, or releasing a mutex that the process does not hold, has no effect and must be
+//! recorded as `fail`. An `ok` line with `false` is therefore rejected.
 
 use serde_json::Value;
 
@@ -20,11 +20,11 @@ use crate::ops::{Answered, Asked, Operation, Unreadable};
 pub enum MutexOp {
     /// Takes the mutex.
     Acquire,
-    /// Gives it back.
+    /// Releases the mutex.
     Release,
 }
 
-/// The answer of a mutex: the op succeeded.
+/// The result of a successful mutex op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct MutexDone;
 
@@ -45,7 +45,7 @@ impl Operation for MutexOp {
             "release" => MutexOp::Release,
             other => return Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
         };
-        // A list may hold the name of one of several mutexes.
+        // Reject lists, which could contain a key that selects one of several mutexes.
         if asked.value.is_array() || asked.value.is_object() || asked.value.is_boolean() {
             let expected = "null, a number or a string (the name of a mutex has a field of its own: \"key\")";
             return Err(op.bad("value", expected, &asked.value));
@@ -57,14 +57,14 @@ impl Operation for MutexOp {
         Answered { value: Value::Null, result: None }
     }
 
-    /// Other data in the answer, such as a lease or a token, is skipped.
+    /// Ignores extra data in the result, such as a lease or token.
     fn read_answer(&self, Answered { value, result }: &Answered) -> Result<MutexDone, Unreadable> {
         if *value == false {
             return Err(self.bad("value", "anything but false (a rejected op ends with `fail`)", value));
         }
         match result {
             None | Some(Value::Bool(true)) => Ok(MutexDone),
-            // From an acquire, null may mean that the mutex is held.
+            // Accept null only for a release. For an acquire, it could mean that the mutex was already held.
             Some(Value::Null) if *self == MutexOp::Release => Ok(MutexDone),
             Some(Value::String(word)) if word.eq_ignore_ascii_case("ok") => Ok(MutexDone),
             Some(token) if token.as_u64().is_some_and(|token| token > 0) => Ok(MutexDone),

@@ -2,7 +2,7 @@
 
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
-/// Any op with any answer: enough to display a history or to convert it, without knowing its workload.
+/// An arbitrary op with an arbitrary result, for displaying or converting a history of an unknown workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plain(pub Asked);
 

@@ -7,7 +7,7 @@ use crate::formats::edn::Edn;
 use crate::formats::line::NotALine;
 use crate::modifiers;
 
-/// The pairs of the map. A field that is taken must not occur twice.
+/// The key-value pairs of a map. Taking a field fails if it occurs twice.
 pub(crate) struct Fields(pub(crate) Vec<(Edn, Edn)>);
 
 impl Fields {
@@ -26,7 +26,8 @@ impl Fields {
         self.take(field)?.ok_or(NotALine::Missing { field })
     }
 
-    /// Removes and returns a field that becomes JSON, whose objects cannot have a name twice.
+    /// Removes and returns a field that will be converted to JSON. Rejects nested maps with duplicate keys,
+    /// which the conversion would lose.
     pub(crate) fn take_data(&mut self, field: &'static str) -> Result<Option<Edn>, NotALine> {
         let datum = self.take(field)?;
         match datum.as_ref().and_then(map_with_repeated_key) {
@@ -41,7 +42,7 @@ impl Fields {
         Ok(why.map(|why| why.name().map_or_else(|| why.to_string(), str::to_owned)))
     }
 
-    /// Removes the modifiers, and returns the names of those that are on.
+    /// Removes the modifier fields and returns the names of the enabled modifiers.
     pub(crate) fn take_modifiers(&mut self) -> Vec<String> {
         let mut on = Vec::new();
         self.0.retain(|(name, value)| match (name.name().and_then(modifiers::named), value) {
@@ -60,7 +61,7 @@ impl Fields {
         self.0.iter().map(|(name, _)| name.name().map_or_else(|| name.to_string(), str::to_owned)).collect()
     }
 
-    /// Whether a remaining field has a name that resembles this one.
+    /// True if a remaining field looks like a misspelling of `field`.
     pub(crate) fn misspells(&self, field: &'static str) -> bool {
         self.unknown().iter().any(|name| fields::meant_by(name, &[field]).is_some())
     }

@@ -8,7 +8,7 @@
 //! Clojure also prints forms that are not EDN, such as `#object[…]`, `1/2` or `##Inf`. They occur in errors
 //! and in the values of faults, so they are read as the closest EDN: a tagged vector, or a symbol.
 //!
-//! Not supported: quoted data. It is an error with a position, never skipped.
+//! Quoted forms are not supported. They cause an error with a position, and are never skipped silently.
 
 pub(crate) mod fields;
 pub(crate) mod parser;
@@ -20,7 +20,7 @@ use serde_json::{Map, Number, Value};
 
 use crate::formats::edn::parser::Parser;
 
-/// A datum.
+/// An EDN value, also called a datum.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Edn {
     /// `nil`
@@ -43,24 +43,24 @@ pub enum Edn {
     List(Vec<Edn>),
     /// `[…]`
     Vector(Vec<Edn>),
-    /// `#{…}`, in the order of the text.
+    /// `#{…}`, with elements in source order.
     Set(Vec<Edn>),
-    /// `{…}`, pair by pair, in the order of the text.
+    /// `{…}`, with entries in source order.
     Map(Vec<(Edn, Edn)>),
     /// `#tag datum`
     Tagged(String, Box<Edn>),
 }
 
-/// Why a text is not valid EDN, or not supported.
+/// An error for invalid or unsupported EDN.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotEdn {
-    /// The text ends within a datum.
+    /// The input ends in the middle of a datum.
     #[error("unexpected end of input")]
     Ends,
-    /// A character or word that is not valid in its place.
+    /// An unexpected character or token.
     #[error("unexpected `{0}`")]
     Unexpected(String),
-    /// Lists, vectors, … are nested too deeply.
+    /// Values are nested too deeply.
     #[error("it is nested more than {MOST_DEPTH} levels deep")]
     TooDeep,
 }
@@ -69,17 +69,17 @@ pub enum NotEdn {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("at byte {at}: {why}")]
 pub struct EdnError {
-    /// The number of bytes before it.
+    /// The byte offset of the error.
     pub at: usize,
-    /// What is wrong there.
+    /// The cause of the error.
     pub why: NotEdn,
 }
 
-/// The maximum depth of nested data: more than any history needs, and safe for any stack.
+/// The nesting limit, which prevents stack overflows. Real histories stay below it.
 pub(crate) const MOST_DEPTH: usize = 32;
 
 impl Edn {
-    /// Parses all data of a text.
+    /// Parses all top-level values in `text`.
     pub fn read_all(text: &str) -> Result<Vec<Edn>, EdnError> {
         let mut parser = Parser::new(text);
         let mut all = Vec::new();
@@ -100,7 +100,7 @@ impl Edn {
         }
     }
 
-    /// The name, if it is a keyword or a text: fields are written as either.
+    /// The contents of a keyword or string. Field names may use either form.
     pub fn name(&self) -> Option<&str> {
         match self {
             Edn::Keyword(name) | Edn::Text(name) => Some(name),
@@ -156,7 +156,7 @@ impl Edn {
         }
     }
 
-    /// A keyword with this name, or a text if it is not valid as a keyword.
+    /// Creates a keyword, or a string if `name` is not a valid keyword.
     pub(crate) fn keyword_or_text(name: &str) -> Edn {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.?!*".contains(c);
         let keyword = name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(plain);

@@ -2,7 +2,7 @@
 
 use crate::formats::edn::{Edn, MOST_DEPTH, NotEdn};
 
-/// The text, and how far it is parsed.
+/// A recursive descent parser.
 pub(crate) struct Parser<'a> {
     text: &'a str,
     at: usize,
@@ -13,7 +13,7 @@ impl<'a> Parser<'a> {
         Parser { text, at: 0 }
     }
 
-    /// The number of parsed bytes; after an error, its position.
+    /// The current byte offset. After an error, this is the position of the error.
     pub(crate) fn at(&self) -> usize {
         self.at
     }
@@ -80,7 +80,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Data up to the closing bracket. The opening one is next.
+    /// Parses the elements of a collection. The parser must be at the opening bracket.
     fn sequence(&mut self, close: u8, depth: usize) -> Result<Vec<Edn>, NotEdn> {
         let mut all = Vec::new();
         self.at += 1;
@@ -98,7 +98,7 @@ impl<'a> Parser<'a> {
         Ok(closes)
     }
 
-    /// A set, a tagged datum, or a form that Clojure prints and EDN does not have.
+    /// Parses a form that starts with `#`: a set, a tagged datum, or Clojure syntax that is not part of EDN.
     fn dispatch(&mut self, depth: usize) -> Result<Edn, NotEdn> {
         let start = self.at;
         self.at += 1;
@@ -220,7 +220,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// An error about the text between these positions.
+    /// Reports the bytes in `from..to` as unexpected.
     fn unexpected<T>(&mut self, from: usize, to: usize) -> Result<T, NotEdn> {
         self.at = from;
         Err(NotEdn::Unexpected(self.text[from..to].chars().take(SHOWN).collect()))

@@ -1,14 +1,14 @@
-//! Yields EDN or JSON data one by one, from a source that may be larger than memory.
+//! Streams EDN or JSON values from a source that may be larger than memory.
 //!
-//! A history in EDN has one map per op, but not always one map per line of the file: it may be a vector of
-//! maps, on one line or on many, with comments in between. So the source is split where the brackets of a
-//! datum are balanced, and only one datum is held at a time.
+//! An EDN history has one map per op, but not necessarily one map per line. It may be a vector of maps on any
+//! number of lines, with comments in between. The stream therefore splits its input where brackets balance,
+//! and holds one datum at a time.
 //!
-//! A source that ends within its last datum is incomplete, which is tolerated. A missing bracket further up
-//! looks the same, and would silently swallow the rest of the file. So if further maps seem to follow within
-//! the last datum, it is an error at the position where the datum begins.
+//! A truncated last datum is tolerated. However, a missing bracket earlier in the file looks the same, and
+//! would silently swallow everything after it. If the unfinished datum appears to contain further maps, it is
+//! reported as an error at its start.
 //!
-//! Brackets, strings and commas work alike in JSON, so arrays of objects are split by the same rules.
+//! JSON has compatible brackets, strings and commas, so the same rules also split arrays of objects.
 
 use std::io::{self, BufRead};
 
@@ -18,20 +18,20 @@ use crate::formats::edn::{Edn, NotEdn};
 use crate::formats::line::NotALine;
 use crate::lines::MOST_BYTES;
 
-/// Yields the data of a source; if it is one vector or list, its elements.
+/// Yields the top-level values of a source. If the source is a single vector or list, yields its elements.
 #[derive(Debug)]
 pub(crate) struct DatumStream<R> {
     from: R,
-    /// What was read from the source and not yet removed.
+    /// Buffered input.
     buffer: Vec<u8>,
-    /// How much of the buffer was already yielded.
+    /// The offset of the first unconsumed byte in `buffer`.
     start: usize,
     place: Place,
     outer: Outer,
     torn: Option<Torn>,
 }
 
-/// A position in the file: line and column from 1, columns in bytes.
+/// A position in the file. Lines and columns start at 1, and columns count bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) line: u64,
@@ -42,7 +42,7 @@ impl Place {
     pub(crate) const START: Place = Place { line: 1, column: 1 };
 
     fn past(self, bytes: &[u8]) -> Place {
-        // Most data are on one line, and `contains` looks at many bytes at a time.
+        // Fast path: most values fit on one line, and `contains` is faster than a byte-by-byte scan.
         if !bytes.contains(&b'\n') {
             return Place { column: self.column + bytes.len() as u64, ..self };
         }
@@ -53,18 +53,18 @@ impl Place {
     }
 }
 
-/// The vector or list around all data, if there is one.
+/// The state of the optional vector or list that encloses the whole history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outer {
     /// Nothing was read yet.
     Unknown,
     None,
-    /// It ends with this bracket.
+    /// Inside a collection that ends with this bracket.
     Until(u8),
     Ended,
 }
 
-/// Why there is no further datum.
+/// An error while reading the next datum.
 #[derive(Debug)]
 pub(crate) enum StreamError {
     Io(io::Error),
@@ -72,7 +72,7 @@ pub(crate) enum StreamError {
     NotJson(String),
 }
 
-/// A datum; none if it was discarded by `#_`. An error comes with its position in the text.
+/// A parsed datum, or `None` if `#_` discarded it. An error includes its byte offset.
 pub(crate) type Parsed<T> = Result<Option<T>, (usize, StreamError)>;
 
 pub(crate) fn parse_edn(text: &str) -> Parsed<Edn> {
@@ -90,7 +90,7 @@ impl<R: BufRead> DatumStream<R> {
         DatumStream { from, buffer, start: 0, place: Place::START, outer, torn: None }
     }
 
-    /// Begins with this line of the source, which was already read.
+    /// Creates a stream that starts with `line`, which the caller has already read from the source.
     pub(crate) fn after(line: Vec<u8>, number: u64, from: R) -> DatumStream<R> {
         DatumStream { buffer: line, place: Place { line: number, column: 1 }, ..DatumStream::new(from) }
     }
@@ -151,7 +151,7 @@ impl<R: BufRead> DatumStream<R> {
         self.start += bytes;
     }
 
-    /// Reads more from the source; false at its end.
+    /// Reads more input into the buffer. Returns false at end of file.
     fn fill(&mut self) -> Result<bool, StreamError> {
         if self.start > 0 {
             self.buffer.drain(..self.start);
@@ -224,7 +224,7 @@ impl<R: BufRead> DatumStream<R> {
     }
 }
 
-/// Whether later lines within an unfinished datum begin like maps of their own.
+/// True if a later line of an unfinished datum looks like the start of a new op.
 fn contains_further_maps(bytes: &[u8]) -> bool {
     let mut later = bytes.split(|&byte| byte == b'\n').skip(1).map(<[u8]>::trim_ascii_start);
     later.any(|line| line.starts_with(b"{") || line.starts_with(b"#"))
@@ -235,7 +235,7 @@ fn contains_further_maps(bytes: &[u8]) -> bool {
 struct DatumScanner {
     depth: usize,
     inside: Inside,
-    /// In a word that begins with `#`: the tagged datum follows.
+    /// True if the latest word starts with `#`, so a tagged datum must follow it.
     tag: bool,
 }
 
@@ -259,12 +259,12 @@ impl DatumScanner {
         self.depth == 0 && !self.tag && self.inside == Inside::Word
     }
 
-    /// How many of these bytes still belong to the datum; none if it goes on after them.
+    /// Returns the offset at which the datum ends, or `None` if it continues past `bytes`.
     fn find_end(&mut self, bytes: &[u8]) -> Option<usize> {
         bytes.iter().enumerate().find_map(|(at, &byte)| self.ends(byte).map(|with| at + usize::from(with)))
     }
 
-    /// Whether the datum ends at this byte, and whether the byte belongs to it.
+    /// Scans one byte. Returns `Some` if the datum ends here, with `true` if it includes this byte.
     fn ends(&mut self, byte: u8) -> Option<bool> {
         match (self.inside, byte) {
             (Inside::Text, b'"') => return self.closed(),
@@ -320,7 +320,7 @@ mod tests {
 
     type All = (Vec<String>, Option<Torn>);
 
-    /// Reads the text in pieces of this size.
+    /// Reads `text` with a buffer of `piece` bytes.
     fn read(text: &str, piece: usize) -> Result<All, String> {
         let mut data = DatumStream::new(BufReader::with_capacity(piece, text.as_bytes()));
         let mut all = Vec::new();
@@ -336,7 +336,7 @@ mod tests {
         }
     }
 
-    /// Reads in pieces of several sizes, which must make no difference.
+    /// Reads with several buffer sizes and asserts that the results are equal.
     fn read_all(text: &str) -> Result<All, String> {
         let whole = read(text, 1 << 13);
         for piece in [1, 2, 3, 7] {
