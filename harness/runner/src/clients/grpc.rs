@@ -1,4 +1,4 @@
-//! The methods of gRPC that clients call with one request and one response.
+//! The gRPC methods that clients call with a single request and response.
 
 use connection::{Method, PROBE_TIMEOUT};
 use tokio::time::timeout;
@@ -18,7 +18,7 @@ methods! {
     TXN: etcd::TxnRequest => etcd::TxnResponse, "/etcdserverpb.KV/Txn";
     COMPACT: etcd::CompactionRequest => etcd::CompactionResponse, "/etcdserverpb.KV/Compact";
     LEASE_GRANT: etcd::LeaseGrantRequest => etcd::LeaseGrantResponse, "/etcdserverpb.Lease/LeaseGrant";
-    // A stream, which the node ends when it has answered the only request.
+    // This is a streaming method, but the node closes the stream after responding to our only request.
     LEASE_KEEP_ALIVE: etcd::LeaseKeepAliveRequest => etcd::LeaseKeepAliveResponse, "/etcdserverpb.Lease/LeaseKeepAlive";
     LEASE_REVOKE: etcd::LeaseRevokeRequest => etcd::LeaseRevokeResponse, "/etcdserverpb.Lease/LeaseRevoke";
     STATUS: etcd::StatusRequest => etcd::StatusResponse, "/etcdserverpb.Maintenance/Status";
@@ -32,7 +32,7 @@ methods! {
     LIST: read_models::ListRequest => read_models::ListResponse, "/events.v1.Projections/List";
 }
 
-/// Limits a call to the timeout of a probe.
+/// Runs a call with the probe timeout.
 pub(super) async fn probe_call<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let response = timeout(PROBE_TIMEOUT, call).await;
     response.map_err(|_| Status::deadline_exceeded(format!("no response within {PROBE_TIMEOUT:?}")))?

@@ -33,8 +33,9 @@ impl ClusterMap {
             .map(|pair| (Link::new(*pair[0], *pair[1]), self.nodes[pair[1]].peer))
     }
 
-    /// The folder of the run. This type is released and can get no field for it, so it follows from the folder of a node.
-    /// A program that has made the map itself may have no such folder; then that of the first node takes its place.
+    /// Returns the run directory. It is derived from a node's directory, because adding a field would break
+    /// this released type. A hand-built map may have no run directory, so this falls back to the first node's
+    /// directory.
     pub(crate) fn run_folder(&self) -> &Path {
         let first = self.nodes.values().next().expect("a cluster has a node");
         Folder::containing(&first.folder).unwrap_or(&first.folder)
@@ -48,16 +49,16 @@ impl ClusterMap {
     }
 }
 
-/// The addresses at which a node listens, and its folder.
+/// A node's listening addresses and directory.
 #[derive(Clone, Debug)]
 pub struct Endpoints {
-    /// For clients.
+    /// The address for clients.
     pub client: SocketAddr,
-    /// For the other nodes.
+    /// The address for other nodes.
     pub peer: SocketAddr,
-    /// For metrics and health.
+    /// The address for metrics and health checks.
     pub metrics: SocketAddr,
-    /// Its part of the run folder: its output, and `data`.
+    /// The node's subdirectory of the run directory, which holds its output and `data`.
     pub folder: PathBuf,
 }
 
@@ -68,17 +69,18 @@ impl Endpoints {
         Endpoints { client, peer: client, metrics: client, folder: PathBuf::new() }
     }
 
-    /// The folder for the node's data.
+    /// The node's data directory.
     pub fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
-    /// The folder through which the clocks and the disk of a node of ours are made to fail.
+    /// The directory of the control files that inject clock and disk faults into a bundled server.
     pub fn faults(&self) -> PathBuf {
         self.folder.join("faults")
     }
 
-    /// How many bytes the node had written and not synced, now or when it ended. Only a lossy disk counts them.
+    /// The number of unsynced bytes that the node has now, or had when it exited. Only a lossy disk counts
+    /// them.
     pub fn unsynced(&self) -> Option<u64> {
         std::fs::read_to_string(self.data().join(".unsynced")).ok()?.trim().parse().ok()
     }

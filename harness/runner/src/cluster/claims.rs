@@ -1,13 +1,13 @@
-//! Decides which node leads, from nodes that only answer yes or no.
+//! Picks the leader when each node only reports whether it is the leader itself.
 //!
-//! A leader that is cut off or paused may still say yes when its successor does, too. There are no terms to tell them
-//! apart, so the newest claim wins. The terms here only number the claims.
+//! A partitioned or paused leader may still claim leadership after its successor does. The nodes report no
+//! terms, so the newest claim wins. The terms in this module are just sequence numbers for the claims.
 
 use std::collections::BTreeMap;
 
 use nemesis::NodeId;
 
-/// The nodes of one role whose last answer was yes.
+/// The nodes of one role that currently claim to be the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     terms: BTreeMap<NodeId, u64>,
@@ -15,7 +15,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    /// Takes the answer of a node. Returns the term of its claim, if it has one.
+    /// Records whether a node claims leadership. Returns the term of its claim, if it has one.
     pub(crate) fn update(&mut self, node: NodeId, leads: bool) -> Option<u64> {
         if leads {
             if !self.terms.contains_key(&node) {
@@ -24,7 +24,8 @@ impl Claims {
             return self.terms.get(&node).copied();
         }
 
-        // If the newest claim ends, the one before it counts again. An old term would be taken for an outdated answer.
+        // If the newest claim is withdrawn, the previous one wins again. Give it a new term, or it would look
+        // stale.
         let was_newest = self.terms.remove(&node) == Some(self.last_term);
         let previous = self.terms.iter().max_by_key(|(_, term)| **term).map(|(node, _)| *node);
         if let Some(previous) = previous.filter(|_| was_newest) {

@@ -1,7 +1,8 @@
 //! The changes that a run must undo outside its own processes: custom faults, containers, and its data in an external cluster.
 //!
-//! Each item is written to `cleanup.json` in the run's folder before it exists, and is deleted there after it has been
-//! undone. The end of a run and [`heal`](crate::heal()), which is for a run that was killed, work through the same list in the same way.
+//! Each item is written to `cleanup.json` in the run directory before the change is made, and removed once it
+//! is undone. A run processes this list when it ends. If the run was killed, [`heal`](crate::heal()) does so
+//! instead.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -29,10 +30,10 @@ use crate::settings::secrets::Secrets;
 
 const FILE: &str = "cleanup.json";
 const FORMAT: u32 = 1;
-/// How long the end of a run tries to remove its data. The system may still be recovering from the last fault.
+/// How long a finished run retries removing its data. The system may still be recovering from the last fault.
 const RECOVERY: Duration = Duration::from_secs(20);
-/// A node that was healed may still carry out writes that it got during the fault, and no request tells when it is done.
-/// So data is removed once more after this time.
+/// The delay before data is removed a second time. A healed node may still execute writes that it received
+/// during the fault, and there is no way to ask when it has finished.
 const LATE_WRITES: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,7 +47,7 @@ struct Record {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Item {
-    /// A fault of the user on one node, with the command that heals it.
+    /// A custom fault on one node, with the command that heals it.
     Fault {
         name: String,
         command: Vec<String>,
@@ -65,7 +66,7 @@ pub(crate) enum Item {
     Containers { socket: PathBuf, label: String },
 }
 
-/// What could not be undone, and why.
+/// An item that could not be undone, with the reason.
 #[derive(Debug, thiserror::Error)]
 enum Left {
     #[error("{what} ({why})")]
@@ -93,7 +94,7 @@ impl Item {
         }
     }
 
-    /// Returns what was undone, or else what is left and why.
+    /// Undoes the item, and returns a description of what was done.
     async fn undo(&self, cleanup: &Cleanup, retry_for: Duration) -> Result<String, Left> {
         let Cleanup { folder, clients, secrets, .. } = cleanup;
         let run_folder = folder.path();
@@ -159,11 +160,11 @@ async fn remove_data(data: &ForeignData, run_folder: &Path, retry_for: Duration)
     }
 }
 
-/// The list of one run. Clones share it.
+/// A run's list of pending cleanup. Clones share the list.
 #[derive(Clone)]
 pub(crate) struct Cleanup {
     folder: Folder,
-    /// An item names its client only by the scheme of its URL.
+    /// Looks up the client for a data item, which records only a URL.
     clients: FindClient,
     /// The secrets to redact from errors. Empty in `harness heal`, which doesn't know the run's secrets.
     secrets: Arc<Secrets>,
@@ -173,11 +174,11 @@ pub(crate) struct Cleanup {
 #[derive(Default)]
 struct State {
     items: Vec<Item>,
-    /// Whether a fault of the user has ever begun.
+    /// True if a custom fault was ever injected.
     had_fault: bool,
-    /// Keeps two `harness heal` commands apart. A run needs no lock here, because its `Folder` holds one.
+    /// Excludes concurrent `harness heal` commands. A run needs no lock here, because its `Folder` holds one.
     _lock: Option<File>,
-    /// Each item that could not be undone, with the reason. None until that was tried.
+    /// The items that could not be undone, with reasons. `None` until cleanup has been attempted.
     left: Option<Vec<String>>,
 }
 
@@ -186,7 +187,7 @@ impl Cleanup {
         Cleanup { folder, clients, secrets, state: Arc::default() }
     }
 
-    /// The list that an earlier run has left in its folder. That run must have ended.
+    /// Reads the list that an earlier run left in its directory. Fails if that run is still in progress.
     pub(crate) fn read(folder: Folder, clients: FindClient) -> Result<Cleanup, Error> {
         let lock = Some(lock(folder.path())?);
         let items = read_items(&folder.file(FILE))?;
@@ -212,7 +213,7 @@ impl Cleanup {
         self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
     }
 
-    /// Records data that is about to be created, if an attempt shows that it can be removed again.
+    /// Records data that is about to be created. Tries a removal first, and fails if that doesn't work.
     pub(crate) async fn add_data(&self, data: &ForeignData) -> Result<(), Error> {
         let password = Some(data.remote.login.password.clone());
         let item = Item::Data { url: data.remote.url.to_string(), prefix: data.prefix.clone(), password };
@@ -226,11 +227,11 @@ impl Cleanup {
         self.add(item)
     }
 
-    /// A line for each other run in the same output folder that has ended and left something.
+    /// Returns a warning for each finished run in the same output directory that still needs cleanup.
     pub(crate) fn of_other_runs(&self) -> Vec<String> {
         let within =
             |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        // The folder of a run is `OUT/GROUP/NAME`.
+        // A run directory is `OUT/GROUP/NAME`.
         let out = self.folder.path().parent().and_then(Path::parent);
         let groups = out.into_iter().flat_map(within);
         let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
@@ -249,7 +250,7 @@ impl Cleanup {
         self.write(&state.items)
     }
 
-    /// Whether a fault is not known to be healed.
+    /// True if a custom fault may still be active.
     pub(crate) fn has_faults(&self) -> bool {
         self.state().items.iter().any(|item| matches!(item, Item::Fault { .. }))
     }
@@ -262,7 +263,7 @@ impl Cleanup {
         self.left()
     }
 
-    /// The newest item comes first, so faults are healed before data is removed.
+    /// Undoes all items, newest first, so that faults are healed before data is removed.
     pub(crate) async fn undo_all(&self, retry_for: Duration, tell: &(dyn Fn(&str) + Sync)) {
         let items = self.state().items.clone();
         let mut left = Vec::new();
@@ -275,7 +276,7 @@ impl Cleanup {
             match undone {
                 Ok(done) => {
                     tell(&done);
-                    // A list that is too long does no harm: each item can be undone twice.
+                    // A stale entry is harmless, because undoing an item is idempotent.
                     if let Err(error) = self.remove(item) {
                         tracing::warn!("could not update the list of pending cleanup: {error}");
                     }
@@ -329,7 +330,7 @@ fn lock(folder: &Path) -> Result<File, Error> {
     }
 }
 
-/// A missing file has no items.
+/// Reads the items in a cleanup file. A missing file counts as empty.
 fn read_items(path: &Path) -> Result<Vec<Item>, Error> {
     let content = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

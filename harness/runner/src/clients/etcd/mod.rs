@@ -1,16 +1,16 @@
 //! A client for the etcd v3 API, and a table of the errors that mean `fail`.
 //!
-//! The workload [says](workload::store) which calls an op takes: up to three, to the same node. Each call is
-//! made once. A retry would turn a definite answer into a guess: the first attempt may take effect although the
-//! second was refused. So neither this code nor its library retries, and every error means one of two outcomes:
+//! The workload [decides](workload::store) which calls an op makes: up to three, all to the same node.
+//! Neither this code nor its gRPC library retries a call, because the first attempt could take effect even if
+//! the second is rejected. Every error maps to one of two outcomes:
 //!
-//! * *fail*: the op certainly did not happen. Either the request was never sent, because there was no
-//!   connection, or the error is in the closed table [`DEFINITE`]. Code **and** text must agree, so that an
-//!   error that is made up on the way is not taken for the node's answer.
-//! * *info*: all other errors. An unnecessary `info` makes the check weaker; a wrong `fail` makes it wrong.
+//! * *fail*: the op definitely did not happen. Either there was no connection, so the request was never sent,
+//!   or the error is listed in [`DEFINITE`]. Both the code and the message must match, so that a transport
+//!   error isn't mistaken for the node's response.
+//! * *info*: all other errors. An unnecessary `info` only weakens the check, but a wrong `fail` makes it
+//!   unsound.
 //!
-//! A call that only reads changes nothing. If it is not answered, the op is `fail`, and its process can
-//! continue.
+//! A read-only call changes nothing. If it gets no response, the op is `fail`, and its process can continue.
 
 mod members;
 pub(crate) mod membership;
@@ -50,18 +50,17 @@ use crate::cluster::membership::Membership as _;
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
-/// The errors after which an op certainly did not happen, in etcd's words. The node checked the request and
-/// refused it, or knew no leader for it, before anything could take effect.
+/// The etcd errors that prove that an op did not happen. The node rejected the request, or had no leader,
+/// before anything could take effect.
 ///
-/// The table must hold for `raft-node` and for etcd from 3.4 on. It is shorter than the list of errors that
-/// sound definite:
-/// * `etcdserver: mvcc: database space exceeded` is missing. etcd checks the space twice; if it runs out
-///   between the check and the log, the put is executed *and* answered with that error.
-/// * `etcdserver: rpc not supported for learner` is missing. What a learner refuses differs between versions,
-///   and clients of a run do not talk to learners.
+/// The table must hold for `raft-node` and for etcd 3.4 and later. It omits two errors that sound definite:
+/// * `etcdserver: mvcc: database space exceeded`. etcd checks its quota twice. If only the second check
+///   fails, it executes the put *and* returns this error.
+/// * `etcdserver: rpc not supported for learner`. Versions differ in which requests a learner rejects, and a
+///   run's clients don't talk to learners.
 ///
-/// `etcdserver: too many requests` has two codes: etcd checks this before it proposes anything, but sends
-/// `Unknown` in place of the right code.
+/// `etcdserver: too many requests` is listed with two codes. etcd raises it before proposing anything, but
+/// sends `Unknown` instead of the right code.
 pub const DEFINITE: [(Code, &str); 11] = [
     (Code::InvalidArgument, "etcdserver: key is not provided"),
     (Code::InvalidArgument, "etcdserver: key not found"),
@@ -76,7 +75,7 @@ pub const DEFINITE: [(Code, &str); 11] = [
     (Code::Unavailable, "etcdserver: no leader"),
 ];
 
-/// The protocol etcd v3, of `raft-node` and etcd.
+/// The etcd v3 protocol, which `raft-node` and etcd speak.
 pub struct Etcd;
 
 pub(crate) const CLIENT: ClientEntry = ClientEntry {
@@ -156,9 +155,9 @@ impl Protocol for Etcd {
 struct Client {
     node: Channel,
     reads: Reads,
-    /// At most one for each group of keys.
+    /// The open watch streams, at most one per key range.
     watches: Vec<watch::Stream>,
-    /// Present in a store that has other keys, too.
+    /// The run's namespace, if the store is an external cluster that holds other keys too.
     namespace: Option<Arc<running::Namespace>>,
 }
 
@@ -179,8 +178,8 @@ impl Client {
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let limit = pending.timeout();
         let deadline = Instant::now() + limit;
-        // Only ops that are reads: a change must be based on a linearizable read, or the client refuses what
-        // the node would do.
+        // Only `read` ops may use local reads. A write must be based on a linearizable read, or the client
+        // could reject an op because of stale data.
         let serializable = self.reads == Reads::Local && pending.asked().1.f == "read";
         let token = match timeout_at(deadline, self.token()).await {
             Ok(Ok(token)) => token,
@@ -231,7 +230,7 @@ impl Client {
         result
     }
 
-    /// The outer error is that of the call; the inner one means that the response is invalid.
+    /// Makes one call. The outer error is a gRPC failure, and the inner error is an invalid response.
     async fn call(
         &mut self,
         call: Call,
@@ -279,7 +278,8 @@ impl Client {
         }
     }
 
-    /// The stream is kept only if the call succeeds.
+    /// Receives a watch's next events, reusing its stream if that is at the right revision. An error closes
+    /// the stream.
     async fn watch(&mut self, watch: &Watch) -> Result<Reply, Status> {
         let known = self.watches.extract_if(.., |stream| stream.keys == watch.keys).next();
         let stream = match known.filter(|stream| Some(stream.next) == watch.from) {
@@ -296,7 +296,7 @@ fn done(header: Option<wire::etcdserverpb::ResponseHeader>) -> Reply {
     Reply { revision: messages::revision(header.as_ref()), answer: Answer::Done }
 }
 
-/// The errors that workloads take as answers.
+/// Converts an error that workloads treat as a regular result, such as a missing lease.
 fn answer_in(status: &Status) -> Option<Answer> {
     match (status.code(), status.message()) {
         (Code::NotFound, "etcdserver: requested lease not found") => Some(Answer::NoLease),
@@ -318,7 +318,7 @@ fn classify(pending: &mut dyn PendingOp, changes: bool, status: &Status) {
     }
 }
 
-/// Whether the request may have been sent. It was not if there was no connection.
+/// True if the request may have been sent. Only a failure to connect rules that out.
 pub(crate) fn was_sent(status: &Status) -> bool {
     !causes(status).any(<dyn std::error::Error>::is::<ConnectError>)
 }

@@ -38,7 +38,7 @@ impl protocol::Probe for Probe {
         answer.map(|answer| Some(answer.ok()?.ok()?.into())).boxed()
     }
 
-    /// Whether it answers a linearizable read. For that it needs a leader, and the leader a quorum.
+    /// True if the node serves a linearizable read, which requires a leader with a quorum.
     fn serves(&self) -> BoxFuture<'_, bool> {
         self.refusal().map(|refusal| refusal.is_none()).boxed()
     }

@@ -1,9 +1,9 @@
 //! Compares the data of all nodes at the end of a run.
 //!
-//! Clients see single results, and a node with different data may not be asked for it before the run ends. But
-//! all nodes of a replicated store must hold the same data at the same revision, and etcd's API returns a hash
-//! of it. So all nodes are asked for their hash at the latest revision that all of them have reached. Nodes
-//! that do not answer are left out: the run checks separately whether nodes serve.
+//! Clients can miss a diverged node if they never read the affected keys from it. But all replicas must hold
+//! the same data at the same revision, and etcd's API can hash that data. This module compares the hashes at
+//! the latest revision that all nodes have reached. It skips nodes that don't respond, because the run checks
+//! availability separately.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use crate::clients::grpc::{HASH_KV, RANGE};
 /// How long a node may take to read all of its data.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The first difference between two nodes, in a sentence.
+/// Describes the first difference between two nodes, if there is one.
 pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
     let now = hashes(addresses, 0).await;
     let revisions = now.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
@@ -36,7 +36,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
     Some(key.map_or_else(|| sentence.clone(), |key| format!("{sentence}; {key}")))
 }
 
-/// All keys that a node has at a revision, in its own state.
+/// Reads all keys at `revision` from the node's local state.
 async fn all_at(address: SocketAddr, revision: i64) -> Option<Vec<KeyValue>> {
     // The range of all keys.
     let request = RangeRequest {
@@ -49,9 +49,9 @@ async fn all_at(address: SocketAddr, revision: i64) -> Option<Vec<KeyValue>> {
     Some(timeout(TIMEOUT, RANGE.call(&channel(address), request)).await.ok()?.ok()?.kvs)
 }
 
-/// Such as ``key `x` is `3` (revision 7) on n1, and missing on n2``: of all keys that differ, the one that was
-/// written first. A node that has skipped a write has other revisions from then on, so many later keys differ
-/// too.
+/// Describes the differing key that was written first, for example ``key `x` is `3` (revision 7) on n1, and
+/// missing on n2``. Later differences are less useful, because a skipped write shifts all of a node's later
+/// revisions.
 fn oldest_difference(one: (NodeId, &[KeyValue]), other: (NodeId, &[KeyValue])) -> Option<String> {
     let value = |found: &KeyValue| (found.value.to_vec(), found.mod_revision);
     let [here, there] = [one.1, other.1]
@@ -82,8 +82,8 @@ async fn hashes(addresses: &BTreeMap<NodeId, SocketAddr>, revision: i64) -> Vec<
     join_all(all).await.into_iter().flatten().collect()
 }
 
-/// The first two nodes whose hashes differ. Nodes that are compacted to different revisions may hold different
-/// data.
+/// Finds a node whose hash differs from the first node's. Hashes are comparable only if both nodes have
+/// compacted to the same revision.
 fn differing(revision: i64, answers: &[(NodeId, HashKvResponse)]) -> Option<(NodeId, NodeId, String)> {
     let (first, one) = answers.first()?;
     let same =

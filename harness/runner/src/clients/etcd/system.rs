@@ -1,4 +1,4 @@
-//! `raft-node`. It takes the flags of etcd, and one more for the proxies.
+//! Launches `raft-node`, which takes etcd's flags plus `--peer-dial` for the proxies.
 
 use nemesis::{Kind, NodeId};
 use nemesis_net::Launch;
@@ -10,7 +10,7 @@ use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
 use crate::settings::plan::Plan;
 
-/// `raft-node`: unless another build is given, the server in this program.
+/// The `raft-node` system. Runs the bundled server unless the plan names another binary.
 pub struct Raft;
 
 impl System for Raft {
@@ -36,9 +36,10 @@ impl System for Raft {
 
     fn variations(&self) -> Vec<Variation> {
         vec![
-            // More elections fit into a run.
+            // Short timeouts fit more elections into a run.
             Variation::of(&[("heartbeat-interval", &["20"]), ("election-timeout", &["100"])]),
-            // A killed process loses nothing on a real disk. Slow syncs leave more to lose, but an election must fit a few.
+            // Killing a process loses no writes on a real disk, so use a lossy one. Slow syncs leave more
+            // data unsynced, but several syncs must fit in an election timeout.
             Variation::of(&[
                 ("disk", &["lossy"]),
                 ("n1:sync-delay", &["0", "25"]),
@@ -49,7 +50,7 @@ impl System for Raft {
             Variation::of(&[
                 ("snapshot-count", &["20", "150"]),
                 ("snapshot-catchup-entries", &["5", "20"]),
-                // With small pieces, a small snapshot takes as many messages as a large one.
+                // Small chunks split even a small snapshot into many messages.
                 ("snapshot-piece", &["512", "262144"]),
             ]),
             Variation::of(&[("wal-segment-size", &["4096", "65536"])]),

@@ -1,4 +1,4 @@
-//! Outcomes of ops after answers, errors and timeouts.
+//! Tests how responses, errors and timeouts map to op outcomes.
 
 use std::sync::Mutex;
 
@@ -40,7 +40,7 @@ async fn invoke<W: Askable>(
     open_op::ask(&mut *client, workload, None, op).await
 }
 
-/// A client whose calls all end with this error. The flag tells whether they could change something.
+/// A client whose calls all fail with this status. The flag is true if the calls are writes.
 struct Refused(bool, Status);
 
 impl protocol::Client for Refused {
@@ -70,7 +70,7 @@ async fn only_errors_of_the_table_mean_fail() {
             (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
             (Code::Unavailable, "transport error"),
             (Code::Unknown, "h2 protocol error: error reading a body from connection"),
-            // The right text with another code is not the node's answer.
+            // Both the code and the message must match exactly.
             (Code::Unknown, "etcdserver: no leader"),
             (Code::Unavailable, "etcdserver: no leader yet"),
         ];
@@ -138,14 +138,14 @@ enum Said {
     Nothing,
 }
 
-/// A node without keys, which answers its first transaction with `says`.
+/// A mock node with no keys, which responds to its first transaction with `says`.
 struct Node {
     looks: bool,
     says: Mutex<Option<Said>>,
 }
 
 impl Node {
-    /// Starts it, and returns its address.
+    /// Starts the node and returns its address. If `looks` is false, reads time out.
     async fn start(looks: bool, says: Said) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -194,7 +194,7 @@ impl Kv for Node {
     }
 }
 
-/// A transfer takes two calls: it reads the accounts, and changes them.
+/// Runs a transfer, which makes one call to read the accounts and one to update them.
 async fn transfer(looks: bool, says: Said) -> Result<Outcome<bank::Ret>, ClientError> {
     let address = Node::start(looks, says).await;
     invoke(&Banks::default(), address, &bank::Op::Transfer { from: 0, to: 1, amount: 4 }).await

@@ -20,31 +20,31 @@ use workload::store::{Answer, Events, KeyValue, Keys, Reply, Revision, Watch};
 use super::messages::{key_value, range_request, revision};
 use crate::clients::grpc::RANGE;
 
-/// How long an op waits for the first message. etcd sends events of the past every 100 ms.
+/// How long an op waits for the first message. etcd sends historical events every 100 ms.
 const WAIT: Duration = Duration::from_millis(150);
 
 /// An open stream with one watch.
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) keys: Keys,
-    /// The revision at which it goes on.
+    /// The revision at which the stream resumes.
     pub(super) next: Revision,
     present: Present,
     requests: mpsc::Sender<RequestUnion>,
     responses: Streaming<WatchResponse>,
 }
 
-/// For a watch from the present: the revisions that the store made while the watch was created, until another event has
-/// arrived.
+/// The revisions that were written while a watch without a start revision was being created. Cleared once an
+/// event outside this range arrives.
 ///
-/// Since 3.5.22 and 3.6.2, etcd reads the revision of its first response after it has started the watch. So the first events
-/// can have that revision or an earlier one. They are dropped, since the watch is recorded as beginning at the next. An
-/// event from before the request is kept, so that the checker sees it.
+/// Since 3.5.22 and 3.6.2, etcd starts the watch before it reads the revision for its first response, so the
+/// first events can be at or below that revision. We drop them, because the history records the watch as
+/// starting at the next revision. An event from before the request is kept, so that the checker sees it.
 #[derive(Debug)]
 struct Present(Option<RangeInclusive<Revision>>);
 
 impl Present {
-    /// These events, without those that precede the watch.
+    /// Drops the leading events that were concurrent with the creation of the watch.
     fn admit(&mut self, events: Vec<mvccpb::Event>) -> Vec<KeyValue> {
         let is_concurrent =
             |event: &KeyValue| self.0.as_ref().is_some_and(|span| span.contains(&event.modified));
@@ -100,13 +100,14 @@ impl Stream {
         Ok(Stream { keys: watch.keys.clone(), next, present, requests, responses })
     }
 
-    /// Takes what has arrived, up to a progress note. Returns itself, unless the watch has ended.
+    /// Collects the events that have arrived, up to a progress notification. Also returns the stream, unless
+    /// the watch has ended.
     pub(super) async fn receive(
         mut self,
         requests_progress: bool,
     ) -> Result<(Reply, Option<Stream>), Status> {
         if requests_progress {
-            // If the queue is full, a request is under way.
+            // If the queue is full, a request is already pending.
             let _ = self.requests.try_send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
         let mut got = Events { from: self.next, events: Vec::new(), progress: None };
@@ -136,7 +137,7 @@ impl Stream {
 mod tests {
     use super::*;
 
-    /// The revisions that are admitted of a response with these.
+    /// Passes events with these revisions to `admit`, and returns the revisions that it keeps.
     fn admitted(present: &mut Present, revisions: &[i64]) -> Vec<i64> {
         let event = |&mod_revision: &i64| mvccpb::Event {
             kv: Some(mvccpb::KeyValue { mod_revision, ..Default::default() }),

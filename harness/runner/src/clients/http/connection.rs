@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::AnyError;
 use super::request::Request;
 
-/// The longest body of a response, in bytes.
+/// The maximum size of a response body, in bytes.
 const MAX_BODY: usize = 64 << 20;
 
 pub(super) struct Connection {
@@ -22,7 +22,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// The old connection if it can take a request, and else a new one.
+    /// Reuses `old` if it can take another request, and otherwise opens a new connection.
     pub(super) async fn ready(
         old: Option<Connection>,
         transport: &Transport,

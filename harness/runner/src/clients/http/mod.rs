@@ -1,8 +1,9 @@
-//! The protocol `http`: each op is one request or a few, as the system file describes them.
+//! The `http` protocol. Each op sends one or more requests that the system file defines.
 //!
-//! A request is sent once, and no redirect is followed. An op has failed only if none of its requests can have changed
-//! anything: each was not sent, or only reads, or has a status of which the file says so. Any other status, a timeout, a
-//! broken connection or a truncated body leaves the outcome open.
+//! The client doesn't retry requests or follow redirects. An op is `fail` only if none of its requests can
+//! have changed anything. That holds for a request that was never sent, is read-only, or got a status that
+//! the file declares to have no effect. After an unexpected status, a timeout, a broken connection or a
+//! truncated body, a write's outcome is unknown.
 
 mod client;
 mod connection;
@@ -33,7 +34,7 @@ use crate::settings::secrets::Secrets;
 
 type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The values of the file's options for a node.
+/// Returns the values of the system file's options for a node.
 pub(crate) type OptionsOf = Box<dyn Fn(NodeId, &Endpoints) -> Placeholders + Send + Sync>;
 
 /// The protocol, with the requests of one system file.
@@ -44,12 +45,13 @@ pub(crate) struct Http {
     pub(crate) options: OptionsOf,
 }
 
-/// What all clients share.
+/// The state that all clients share.
 pub(crate) struct Service {
     pub(crate) api: Arc<HttpApi>,
     pub(crate) transport: Transport,
     pub(crate) secrets: Arc<Secrets>,
-    /// The least time for a login. Checking a password is slow on purpose, and all clients log in at once.
+    /// The minimum timeout for a login. Password checks are deliberately slow, and all clients log in
+    /// concurrently.
     pub(crate) login_timeout: Duration,
     pub(crate) latest_pages: LatestPages,
     /// The hint about the first cookie that was ignored because of its domain. It is printed once.

@@ -1,4 +1,4 @@
-//! Builds a request from its description in the file.
+//! Builds a request from its template in the system file.
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST};
@@ -14,7 +14,8 @@ use crate::settings::secrets::percent_encoded;
 
 pub(super) type Request = http::Request<Full<Bytes>>;
 
-/// The request with these values of its placeholders. A header that lacks a value is left out.
+/// Builds a request by filling its placeholders from `values`. Omits a header if one of its placeholders has
+/// no value.
 pub(super) fn build(kind: &HttpRequest, values: &Value, host: &str) -> Result<Request, AnyError> {
     let mut request =
         http::Request::builder().method(&kind.method).uri(path_of(kind, values)?).header(HOST, host);
@@ -54,14 +55,15 @@ fn path_of(kind: &HttpRequest, values: &Value) -> Result<String, AnyError> {
     }
 
     let path = fill_arguments(&kind.path, values, |value| percent_encoded(&text_of(value)));
-    // No encoding keeps a server from resolving these.
+    // Reject `.` and `..` segments, which a server may resolve even if they are percent-encoded.
     if path.split('?').take(1).flat_map(|path| path.split('/')).any(|segment| matches!(segment, "." | "..")) {
         return Err(format!("{path} would lead to another path").into());
     }
     Ok(path)
 }
 
-/// A string that is only a placeholder becomes the argument, with its type.
+/// Fills the placeholders in a JSON template. A string that is just one placeholder keeps the argument's
+/// type, so `"{row}"` can become the number 7.
 fn fill_json(template: &Value, arguments: &Value) -> Value {
     match template {
         Value::String(text) => {
@@ -95,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// The request of an op with these keys, and the arguments `name` and `row`.
+    /// Builds the request of an op that has these TOML keys and the arguments `name` and `row`.
     fn built(keys: &str, name: &str) -> Result<Request, AnyError> {
         let text = format!(
             "protocol = 'http'\nstart = ['x']\n[op.a]\narguments = {{ name = 'uuid', row = 'unique' }}\n{keys}"

@@ -1,7 +1,7 @@
 //! A client for the API of `KurrentDB` (`EventStoreDB`), which `event-store` speaks too.
 //!
-//! Appends use the call `BatchAppend`, where an error is part of the response. So it certainly comes from the
-//! server. With the other calls, a lost connection can look like a refusal.
+//! Appends use `BatchAppend`, which reports errors inside the response, so they definitely come from the
+//! server. With the other calls, a lost connection can look like a rejection.
 
 mod login;
 mod probe;
@@ -54,7 +54,7 @@ use crate::settings::plan::Reads;
 
 /// How long a read of all events may take.
 const LONG: std::time::Duration = std::time::Duration::from_secs(20);
-/// How long a subscription lasts at most, and how many events it reads.
+/// The maximum duration of a subscription. The next constant limits its number of events.
 const FOLLOWED: std::time::Duration = std::time::Duration::from_millis(500);
 const MOST_FOLLOWED: usize = 2000;
 /// The largest message that a client accepts.
@@ -68,12 +68,12 @@ pub struct Kurrent {
 }
 
 impl Kurrent {
-    /// With projections, which only `event-store` has in this form.
+    /// The protocol of `event-store`, including its own projections API.
     pub const EVENT_STORE: Kurrent = Kurrent {
         workloads: &[workload::Name::Events, workload::Name::Subscription, workload::Name::Projection],
         has_audit: true,
     };
-    /// What every event store has.
+    /// The subset that every compatible server supports.
     pub const KURRENT: Kurrent =
         Kurrent { workloads: &[workload::Name::Events, workload::Name::Subscription], has_audit: false };
 }
@@ -149,9 +149,9 @@ struct Client {
 /// The outcome of an op.
 enum Heard<R = Ret> {
     Answer(R),
-    /// It certainly did not happen.
+    /// The op definitely did not happen.
     Refusal(String),
-    /// It may have happened.
+    /// The op may have happened.
     Doubt(String),
 }
 
@@ -225,7 +225,7 @@ impl Client {
             Ok(Some(answer)) => answer,
             Ok(None) => return Ok(Heard::Doubt("the call ended without a response".to_owned())),
             Err(status) if !was_sent(&status) => return Ok(Heard::Refusal(told(&status))),
-            // The call has no other append.
+            // The batch holds only this append, so a rejected call wrote nothing.
             Err(status) if is_refusal(&status) => return Ok(Heard::Refusal(told(&status))),
             Err(status) => return Ok(Heard::Doubt(told(&status))),
         };
@@ -293,7 +293,7 @@ impl Client {
 }
 
 impl Client {
-    /// Subscribes until it has caught up, has enough events or the time is up.
+    /// Reads from a new subscription until it catches up, reaches the event limit or times out.
     async fn follow(
         &mut self,
         stream: &Key,
@@ -349,7 +349,7 @@ fn record<O: Operation>(
     Ok(())
 }
 
-/// Whether a node that knows no leader has ended a call, without having tried.
+/// True if the node rejected the call without executing it, because it isn't the leader or knows no leader.
 fn is_refusal(status: &Status) -> bool {
     let names_leader = status.metadata().get("exception").is_some_and(|name| name == "not-leader");
     names_leader || (status.code() == Code::Unavailable && status.message() == "no leader")
@@ -365,7 +365,7 @@ fn told(status: &Status) -> String {
     }
 }
 
-/// The id of an event or of a call.
+/// Converts a number to a UUID, for use as an event ID or a correlation ID.
 fn id(number: u64) -> Uuid {
     let least_significant_bits = number.cast_signed();
     Uuid {
@@ -385,7 +385,7 @@ fn append(stream: &Key, expected: Expected, events: &[u64]) -> BatchAppendReq {
     append_of("event", stream, expected, events)
 }
 
-/// Appends events of this type, each with its number and its data.
+/// Builds a request that appends events of type `kind`, given as pairs of ID and data.
 fn append_of(kind: &str, stream: &Key, expected: Expected, events: Vec<(u64, String)>) -> BatchAppendReq {
     let metadata = [("type", kind), ("content-type", "application/json")];
     let metadata = metadata.map(|(key, value)| Pair { key: key.into(), value: value.to_owned().into() });
@@ -413,7 +413,8 @@ fn append_of(kind: &str, stream: &Key, expected: Expected, events: Vec<(u64, Str
     }
 }
 
-/// Reads a stream, or all events except those of the store itself.
+/// Builds a request that reads one stream, or all events outside system streams. With `last`, it reads that
+/// many events backwards from the end.
 pub(crate) fn read(stream: &Key, last: Option<u64>) -> ReadReq {
     use read_req::all_options::AllOption;
     use stream_options::RevisionOption;
@@ -457,7 +458,8 @@ pub(crate) fn read(stream: &Key, last: Option<u64>) -> ReadReq {
     }
 }
 
-/// Subscribes to a stream, or to all events, after this place; optionally only to streams with this prefix.
+/// Builds a request that subscribes to one stream or to all events, starting after the given revision or
+/// position. `prefix` filters a subscription to all events by stream name.
 fn follow(stream: &Key, after: Option<u64>, prefix: Option<&str>) -> ReadReq {
     use read_req::all_options::AllOption;
     use stream_options::RevisionOption;

@@ -55,7 +55,7 @@ impl Probe {
         let leader = members.iter().find(|member| member.state() == VNodeState::Leader && member.is_alive);
         Some(NodeStatus {
             member: number(own.or(members.first())?),
-            // The API has no number that is higher for later leaders.
+            // The gossip API has no equivalent of a term.
             term: 0,
             leader: leader.map_or(0, number),
             version: features.ok()?.into_inner().event_store_server_version,
@@ -80,7 +80,7 @@ impl protocol::Probe for Probe {
         async move { timeout(PROBE_TIMEOUT, self.read_status()).await.ok()? }.boxed()
     }
 
-    /// Whether it answers a linearizable read.
+    /// True if the node serves a linearizable read.
     fn serves(&self) -> BoxFuture<'_, bool> {
         self.refusal().map(|refusal| refusal.is_none()).boxed()
     }

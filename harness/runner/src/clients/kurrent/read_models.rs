@@ -1,4 +1,4 @@
-//! Transfers and balances: the part of the client for the projections of `event-store`.
+//! Executes the transfers and balance queries that test `event-store`'s projections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,16 +37,16 @@ key = "data.to"
 sum.balance = "data.amount"
 "#;
 
-/// How long it may take until each transfer has its receipt.
+/// How long to wait for every transfer to get a receipt.
 const RECEIPTS: Duration = Duration::from_secs(10);
 /// After this many queries, a client replaces the projection.
 const REPLACED_EVERY: u64 = 100;
 
-/// The clients of the services for projections.
+/// The gRPC clients for the projection services.
 pub(super) struct ReadModels {
     channel: Channel,
     client: QueriesClient<Channel>,
-    /// How many queries there were. Before the first one, the client creates the projection.
+    /// The number of queries so far. The client creates the projection before the first one.
     queries: u64,
     reads: Reads,
 }
@@ -56,11 +56,11 @@ impl ReadModels {
         ReadModels { client: QueriesClient::new(channel.clone()), channel, queries: 0, reads }
     }
 
-    /// The balance of an account, and the position that it includes.
+    /// Returns an account's JSON record, if any, and the position that the projection has reached.
     async fn balance(&mut self, account: &Key, after: Option<u64>) -> Result<(Option<String>, u64), Status> {
         if self.queries == 0 {
             match CREATE.call(&self.channel, CreateRequest { definition: DEFINITION.to_owned() }).await {
-                // It was replaced meanwhile.
+                // Another client has already replaced the projection.
                 Err(status) if status.code() == Code::AlreadyExists => {}
                 created => drop(created?),
             }
@@ -81,12 +81,12 @@ impl ReadModels {
 }
 
 impl ReadModels {
-    /// Replaces the projection by a new version, which computes the same. Queries continue meanwhile, and each transfer must
-    /// still have one receipt.
+    /// Replaces the projection with an equivalent new version in the background. Queries continue meanwhile,
+    /// and each transfer must still get exactly one receipt.
     fn replace(&self) {
         let definition = format!("{}# {}", DEFINITION.replace("emit_from = \"start\"\n", ""), self.queries);
         let channel = self.channel.clone();
-        // The result does not matter: a replacement that ends halfway must do no harm either.
+        // Ignore the result, because an interrupted replacement must be harmless too.
         tokio::spawn(async move {
             REPLACE.call(&channel, ReplaceRequest { definition, version: None }).await.is_ok()
         });
@@ -98,7 +98,7 @@ fn invalid(what: impl Into<String>) -> InvalidResponse {
 }
 
 impl Client {
-    /// Carries out an op of the workload `projection`.
+    /// Executes an op of the `projection` workload.
     pub(super) async fn transfer_or_query(
         &mut self,
         key: &Key,
@@ -149,7 +149,7 @@ impl Client {
         }
     }
 
-    /// All transfers, by position, once each of them has its receipt.
+    /// Waits until every transfer has a receipt, then returns the transfers in position order.
     async fn transfers(&mut self) -> Result<Result<Vec<(u64, Transfer)>, InvalidResponse>, Status> {
         let end = Instant::now() + RECEIPTS;
         loop {

@@ -1,7 +1,7 @@
 //! Checks all stored data at the end of a run.
 //!
-//! Each node of `event-store` can compare its event files, its projections and their output with the events. So a fault that no
-//! client saw is found, too: a wrong state file, or an event that was emitted twice.
+//! Each `event-store` node can verify its event files, its projections and their output against the events.
+//! This finds damage that no client saw, such as a wrong state file or an event that was emitted twice.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,13 +18,13 @@ use wire::read_models::{ListRequest, VerifyRequest};
 use crate::clients::etcd::channel;
 use crate::clients::grpc::LIST;
 
-/// How long a node may take for the next part of its check. One that takes longer, or does not answer, is left out: the run
-/// checks separately whether nodes serve.
+/// How long to wait for the next message of a node's check. A node that is slower or unreachable is skipped,
+/// because the run checks availability separately.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long it may take until all emitted events are stored.
+/// How long to wait for projections to catch up and store their emitted events.
 const OUTPUT: Duration = Duration::from_secs(10);
 
-/// The first fault of a node, in a sentence.
+/// Describes the first problem that a node finds in its data.
 pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
     let all = addresses.iter().map(|(node, address)| async move {
         let fault = match fault(*address).await {
@@ -45,7 +45,7 @@ pub(super) async fn reports_damage(address: SocketAddr) -> bool {
     }
 }
 
-/// Whether the node did not answer, which says nothing about its data.
+/// True if the node didn't respond, which says nothing about its data.
 fn is_absent(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown)
 }
@@ -53,7 +53,7 @@ fn is_absent(status: &Status) -> bool {
 async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
     let channel = channel(address);
     let listed = LIST.call(&channel, ListRequest::default()).await?;
-    // Those of the workloads can apply every event.
+    // The workloads' projections can apply every event, so none of them should have failed.
     if let Some((name, why)) = listed.projections.into_iter().find_map(|one| Some((one.name, one.failure?))) {
         return Ok(Some(format!("`{name}` has {why}")));
     }
@@ -67,7 +67,7 @@ async fn fault(address: SocketAddr) -> Result<Option<String>, Status> {
     verify(channel).await
 }
 
-/// Lets a node compare its files with its events. Returns the first fault.
+/// Asks a node to verify its files against its events. Returns the first problem.
 async fn verify(channel: Channel) -> Result<Option<String>, Status> {
     let mut messages = ProjectionsClient::new(channel).verify(VerifyRequest {}).await?.into_inner();
     loop {
@@ -81,7 +81,7 @@ async fn verify(channel: Channel) -> Result<Option<String>, Status> {
     }
 }
 
-/// What a projection has left to do, if anything.
+/// Describes the first projection that is behind, or whose emitted events aren't all stored yet.
 async fn unfinished(channel: &Channel) -> Result<Option<String>, Status> {
     let listed = LIST.call(channel, ListRequest::default()).await?;
     let last = listed.last_position;

@@ -11,7 +11,7 @@ use crate::cluster::interface::protocol::Protocol;
 use crate::cluster::interface::system::System;
 use crate::settings::plan::Plan;
 
-/// The server in this program, or another build of it.
+/// The `event-store` system. Runs the bundled server unless the plan names another binary.
 pub struct EventStore;
 
 impl System for EventStore {

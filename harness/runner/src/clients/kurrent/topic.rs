@@ -11,14 +11,14 @@ use wire::event_store::client::streams::read_req::{options, stream_options};
 use super::{Client, Heard, append, read, told};
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
-/// The most events that a poll returns.
+/// The maximum number of events that a poll returns.
 const MAX_POLLED: u64 = 500;
 
 /// The revision that a client polls next, by stream.
 pub(super) type Positions = BTreeMap<Key, u64>;
 
 impl Client {
-    /// Carries out a `send`, `poll` or `assign`.
+    /// Executes a `send`, `poll` or `assign`.
     pub(super) async fn carry_out_on_topic(
         &mut self,
         stream: &Key,

@@ -1,7 +1,7 @@
-//! Values that a client keeps itself, until the server says that they are outdated: client-side caching of Redis.
+//! Redis client-side caching: a client caches values until the server invalidates them.
 //!
-//! The client reads the server's invalidations before it uses a value that it keeps. When a connection ends, the values that
-//! came over it are dropped, since nothing more is said about them.
+//! The client processes pending invalidations before it uses a cached value. When a connection closes, the
+//! client drops the values that it read through it, because it would miss their invalidations.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -15,22 +15,22 @@ use workload::redis::{Answer, Command, Reply};
 
 use super::{Connection, resp};
 
-/// The values by key, each with the server from which it came.
+/// The cached values by key, each with the server that it came from.
 #[derive(Default)]
 pub(super) struct Kept {
     values: HashMap<Bytes, (SocketAddr, Reply)>,
 }
 
-/// What the server has said unasked.
+/// An invalidation that the server pushed.
 pub(crate) enum Push {
     /// The value of this key is outdated.
     Outdated(Bytes),
-    /// All values may be.
+    /// Any value from this server may be outdated.
     Everything,
 }
 
 impl Kept {
-    /// The reply to a command, if the client has kept it.
+    /// Processes pending invalidations, then returns the cached reply to `command`, if any.
     pub(super) fn reply_to(
         &mut self,
         command: &Command,
@@ -50,7 +50,7 @@ impl Kept {
         self.values.get(key_of(command)?).map(|(_, reply)| reply.clone())
     }
 
-    /// Keeps the reply to a read, or drops the value that a command may change.
+    /// Caches the reply to a `GET`. Any other command evicts its key, because it may have changed the value.
     pub(super) fn answered(&mut self, command: &Command, from: SocketAddr, reply: &Reply) {
         if let Some(key) = key_of(command) {
             self.values.insert(key.clone(), (from, reply.clone()));
@@ -61,7 +61,7 @@ impl Kept {
 
     pub(super) fn handle(&mut self, from: SocketAddr, push: Push) {
         match push {
-            // It can have come from another server since.
+            // Evict the key even if its cached value now comes from another server.
             Push::Outdated(key) => {
                 self.values.remove(&key);
             }
@@ -75,7 +75,7 @@ impl Kept {
     }
 }
 
-/// The key of a read whose reply can be kept.
+/// Returns the command's key if its reply can be cached.
 fn key_of(command: &Command) -> Option<&Bytes> {
     match &command.words[..] {
         [name, key] if name == "GET" => Some(key),
@@ -84,14 +84,14 @@ fn key_of(command: &Command) -> Option<&Bytes> {
 }
 
 impl Connection {
-    /// From now on, the server says which values are outdated.
+    /// Switches to RESP3 and turns on tracking, so that the server pushes invalidations.
     pub(crate) async fn with_tracking(mut self) -> io::Result<Connection> {
         self.configure(&["HELLO", "3"]).await?;
         self.configure(&["CLIENT", "TRACKING", "ON"]).await?;
         Ok(self)
     }
 
-    /// As [`Connection::call`], with what the server says before the answer.
+    /// Like [`Connection::call`], but also returns the pushes that precede the response.
     pub(crate) async fn call_tracking(&mut self, words: &[Bytes]) -> io::Result<(Vec<Push>, Answer)> {
         resp::send(&mut self.stream, words).await?;
         let mut pushes = Vec::new();
@@ -104,7 +104,7 @@ impl Connection {
         }
     }
 
-    /// Waits until the server says something unasked.
+    /// Waits for a push message from the server.
     #[cfg(feature = "bench")]
     pub(crate) async fn pushed(&mut self) -> io::Result<()> {
         while self.take_pushes()?.is_empty() {
@@ -120,10 +120,11 @@ impl Connection {
         }
     }
 
-    /// Takes what the server has said unasked, as far as it has arrived.
+    /// Returns the pushes that have already arrived, without waiting.
     fn take_pushes(&mut self) -> io::Result<Vec<Push>> {
         let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
-        // Otherwise the runtime could hide an invalidation that has arrived, to give other tasks their turn.
+        // Without `unconstrained`, Tokio's cooperative scheduling could hide an invalidation that has
+        // arrived.
         while let Some(read) = unconstrained(self.read_more()).now_or_never() {
             read?;
         }

@@ -37,7 +37,7 @@ use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, Pendin
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
-/// Those of Redis, of the bus of Redis Cluster, and of Sentinel.
+/// The default ports of Redis, the Redis Cluster bus and Sentinel.
 const PORTS: Ports = Ports { client: 6379, peer: 16379, metrics: 26379 };
 
 /// The protocol of Redis, RESP2, with the commands of one dialect.
@@ -126,12 +126,12 @@ struct Client {
     reads: Reads,
     /// True if the cluster must look like a standalone Redis, so that a redirect is an invalid response.
     is_standalone: bool,
-    /// By address: a node can redirect the client to another one.
+    /// The open connections by address. Redirects can lead the client to several nodes.
     connections: BTreeMap<SocketAddr, Connection>,
-    /// The values that it keeps, in workloads of such clients.
+    /// The client-side cache, for workloads that use one.
     kept: Kept,
     login: Login,
-    /// What all keys begin with, in a server that has other keys, too.
+    /// The prefix for all keys, if the server is external and holds other keys too.
     prefix: Option<String>,
 }
 
@@ -162,7 +162,7 @@ impl Client {
         }
     }
 
-    /// Asks the client's node, and then the nodes that it redirects to.
+    /// Sends the op to the client's node, and follows redirects.
     async fn carry_out(&mut self, pending: &mut dyn PendingOp) -> Result<(), ClientError> {
         let command = self.on_own_keys(pending.command(self.dialect));
         if pending.keeps_values()
@@ -218,7 +218,7 @@ impl Client {
                 return Ok(None);
             }
         };
-        // `cache-server` refuses reads on replicas itself.
+        // `cache-server` needs no role check, because its replicas reject reads.
         let may_be_replica = self.dialect == Dialect::Redis && self.reads == Reads::Linearizable;
         let watches = command.words[0] == "WATCH";
         let only_at_primary = !command.changes && !watches && may_be_replica;
@@ -266,7 +266,7 @@ impl Client {
                     Answer::Error(said) => pending.unanswered(command.changes, said),
                 }
             }
-            // The connection is closed, and with it the source of invalidations.
+            // The connection is dropped, so no more invalidations will arrive for this server's values.
             failed if keeps_values => {
                 self.kept.forget(address);
                 let why = failed.map_or_else(
@@ -275,8 +275,7 @@ impl Client {
                 );
                 pending.unanswered(command.changes, why);
             }
-            // The answer may still arrive. So the next command uses another connection, or it would get this
-            // answer.
+            // Drop the connection. Otherwise the next command could receive this command's late response.
             Ok(Err(error)) => pending.unanswered(command.changes, error.to_string()),
             Err(_elapsed) => pending.unanswered(command.changes, late(limit)),
         }
@@ -300,7 +299,7 @@ fn redirected(error: &str) -> Option<Moved> {
     moved(error).map(|address| Moved(address.to_owned()))
 }
 
-/// A connection without an open command.
+/// A connection to a Redis server. It can be reused only if no command is in flight.
 pub(crate) struct Connection {
     stream: Stream,
     read: BytesMut,
@@ -312,7 +311,7 @@ impl Connection {
         Connection::open_as(address, &Login::default()).await
     }
 
-    /// A connection for a client that may keep the values that it has read.
+    /// Opens a connection, with tracking turned on if the client caches values.
     async fn open_for(address: SocketAddr, login: &Login, keeps_values: bool) -> io::Result<Connection> {
         let connection = Connection::open_as(address, login).await?;
         if keeps_values { connection.with_tracking().await } else { Ok(connection) }
@@ -324,7 +323,7 @@ impl Connection {
         if !user.is_empty() || !password.is_empty() {
             let user = Some(user.as_str()).filter(|user| !user.is_empty());
             let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.expose()]).collect();
-            // A server that does not know the command repeats its arguments.
+            // An "unknown command" error echoes the arguments, which include the password.
             let without_password = |error: io::Error| match error.to_string() {
                 said if said.starts_with("ERR unknown") => {
                     io::Error::other("the server does not support AUTH")
@@ -353,14 +352,15 @@ impl Connection {
         resp::receive(&mut self.stream, &mut self.read).await
     }
 
-    /// Executes a read together with `ROLE`, in one transaction. A replica refuses changes but answers reads,
-    /// from data that may be old; so the read only counts if the server was the primary.
+    /// Executes a read and `ROLE` in one transaction. A replica rejects writes but serves possibly stale
+    /// reads, so the read counts only if the server was the primary.
     async fn read_at_primary(&mut self, words: &[Bytes]) -> io::Result<Answer> {
         let [multi, role, exec] = ["MULTI", "ROLE", "EXEC"].map(|word| [Bytes::from_static(word.as_bytes())]);
         for words in [&multi[..], &role, words, &exec] {
             resp::send(&mut self.stream, words).await?;
         }
-        // A node of a cluster redirects the read when it is queued, and `EXEC` then only says that it has failed.
+        // Keep the first error. Redis Cluster redirects the read when it is queued, and `EXEC` then reports
+        // only that the transaction was aborted.
         let mut refusal = None;
         for _queued in 0..3 {
             if let error @ Answer::Error(_) = resp::receive(&mut self.stream, &mut self.read).await? {

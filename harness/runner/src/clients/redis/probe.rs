@@ -1,8 +1,8 @@
-//! Probes nodes of Redis: a single one, a primary with replicas and Sentinels, or Redis Cluster.
+//! Probes Redis nodes: a standalone server, a primary with replicas and Sentinels, or Redis Cluster.
 //!
-//! A primary that was cut off still claims to be one. So the Sentinel beside each node is asked for the leader,
-//! and the answer with the latest configuration counts. Redis Cluster has several primaries; its leader is the one
-//! that was elected last.
+//! A partitioned primary still claims to be the primary. The probe therefore asks each node's Sentinel, and
+//! the response with the highest configuration epoch wins. Redis Cluster has several primaries, so the most
+//! recently elected one counts as the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -48,7 +48,8 @@ enum NotReadyError {
     TooFewNodes { field: &'static str, known: u64, expected: u64 },
 }
 
-/// A server that is asked many times a second, where a new connection would cost more than the question.
+/// A server with a reusable connection. It is polled many times a second, and connecting costs more than a
+/// query.
 struct Server {
     address: SocketAddr,
     login: Login,
@@ -56,7 +57,7 @@ struct Server {
 }
 
 impl Server {
-    /// Its reply, if that comes in time.
+    /// Sends a command. Returns `None` on an error or a timeout.
     async fn call(&self, words: &[&'static str]) -> Option<Reply> {
         if let Ok(Answer::Reply(reply)) = self.send(words).await { Some(reply) } else { None }
     }
@@ -66,7 +67,7 @@ impl Server {
         let login = &self.login;
         let idle = self.idle.lock().expect("it is only swapped").take();
         let call = async {
-            // The server may have closed the connection since.
+            // Try the idle connection first, and reconnect if the server has closed it.
             if let Some(mut connection) = idle
                 && let Ok(answer) = connection.call(&words).await
             {
@@ -101,7 +102,7 @@ impl protocol::Probe for Probe {
 }
 
 impl Probe {
-    /// The `login` is not for the Sentinel, which rarely has a password.
+    /// Creates a probe. `login` applies only to Redis itself, because Sentinels rarely have a password.
     pub(super) fn new(node: NodeId, redis: SocketAddr, sentinel: SocketAddr, login: Login) -> Probe {
         let server = |address, login| Server { address, login, idle: Mutex::default() };
         Probe {
@@ -118,7 +119,8 @@ impl Probe {
 
     async fn read_status(&self) -> Option<NodeStatus> {
         let info = self.redis.info().await?;
-        // Valkey reports the last version of Redis that it is compatible with, too.
+        // Prefer `valkey_version`. Valkey's `redis_version` is only the Redis release that it is compatible
+        // with.
         let version = info.get("valkey_version").or(info.get("redis_version"))?.to_owned();
         if info.get("cluster_enabled") == Some("1") {
             let member = member_id(text(&self.redis.call(&["CLUSTER", "MYID"]).await?)?);
@@ -172,7 +174,7 @@ impl Probe {
         Ok(port.unwrap_or(0))
     }
 
-    /// What the Sentinel beside the node knows of the primary.
+    /// Returns the primary's state as seen by this node's Sentinel.
     async fn watched(&self) -> Option<Fields> {
         let Reply::List(all) = self.sentinel.call(&["SENTINEL", "MASTERS"]).await? else { return None };
         Fields::of_list(all.first()?)
@@ -264,12 +266,13 @@ pub(super) async fn primaries(address: SocketAddr, login: &Login) -> Option<BTre
     Some(text(&nodes)?.lines().filter_map(primary).collect())
 }
 
-/// The reply of a server, if it comes in time.
+/// Sends a command on a new connection. Returns `None` on an error or a timeout.
 pub(super) async fn call(address: SocketAddr, words: &[&'static str]) -> Option<Reply> {
     ask(address, words.iter().copied()).await?.ok()
 }
 
-/// The reply of a server or its error, if one comes in time.
+/// Sends a command on a new connection, and returns the server's reply or error. Returns `None` if there is
+/// no response.
 pub(super) async fn ask<'a>(
     address: SocketAddr,
     words: impl IntoIterator<Item = &'a str>,
@@ -277,7 +280,7 @@ pub(super) async fn ask<'a>(
     ask_as(address, &Login::default(), words).await
 }
 
-/// The same with a login.
+/// Like [`ask`], but logs in first.
 pub(super) async fn ask_as<'a>(
     address: SocketAddr,
     login: &Login,
@@ -296,18 +299,18 @@ pub(super) fn text(reply: &Reply) -> Option<String> {
     if let Reply::Text(text) = reply { Some(String::from_utf8_lossy(text).into_owned()) } else { None }
 }
 
-/// Values by name.
+/// The named fields of a response, such as the output of `INFO`.
 #[derive(Default)]
 pub(super) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
-    /// From lines such as `role:master`.
+    /// Parses lines such as `role:master`.
     pub(super) fn of_lines(text: &str) -> Fields {
         let pairs = text.lines().filter_map(|line| line.split_once(':'));
         Fields(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
-    /// From a list in which names and values alternate.
+    /// Parses a list of alternating names and values.
     fn of_list(reply: &Reply) -> Option<Fields> {
         let Reply::List(all) = reply else { return None };
         all.chunks_exact(2)

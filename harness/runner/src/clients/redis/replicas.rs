@@ -1,4 +1,4 @@
-//! Whether the nodes of Redis agree: on which of them are primaries, and on how far replication has come.
+//! Checks that Redis nodes agree on the primaries, and that replicas have caught up.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,8 +13,8 @@ use workload::redis::Reply;
 use super::probe::{Fields, ask_as, primaries, text};
 use crate::cluster::interface::protocol::NoAgreement;
 
-/// The offset that each history of replication had when it was first seen. Other clients may keep a primary ahead of
-/// its replicas for ever, but all that the run has written lies before this mark.
+/// The first offset seen for each replication ID. Other clients may keep a primary ahead of its replicas
+/// forever, but all of the run's writes precede this offset.
 #[derive(Default)]
 pub(super) struct Marks(Mutex<BTreeMap<String, u64>>);
 
@@ -33,7 +33,7 @@ pub(super) async fn agreement(
     login: &Login,
     marks: &Marks,
 ) -> Result<(), NoAgreement> {
-    // Primaries send pings without any client. So replicas need only have what their primary had a moment before.
+    // A primary's pings advance its offset even without clients, so compare replicas with an earlier offset.
     let mut before = states(addresses, login).await?;
     for (_, info) in before.iter_mut().filter(|(_, info)| info.get("role") == Some("master")) {
         marks.hold_back(info);

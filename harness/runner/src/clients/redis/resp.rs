@@ -1,4 +1,4 @@
-//! The protocol of Redis, RESP2, over a connection: sends commands and receives [answers](workload::redis::Answer).
+//! Sends commands and receives [responses](workload::redis::Answer) in RESP2, the Redis wire protocol.
 
 use std::io;
 
@@ -27,14 +27,14 @@ pub(crate) fn encode(words: &[Bytes], out: &mut BytesMut) {
     }
 }
 
-/// Receives one answer. `read` keeps the bytes after it.
+/// Receives one response. Any bytes that follow it stay in `read`.
 pub(crate) async fn receive(
     stream: &mut (impl AsyncRead + Unpin),
     read: &mut BytesMut,
 ) -> io::Result<Answer> {
     let bad = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     loop {
-        // Every answer ends like this. So a long one is not parsed again with each part that arrives.
+        // Every response ends with CRLF. Checking for it avoids reparsing a long response after every chunk.
         if read.ends_with(b"\r\n")
             && let Some((answer, length)) = Answer::parse(read).map_err(bad)?
         {

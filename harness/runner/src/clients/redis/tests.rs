@@ -1,4 +1,4 @@
-//! Outcomes of ops after replies, errors and timeouts.
+//! Tests how replies, errors and timeouts map to op outcomes.
 
 use checker::register::{Op, Ret};
 use checker::set;
@@ -14,7 +14,8 @@ use crate::testing::{let_ops_time_out, stop_clock};
 
 const WRITE: Op = Op::Write(1);
 
-/// A server that answers the first command on each connection with the next of these texts, and then nothing.
+/// Starts a server that sends one of `answers` per connection, in response to the first command. An empty
+/// string makes the op time out.
 async fn server(answers: Vec<&'static str>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

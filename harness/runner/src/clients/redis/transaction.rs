@@ -1,7 +1,8 @@
-//! The rest of an op that begins with `WATCH`: `MGET` of the watched keys, then `MULTI`, the workload's commands and `EXEC`.
+//! Completes an op that began with `WATCH`. Reads the watched keys with `MGET`, then sends `MULTI`, the
+//! workload's commands and `EXEC`.
 //!
-//! Nothing is in doubt before `EXEC` is sent. The connection is kept only after a reply to `EXEC`, since otherwise `WATCH` or
-//! `MULTI` may still be open.
+//! Any failure before `EXEC` is sent is definite. The connection is reused only after a reply to `EXEC`,
+//! because otherwise `WATCH` or `MULTI` may still be active.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::{Client, Connection, Moved, late, redirected};
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 impl Client {
-    /// Goes on with a connection that watches these keys.
+    /// Runs the transaction on a connection that is already watching `keys`.
     pub(super) async fn transact(
         &mut self,
         address: SocketAddr,
@@ -55,7 +56,7 @@ impl Client {
     }
 }
 
-/// The op fails, unless this error redirects it.
+/// Returns the redirect if the error is one, and otherwise records the op as `fail`.
 fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
     let moved = redirected(&why);
     if moved.is_none() {
@@ -65,7 +66,7 @@ fn not_executed(why: String, pending: &mut dyn PendingOp) -> Option<Moved> {
 }
 
 impl Connection {
-    /// The reply to a command, or why there is none.
+    /// Sends a command and returns its reply. Server errors, I/O errors and timeouts become messages.
     async fn reply(&mut self, words: &[Bytes], deadline: Instant, limit: Duration) -> Result<Reply, String> {
         match timeout_at(deadline, self.call(words)).await {
             Ok(Ok(Answer::Reply(reply))) => Ok(reply),

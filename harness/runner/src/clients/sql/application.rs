@@ -1,4 +1,4 @@
-//! The SQL of a user: ops that are transactions, and queries that must return no row.
+//! Runs user-defined SQL: transactions as ops, and invariant queries that must return no rows.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ use crate::cluster::interface::protocol::{self, Protocol};
 use crate::settings::layout::Ports;
 use crate::settings::plan::Reads;
 
-/// The protocol of a database whose tables and ops are the user's.
+/// Creates the protocol for a database with user-defined tables and ops.
 pub(super) fn protocol(dialect: Dialect, login: Login, statements: Statements) -> Box<dyn Protocol> {
     Box::new(OwnOps { sql: Sql::new(dialect, login), statements })
 }
@@ -87,11 +87,11 @@ pub(super) async fn carry_out(
     Ok(Answered { value: asked.value, result })
 }
 
-/// The literal means the same whatever the server's settings for backslashes are.
+/// Formats a value as a SQL literal that doesn't depend on the server's backslash escape settings.
 fn literal(dialect: Dialect, value: &Value) -> String {
     match (value, dialect) {
         (Value::Null, _) => "NULL".to_owned(),
-        // After a minus, a negative number would begin a comment.
+        // Without parentheses, a negative number after a minus sign would form `--` and start a comment.
         (Value::Number(number), _) if number.to_string().starts_with('-') => format!("({number})"),
         (Value::Number(_) | Value::Bool(_), _) => value.to_string(),
         (_, Dialect::Postgres) => format!("E'{}'", text_of(value).replace('\\', r"\\").replace('\'', "''")),
@@ -109,9 +109,9 @@ fn rows_of(Answer { columns, rows, .. }: Answer) -> Vec<Row> {
     rows.into_iter().map(|row| columns.iter().cloned().zip(row).collect()).collect()
 }
 
-/// The query of an invariant.
+/// Creates an invariant's query, limited to `max_rows` rows.
 pub(super) fn query(dialect: Dialect, login: Login, sql: &str, max_rows: usize) -> Box<dyn Query> {
-    // The line break ends a comment.
+    // The newline before `)` ends any trailing comment in the user's SQL.
     let inner = sql.trim_end().trim_end_matches(';');
     let sql = format!("SELECT * FROM ({inner}\n) AS violations LIMIT {max_rows}");
     Box::new(SqlQuery { dialect, login, sql })
@@ -151,7 +151,8 @@ impl QuerySession for QueryAtNode<'_> {
 }
 
 impl QueryAtNode<'_> {
-    /// The inner error is that of the query itself.
+    /// Runs the query. The outer error comes from connecting or starting the transaction, and the inner error
+    /// from the query itself.
     async fn run(&mut self) -> Result<Result<Vec<Row>, Failure>, Failure> {
         let SqlQuery { dialect, login, sql } = self.query;
         let mut session = match self.session.take() {
@@ -167,7 +168,7 @@ impl QueryAtNode<'_> {
     }
 }
 
-/// Begins a transaction in which a query sees all rows, or fails.
+/// Begins a read-only transaction in which row-level security can't silently hide rows.
 async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), Failure> {
     const BEGIN: &str = "START TRANSACTION READ ONLY";
     session.run(BEGIN).await?;
@@ -185,7 +186,8 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
     }
 }
 
-/// Whether it is another error than one of connections, conflicts, resources or a shutdown.
+/// True if the server rejected the query itself. False for connection errors, conflicts, exhausted resources
+/// and shutdowns.
 fn is_about_query(dialect: Dialect, failure: &Failure) -> bool {
     let Failure::Refused { code, .. } = failure else { return false };
     match dialect {

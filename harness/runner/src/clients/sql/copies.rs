@@ -9,10 +9,10 @@ use super::dialect::Dialect;
 use super::session::{Failure, Session};
 use super::tables::Tables;
 
-/// The other columns of each row, by table and primary key. A table that the node does not have has no entry.
+/// The non-key columns of each row, by table and primary key. A missing table has no entry.
 pub(super) type Rows<'a> = BTreeMap<&'a str, BTreeMap<String, String>>;
 
-/// All rows of a node.
+/// Reads all rows of the run's tables from one node.
 pub(super) async fn rows<'a>(
     session: &mut dyn Session,
     dialect: Dialect,

@@ -1,10 +1,10 @@
-//! Where the databases differ: names, statements and error codes.
+//! The names, statements and error codes that differ between SQL databases.
 
 use workload::Isolation;
 
 use super::session::Failure;
 
-/// The SQL of a database.
+/// A SQL dialect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dialect {
     /// PostgreSQL, and databases with its protocol.
@@ -13,7 +13,7 @@ pub(crate) enum Dialect {
     MySql,
 }
 
-/// A row that is written whether it exists or not.
+/// A row to insert, or to update if it already exists.
 pub(super) struct Upsert<'a> {
     pub(super) table: &'a str,
     /// The columns of the primary key; the column `value` follows.
@@ -22,15 +22,15 @@ pub(super) struct Upsert<'a> {
     pub(super) row: &'a str,
     /// The value of a new row.
     pub(super) new: &'a str,
-    /// The value of a row that exists.
+    /// The expression for the new value of an existing row.
     pub(super) changed: &'a str,
 }
 
 impl Dialect {
-    /// Begins a transaction at this level.
+    /// Returns the SQL that begins a transaction at this isolation level.
     ///
-    /// A level that is set once for a connection would not hold behind a pooler, which may lend another connection to the
-    /// server for each transaction.
+    /// Setting the level once per connection wouldn't work behind a pooler, which may use a different server
+    /// connection for each transaction.
     pub(super) fn begin(self, level: Isolation) -> String {
         let level = level_name(level);
         match self {
@@ -39,7 +39,7 @@ impl Dialect {
         }
     }
 
-    /// A statement as a transaction of its own at this level, in one request.
+    /// Wraps a statement so that one request runs it in its own transaction at this isolation level.
     pub(super) fn single(self, level: Isolation, sql: &str) -> String {
         let level = level_name(level);
         match self {
@@ -48,7 +48,8 @@ impl Dialect {
         }
     }
 
-    /// Restores the defaults of a new session that decide when a transaction ends. The server may have others.
+    /// The statements that restore the standard commit behavior in a new session, in case the server is
+    /// configured differently.
     pub(super) fn session_defaults(self) -> &'static [&'static str] {
         match self {
             Dialect::Postgres => &[],
@@ -56,7 +57,7 @@ impl Dialect {
         }
     }
 
-    /// A statement that the server does not cancel as early as those of clients.
+    /// Raises PostgreSQL's statement timeout to one minute for `sql`. MySQL statements are unchanged.
     pub(super) fn with_long_timeout(self, sql: &str) -> String {
         match self {
             Dialect::Postgres => format!("SET LOCAL statement_timeout = '1min'; {sql}"),
@@ -64,7 +65,7 @@ impl Dialect {
         }
     }
 
-    /// Asks for the folder with the files of the server.
+    /// The query for the server's data directory.
     pub(super) fn data_folder(self) -> &'static str {
         match self {
             Dialect::Postgres => "SHOW data_directory",
@@ -72,7 +73,7 @@ impl Dialect {
         }
     }
 
-    /// The column of an id that the database chooses.
+    /// The definition of an auto-generated ID column.
     pub(super) fn generated_id(self) -> &'static str {
         match self {
             Dialect::Postgres => "id BIGSERIAL PRIMARY KEY",
@@ -96,7 +97,7 @@ impl Dialect {
         }
     }
 
-    /// Inserts a row whose id the database chooses. The answer contains that id.
+    /// The statement that inserts a row with a generated ID. The response contains the ID.
     pub(super) fn new_id(self, table: &str) -> String {
         match self {
             Dialect::Postgres => format!("INSERT INTO {table} DEFAULT VALUES RETURNING id"),
@@ -104,7 +105,7 @@ impl Dialect {
         }
     }
 
-    /// The clock of the server, in milliseconds.
+    /// The SQL expression for the server's current time, in milliseconds.
     pub(super) fn now(self) -> &'static str {
         match self {
             Dialect::Postgres => "CAST(EXTRACT(EPOCH FROM clock_timestamp()) * 1000 AS BIGINT)",
@@ -112,8 +113,8 @@ impl Dialect {
         }
     }
 
-    /// Whether a server with this error has certainly committed nothing, whatever the statement was. All other errors
-    /// leave it open: a commit that was cancelled may have happened.
+    /// True if this error proves that nothing was committed, whatever the statement was. After any other
+    /// error the outcome is unknown. For example, a cancelled commit may have taken effect.
     pub(super) fn is_definite(self, code: &str) -> bool {
         let known: &[&str] = match self {
             Dialect::Postgres => &[
@@ -147,7 +148,7 @@ impl Dialect {
         known.contains(&code)
     }
 
-    /// Whether this error only means that another transaction was in the way.
+    /// True if this error only reports a conflict with another transaction.
     pub(super) fn is_conflict(self, code: &str) -> bool {
         match self {
             Dialect::Postgres => ["40001", "40P01"].contains(&code),
@@ -155,7 +156,8 @@ impl Dialect {
         }
     }
 
-    /// Whether a constraint, a value or the user's own code in the database has refused a statement.
+    /// True if a statement was rejected because of a constraint, an invalid value, or user code such as a
+    /// trigger.
     pub(super) fn is_about_data(self, failure: &Failure) -> bool {
         let Failure::Refused { code, .. } = failure else { return false };
         match self {
@@ -169,7 +171,7 @@ impl Dialect {
     pub(super) fn is_missing_table(self, failure: &Failure) -> bool {
         let known: &[&str] = match self {
             Dialect::Postgres => &["42P01"],
-            // With the second code, only the definition of the table is left.
+            // 1932 means that the table's definition exists, but the storage engine doesn't have the table.
             Dialect::MySql => &["1146", "1932"],
         };
         matches!(failure, Failure::Refused { code, .. } if known.contains(&code.as_str()))
@@ -184,7 +186,7 @@ fn level_name(level: Isolation) -> &'static str {
     }
 }
 
-/// A text in quotes. Keys are the harness's own, and contain no backslash.
+/// Quotes a string literal. Backslashes need no escaping, because the harness's keys contain none.
 pub(super) fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

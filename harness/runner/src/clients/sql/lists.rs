@@ -1,7 +1,8 @@
-//! Transactions over lists. Each list is a row, its elements as text with a space before each.
+//! The SQL for list-append transactions. Each list is one row, stored as a string with a space before each
+//! element.
 //!
-//! There are several ways to write a step in SQL. They mean the same, but a database has other code for each, with bugs of
-//! its own. The first value that a transaction appends selects the way, so a report can show the same statements again.
+//! A step can be written in several equivalent ways, which exercise different code paths in the database. The
+//! first value that a transaction appends selects the style, so a report can reconstruct the statements.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,35 +18,35 @@ pub(super) enum Reads {
     Plain,
     /// `FOR UPDATE`.
     Locking,
-    /// By a condition that no index helps with, so that the database reads all rows.
+    /// A condition that can't use an index, which forces a full scan.
     Scanning,
-    /// An upsert that changes nothing if the list has the expected value: so that is a read, too.
+    /// An upsert that changes nothing if the list has the expected value, and so acts as a read.
     Comparing,
 }
 
-/// How a transaction writes its steps.
+/// The SQL forms that a transaction uses for its steps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Style {
     pub(super) reads: Reads,
-    /// Whether it first tries to update a row, and inserts one only if there is none.
+    /// True if an append tries `UPDATE` first, and upserts only if there is no row.
     pub(super) updates: bool,
 }
 
 impl Style {
-    /// The style of these steps, each such as `["append", "k1", 5]`.
+    /// Chooses the style for a transaction. A step looks like `["append", "k1", 5]`.
     pub(super) fn of(dialect: Dialect, steps: &[Value]) -> Style {
         let value =
             steps.iter().find(|step| step[0] == "append").and_then(|step| step[2].as_i64()).unwrap_or(0);
         let reads = match value % 8 {
             1 => Reads::Locking,
-            // Rarely: it conflicts with every append of others.
+            // Keep scans rare, because they conflict with every concurrent append.
             5 if value % 64 == 5 => Reads::Scanning,
             3 | 7 if dialect == Dialect::Postgres && steps.len() == 2 && steps[0][0] == "r" => {
                 Reads::Comparing
             }
             _ => Reads::Plain,
         };
-        // A single step is sent as one request, so it is one statement.
+        // A single-step transaction is sent as one request, so it must be one statement.
         Style { reads, updates: value % 4 == 2 && steps.len() > 1 }
     }
 }
@@ -54,7 +55,7 @@ impl Style {
 #[derive(Default)]
 pub(super) struct Known(Mutex<HashMap<String, String>>);
 
-/// How many lists are remembered.
+/// The maximum number of lists to remember.
 const MOST: usize = 1000;
 
 impl Known {
@@ -72,7 +73,7 @@ impl Known {
     }
 }
 
-/// Appends an element. Each statement is sent only if those before it have changed no row.
+/// Returns the statements that append an element. The caller tries them in order until one changes a row.
 pub(super) fn append(dialect: Dialect, table: &str, style: Style, key: &str, element: &Value) -> Vec<String> {
     let row = quoted(key);
     let update = style
@@ -88,7 +89,7 @@ pub(super) fn append(dialect: Dialect, table: &str, style: Style, key: &str, ele
     update.into_iter().chain([upsert]).collect()
 }
 
-/// Reads a list.
+/// Returns the statement that reads a list.
 pub(super) fn read(table: &str, key: &str, reads: Reads) -> String {
     match reads {
         Reads::Scanning => format!("SELECT value FROM {table} WHERE id LIKE {}", quoted(&format!("%{key}"))),
@@ -97,7 +98,7 @@ pub(super) fn read(table: &str, key: &str, reads: Reads) -> String {
     }
 }
 
-/// Changes no row if the list has these elements.
+/// Returns an upsert that affects no row if the list equals `text`.
 pub(super) fn compare(table: &str, key: &str, text: &str) -> String {
     let (key, text) = (quoted(key), quoted(text));
     format!(
@@ -111,7 +112,7 @@ pub(super) fn key_of(step: &Value) -> String {
     step[1].as_str().map_or_else(|| step[1].to_string(), str::to_owned)
 }
 
-/// The requests of a transaction that has committed, with its results, for people.
+/// Reconstructs a committed transaction's requests for a report, with the results as SQL comments.
 pub(super) fn statements(
     dialect: Dialect,
     table: &str,

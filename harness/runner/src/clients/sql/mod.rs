@@ -1,11 +1,11 @@
-//! SQL databases: PostgreSQL, MySQL, and databases with the protocol of one of them.
+//! A client for PostgreSQL, MySQL and compatible databases.
 //!
-//! An op is one transaction, which names the isolation level that the run asks for. Its statements are sent as text, one after the
-//! other, and none is repeated. Until the client has sent `COMMIT`, a transaction has certainly changed nothing; after that,
-//! only a [closed list](dialect::Dialect::is_definite) of errors means that.
+//! An op is one transaction, which sets the run's isolation level explicitly. Its statements are sent as
+//! text, one at a time, and are never retried. Any failure before the client sends `COMMIT` is definite.
+//! After that, only a [fixed list](dialect::Dialect::is_definite) of errors proves that nothing changed.
 //!
-//! Some transactions stay open until many others have committed: databases forget what they know of old transactions, and
-//! may forget too early.
+//! Some transactions stay open until many others have committed. This tests whether the database discards its
+//! state about old transactions too early.
 
 mod application;
 mod channel_binding;
@@ -56,7 +56,7 @@ use crate::cluster::interface::protocol::{self, ClientError, NoAgreement, Pendin
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Plan, Reads};
 
-/// The workloads, the most telling one first.
+/// The supported workloads, starting with the one most likely to find a bug.
 const WORKLOADS: [Name; 8] = [
     Name::ListAppend,
     Name::Register,
@@ -77,7 +77,7 @@ pub(crate) struct Sql {
     login: Login,
     shared: Arc<Shared>,
     server: Mutex<Option<Server>>,
-    /// Whether the database ran before the harness did.
+    /// True for an external database, which the harness didn't start.
     is_foreign: bool,
 }
 

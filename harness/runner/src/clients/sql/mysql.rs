@@ -1,4 +1,4 @@
-//! A connection to MySQL or MariaDB, or to a database with the same protocol, by the crate `mysql_async`.
+//! A connection to MySQL, MariaDB or a compatible database, using the `mysql_async` crate.
 
 use std::net::SocketAddr;
 
@@ -20,7 +20,7 @@ impl Session for Conn {
                 columns = results.columns_ref().iter().map(|column| column.name_str().into_owned()).collect();
                 rows = results.collect().await?;
             }
-            // The error of a statement other than the first shows only here.
+            // An error in any statement after the first is only reported here.
             results.drop_result().await?;
             let rows = rows.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()).collect();
             Ok(Answer {
@@ -47,9 +47,9 @@ pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Fai
         .pass(Some(login.password.expose()).filter(|password| !password.is_empty()))
         .db_name(Some(&login.database).filter(|database| !database.is_empty()))
         .prefer_socket(false)
-        // Otherwise a row that an update leaves as it was does not count.
+        // Count matched rows, including those whose value an update doesn't change.
         .client_found_rows(true)
-        // Otherwise the server is asked for these first.
+        // Setting these two values saves the driver from querying the server for them.
         .max_allowed_packet(Some(64 << 20))
         .wait_timeout(Some(3600));
     Ok(Conn::new(options).await?)

@@ -14,7 +14,7 @@ use super::transaction::{Stop, Transaction};
 
 type Outcome = Result<Answered, Stop>;
 
-/// Carries out an op on this table.
+/// Executes an op on the table that `terms` selects.
 pub(super) async fn carry_out(
     on: &mut Transaction<'_>,
     terms: &Terms,
@@ -109,7 +109,7 @@ async fn register(on: &mut Transaction<'_>, table: &str, key: &str, asked: &Aske
     }
 }
 
-/// Carries out the steps of a transaction in their order. A single step is one request.
+/// Executes a list-append transaction's steps in order. A single step is sent as one request.
 async fn transaction(on: &mut Transaction<'_>, asked: &Asked, shared: &Shared, stays_open: u32) -> Outcome {
     let mut steps = asked.value.as_array().cloned().unwrap_or_default();
     let style = Style::of(on.dialect, &steps);
@@ -183,7 +183,7 @@ async fn read_list(
         shared.lists.insert(&key, text);
     }
     if reads == Reads::Comparing && !is_expected {
-        // So that all that commit have read in the same way.
+        // Roll back, so that every committed transaction of this style has read through the upsert alone.
         return Err(Failure::RolledBack("the list was not as the client expected").into());
     }
     Ok(())
@@ -226,7 +226,8 @@ async fn lock(
         }
         _ => {
             let id = quoted(&format!("{key}-register"));
-            // In this order, since a row is never deleted: so the second statement decides alone.
+            // Insert first. Rows are never deleted, so if the row exists, the update alone decides the
+            // outcome.
             let new = on.dialect.insert_new(registers, &format!("{id}, {number}"));
             let mut changed = on.alone(&new).await?.changed;
             if changed == 0 {
@@ -253,7 +254,7 @@ fn upsert(on: &Transaction<'_>, table: &str, key: &str, new: &str, changed: &str
     on.dialect.upsert(&Upsert { table, key: "id", row: &quoted(key), new, changed })
 }
 
-/// The op took effect, or had nothing to change.
+/// Builds the outcome of a completed write. Its result is `false` if it had no effect.
 #[expect(clippy::unnecessary_wraps, reason = "it is the last expression of ops that can fail")]
 fn done(asked: &Asked, took_effect: bool) -> Outcome {
     Ok(Answered { value: asked.value.clone(), result: (!took_effect).then_some(Value::Bool(false)) })

@@ -1,7 +1,7 @@
-//! A connection to PostgreSQL, or to a database with the same protocol. The crate `postgres-protocol` knows its messages.
+//! A connection to PostgreSQL or a compatible database. The `postgres-protocol` crate encodes the messages.
 //!
-//! Requests are sent as text, one at a time, without a preparation: so each is sent at most once, and what was not sent
-//! certainly did not happen.
+//! Requests use the simple query protocol, one at a time, without prepared statements. Each request is sent
+//! at most once, and a request that wasn't sent definitely had no effect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,10 +24,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::channel_binding;
 use super::session::{Answer, Failure, Session};
 
-/// The longest message that is read, in bytes.
+/// The maximum size of an incoming message, in bytes.
 const LONGEST: i32 = 64 << 20;
 
-/// A connection without an open statement.
+/// A connection to the server. It can be reused only if no statement is in flight.
 pub(super) struct Connection {
     stream: Stream,
     read: BytesMut,
@@ -71,7 +71,7 @@ impl Connection {
     async fn authenticate(&mut self, login: &Login, certificate: Option<&[u8]>) -> Result<(), Failure> {
         let Login { user, password, startup, .. } = login;
         let mut scram = None;
-        // Until the server has proven itself, only SCRAM may go on.
+        // If channel binding is required, accept only SCRAM until the server has authenticated itself.
         let mut awaits_binding = startup.binds_channel;
         loop {
             match self.receive().await? {
@@ -119,7 +119,7 @@ impl Connection {
         }
     }
 
-    /// Sends one request, and reads its whole answer.
+    /// Sends one request and reads the whole response.
     async fn query(&mut self, sql: &str) -> Result<Answer, Failure> {
         self.send(|out| frontend::query(sql, out)).await?;
         let mut answer = Answer::default();
@@ -140,7 +140,7 @@ impl Connection {
                     if let Some(count) = tag.rsplit(' ').next().and_then(|count| count.parse().ok()) {
                         answer.changed = count;
                     }
-                    // The answer to a `COMMIT` of a transaction that had failed already.
+                    // The server responds to `COMMIT` with `ROLLBACK` if the transaction had already failed.
                     answer.is_rollback = tag == "ROLLBACK";
                 }
                 Message::NoticeResponse(body) => {
@@ -191,14 +191,14 @@ fn mechanism(
     Ok((SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash)))
 }
 
-/// A client must ask for TLS before it begins.
+/// Connects, and negotiates TLS if needed. PostgreSQL expects an `SSLRequest` before the handshake.
 async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Secured> {
     let mut stream = transport.plain(address).await?;
     if transport.is_encrypted() {
         let mut request = BytesMut::new();
         frontend::ssl_request(&mut request);
         stream.write_all(&request).await?;
-        // Only one byte is read: whatever follows it must not pass for encrypted data.
+        // Read exactly one byte, so that any plaintext after it can't be mistaken for encrypted data.
         if stream.read_u8().await? != b'S' {
             return Err(io::Error::other("the server does not offer TLS"));
         }
@@ -206,7 +206,8 @@ async fn connect(transport: &Transport, address: SocketAddr) -> io::Result<Secur
     transport.secure(stream, address, None).await
 }
 
-/// A server that closes the connection may say why. That does not tell what became of the request.
+/// Treats an error that was followed by a disconnect as a lost connection. Such an error doesn't say whether
+/// the request took effect.
 fn closed_after(refusal: Failure) -> Failure {
     Failure::Lost(format!("the server closed the connection: {}", refusal.why()))
 }
@@ -229,7 +230,7 @@ fn refusal(fields: ErrorFields<'_>) -> Failure {
     Failure::Refused { code: text(b'C'), message: text(b'M') }
 }
 
-/// The fields of an error or a notice, by their letter.
+/// The fields of an error or a notice, by their one-letter type code.
 fn texts_of(mut fields: ErrorFields<'_>) -> BTreeMap<u8, String> {
     let mut texts = BTreeMap::new();
     while let Ok(Some(field)) = fields.next() {

@@ -1,4 +1,4 @@
-//! Whether a node of a SQL database serves, and whether it leads. Every node that takes writes counts as a leader.
+//! Probes the readiness and role of a SQL node. Every node that accepts writes counts as a leader.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use super::session::{Failure, Session};
 use super::setup::within;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// The timeline of a primary, in hexadecimal. A replica that is promoted begins the next one.
+/// The query for a primary's timeline ID, in hexadecimal. Promoting a replica starts a new timeline.
 const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END";
 
 /// The error codes of a server that is starting, stopping or outside its cluster.
@@ -31,7 +31,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// The status, if a client can log in and work.
+    /// Returns the node's status, or the reason why it can't serve clients.
     async fn ask(&self) -> Result<NodeStatus, Failure> {
         let (version, term) =
             match within(self.login.transport.probe_timeout(), self.version_and_term()).await {
@@ -46,7 +46,7 @@ impl Probe {
         Ok(NodeStatus { member, term: term.unwrap_or(0), leader: term.map_or(0, |_| member), version })
     }
 
-    /// A replica has no term.
+    /// Returns the server's version and term. A replica has no term.
     pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
         if self.dialect == Dialect::Postgres {
             let mut connection = Connection::open(self.address, &self.login).await?;
@@ -68,7 +68,8 @@ impl Probe {
     }
 }
 
-/// The last value of the answer. Other databases with the same protocol may refuse the statement.
+/// Runs a query and returns its last non-null value. Returns `None` if the server rejects the statement, as a
+/// compatible database might.
 pub(super) async fn value(session: &mut dyn Session, sql: &str) -> Result<Option<String>, Failure> {
     match session.run(sql).await {
         Err(Failure::Refused { .. }) => Ok(None),

@@ -1,4 +1,4 @@
-//! What all SQL databases have in common for a client: a session that runs one statement after the other.
+//! The interface that all SQL databases share: a session that runs one request at a time.
 
 use std::io;
 
@@ -10,7 +10,7 @@ pub(super) trait Session: Send + Sync {
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>>;
 }
 
-/// The answer to a request. At most one of its statements reads or changes rows.
+/// The response to a request. At most one of the request's statements reads or changes rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Answer {
     /// The names of the columns.
@@ -21,20 +21,20 @@ pub(super) struct Answer {
     pub(super) changed: u64,
     /// The id that MySQL has chosen for a new row.
     pub(super) generated_id: Option<u64>,
-    /// Whether the transaction was rolled back instead.
+    /// True if the server reported a rollback, which it can do in response to `COMMIT`.
     pub(super) is_rollback: bool,
     /// The last warning.
     pub(super) warning: Option<String>,
 }
 
-/// Why a statement has no answer.
+/// The reason why a statement has no result.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Failure {
-    /// The server refused it, with this code.
+    /// The server rejected the statement with this error code.
     Refused { code: String, message: String },
-    /// The transaction was rolled back for this reason, without an error of the server.
+    /// The transaction was rolled back for this reason, without a server error.
     RolledBack(&'static str),
-    /// There was no answer, or none that could be understood.
+    /// The response was missing or couldn't be interpreted.
     Lost(String),
 }
 
@@ -45,7 +45,7 @@ impl From<io::Error> for Failure {
 }
 
 impl Failure {
-    /// As a sentence.
+    /// Formats the failure as a message.
     pub(super) fn why(self) -> String {
         match self {
             Failure::Refused { code, message } => format!("{code} {message}"),

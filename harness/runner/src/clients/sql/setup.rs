@@ -20,32 +20,32 @@ use super::session::{Failure, Session};
 use super::{Sql, open};
 use crate::settings::plan::Plan;
 
-/// How long a node may take to answer a question.
+/// The timeout for a single setup query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it may take until a node takes writes, and then until all nodes show the tables.
+/// How long to wait for a node to accept writes, and then for the tables to appear on all nodes.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval of checks while waiting for either.
+/// The polling interval while waiting for the cluster.
 const POLL: Duration = Duration::from_millis(50);
 
 type Nodes = BTreeMap<NodeId, SocketAddr>;
 
-/// What the server that created the tables says about itself.
+/// The settings of the server on which the tables were created.
 #[derive(Clone, Debug)]
 pub(super) struct Server {
-    /// Where it keeps its files, if the user may know that.
+    /// The data directory, if the user has permission to query it.
     pub(super) data_folder: Option<PathBuf>,
-    /// Whether it has the setting `innodb_snapshot_isolation` of MariaDB, and whether that is on.
+    /// The value of MariaDB's `innodb_snapshot_isolation`, or `None` if the server has no such setting.
     pub(super) snapshot_isolation: Option<bool>,
 }
 
 impl Sql {
-    /// Creates the tables at a node that takes writes, and waits until all nodes show them.
+    /// Creates the tables on a primary, and waits until they are visible on all nodes.
     pub(super) async fn create_tables(&self, nodes: &Nodes) -> Result<(), String> {
         // A cluster may serve reads before it has elected a primary.
         let (node, address) = until_ok(|| self.primary(nodes)).await?;
         self.create_tables_at(address).await.map_err(|failure| format!("{node}: {}", failure.why()))?;
 
-        // Otherwise the first ops at a replica would fail.
+        // Wait for the tables to replicate, or the first ops on a replica would fail.
         let shown = nodes.iter().map(async |(node, address)| {
             let shows = until_ok(|| within(QUERY_TIMEOUT, self.find_tables(*address))).await;
             shows.map_err(|failure| {
@@ -82,7 +82,8 @@ impl Sql {
         Ok(())
     }
 
-    /// The node that takes writes: of several, the one that was promoted last, or else the first by name.
+    /// Finds the node that accepts writes. If there are several, picks the most recently promoted one, and
+    /// breaks ties by the lowest node ID.
     async fn primary(&self, nodes: &Nodes) -> Result<(NodeId, SocketAddr), String> {
         let terms = self.terms(nodes).await;
         let writable = terms.iter().filter_map(|(node, term)| Some((*node, (*term.as_ref().ok()?)?)));
@@ -105,7 +106,7 @@ impl Sql {
         join_all(terms).await
     }
 
-    /// Why a run with this plan would say nothing about the database, if so.
+    /// Returns the reason, if any, why this plan can't give a meaningful result on this database.
     pub(super) async fn find_obstacle(&self, nodes: &Nodes, plan: &Plan) -> Option<String> {
         let has_transactions = matches!(plan.workload, Name::ListAppend | Name::Bank | Name::Lock);
         for (node, term) in self.terms(nodes).await {
@@ -134,12 +135,13 @@ impl Sql {
         None
     }
 
-    /// Runs a transaction that changes nothing. Returns how the node refuses it, if it does.
+    /// Tries a transaction that changes nothing, and returns the error if the node rejects it.
     async fn refusal_of_transaction(&self, address: SocketAddr, plan: &Plan) -> Option<String> {
         let attempt = async {
             let mut session = self.open(address).await.ok()?;
             for sql in [&self.dialect.begin(plan.isolation), "SELECT 1", "COMMIT"] {
-                // A pooler closes the connection instead of refusing the statement.
+                // Any failure counts, because a pooler closes the connection instead of rejecting the
+                // statement.
                 if let Err(failure) = session.run(sql).await {
                     return Some(failure.why());
                 }
@@ -149,9 +151,9 @@ impl Sql {
         timeout(QUERY_TIMEOUT, attempt).await.ok()?
     }
 
-    /// Whether `read_only` does not hold for this user, as for administrators of MySQL and MariaDB.
+    /// True if the user can write despite `read_only`, as MySQL and MariaDB administrators can.
     async fn can_write_to_replica(&self, address: SocketAddr) -> bool {
-        // It matches no row, and is rolled back: not even the binary log of the replica changes.
+        // The statement matches no row and is rolled back, so not even the replica's binary log changes.
         let delete = format!("DELETE FROM {} WHERE 1 = 0", self.shared.tables.ids);
         let attempt = async {
             let session = &mut *self.open(address).await?;
@@ -163,7 +165,8 @@ impl Sql {
         self.dialect == Dialect::MySql && within(QUERY_TIMEOUT, attempt).await.is_ok()
     }
 
-    /// Describes a table that the primary no longer has. A replica may only be behind.
+    /// Describes a table that the primary has lost. Replicas aren't checked, because they may just be
+    /// lagging.
     pub(super) async fn lost_table(&self, nodes: &Nodes) -> Option<String> {
         let (node, address) = self.primary(nodes).await.ok()?;
         let failure = within(QUERY_TIMEOUT, self.find_tables(address)).await.err()?;
@@ -175,7 +178,8 @@ impl Sql {
         })
     }
 
-    /// Drops the tables, unless the database is in the folder of the run. There they may help to explain a verdict.
+    /// Drops the tables, unless the database is inside the run directory, where they can help to explain a
+    /// verdict.
     pub(super) async fn drop_tables(&self, nodes: &Nodes, run_folder: &Path) -> Result<(), String> {
         if self.is_foreign {
             return self.drop_tables_at_primary(nodes).await;
@@ -199,7 +203,8 @@ impl Sql {
         dropped.map(drop).map_err(|failure| format!("{node}: {}", failure.why()))
     }
 
-    /// Known from the moment when the first table may exist.
+    /// Returns the server's settings. They are recorded before the first table is created, so `None` means
+    /// that there are no tables yet.
     pub(super) fn server(&self) -> Option<Server> {
         self.server.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -209,7 +214,7 @@ impl Sql {
     }
 }
 
-/// The result of `work`, unless it takes longer than `limit`.
+/// Runs `work` with a timeout, which is reported as [`Failure::Lost`].
 pub(super) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, Failure>>,

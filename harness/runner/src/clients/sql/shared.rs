@@ -1,4 +1,4 @@
-//! What the clients of a run know together.
+//! State that a run's SQL clients share.
 
 use std::time::{Duration, Instant};
 
@@ -8,13 +8,13 @@ use tokio::time::timeout;
 use super::lists::Known;
 use super::tables::Tables;
 
-/// The longest time without a commit of others after which a transaction goes on.
+/// A waiting transaction resumes if no other transaction commits for this long.
 const QUIET: Duration = Duration::from_millis(100);
 
-/// What the clients of a run know together.
+/// The commit counter, last seen lists and table names that all clients share.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// How many transactions all of them have committed.
+    /// The total number of transactions that clients have committed.
     commits: watch::Sender<u64>,
     pub(super) lists: Known,
     pub(super) tables: Tables,
@@ -25,12 +25,13 @@ impl Shared {
         Shared { tables, ..Shared::default() }
     }
 
-    /// A transaction has committed.
+    /// Counts a commit, and wakes the transactions that are waiting for commits.
     pub(super) fn committed(&self) {
         self.commits.send_modify(|commits| *commits += 1);
     }
 
-    /// Waits until so many transactions have committed, or none does any more. Returns how long that took.
+    /// Waits until `count` more transactions have committed, or until commits stop. Returns the time spent
+    /// waiting.
     pub(super) async fn await_commits(&self, count: u32) -> Duration {
         let (began, mut commits) = (Instant::now(), self.commits.subscribe());
         let until = *commits.borrow_and_update() + u64::from(count);

@@ -1,14 +1,14 @@
 //! The tables of one run.
 //!
-//! Their names contain a random number. So a run never touches a table of the user, finds no rows of an earlier run, and
-//! can share a database with other runs. And no name is a reserved word in any version of any database.
+//! Table names contain a random number, so a run never touches the user's tables or sees an earlier run's
+//! rows, and several runs can share a database. The prefix also keeps the names from being reserved words.
 
 use super::dialect::Dialect;
 use crate::cluster::foreign_data::new_prefix;
 
 /// The names of the tables of all workloads.
 pub(super) struct Tables {
-    /// What all names begin with.
+    /// The common prefix of the table names.
     pub(super) prefix: String,
     pub(super) registers: String,
     pub(super) counters: String,
@@ -23,7 +23,7 @@ pub(super) struct Tables {
 pub(super) struct Definition<'a> {
     pub(super) name: &'a str,
     pub(super) columns: &'static str,
-    /// How many of the first columns are the primary key.
+    /// The number of leading columns that form the primary key.
     pub(super) key_columns: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Outcomes of ops after answers, errors and lost connections; and the statements of transactions.
+//! Tests the statements that transactions send, and how responses, errors and lost connections map to op
+//! outcomes.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -15,7 +16,7 @@ use crate::execution::open_op as execution;
 
 type Script = VecDeque<Result<Answer, Failure>>;
 
-/// A session that answers one statement after the other from a list, and records them.
+/// A mock session that returns scripted responses and records the statements.
 struct Scripted {
     answers: Script,
     statements: Arc<Mutex<Vec<String>>>,
@@ -37,7 +38,7 @@ fn lost() -> Result<Answer, Failure> {
     Err(Failure::Lost("the connection is gone".to_owned()))
 }
 
-/// A client with this session.
+/// Creates a client with a scripted session. Also returns the log of its statements.
 fn client(dialect: Dialect, answers: impl Into<Script>) -> (Client, Arc<Mutex<Vec<String>>>) {
     let statements = Arc::default();
     let session = Scripted { answers: answers.into(), statements: Arc::clone(&statements) };
@@ -95,7 +96,8 @@ async fn value_that_no_client_wrote_is_a_violation() {
     assert!(matches!(ask().await, Err(ClientError::InvalidResponse(_))));
 }
 
-/// Carries out a transaction with these steps. Returns its outcome: `Ok`, or the failure and whether it is in doubt.
+/// Executes a transaction with these steps. An error comes with a flag that is true if the outcome is
+/// unknown.
 async fn transaction(client: &mut Client, steps: Value) -> Result<Answered, (Failure, bool)> {
     let (session, level) = (client.session.as_deref_mut().unwrap(), Isolation::Serializable);
     let mut transaction =
@@ -167,7 +169,7 @@ async fn single_statement_names_its_level_and_rolls_back() {
 
 #[tokio::test]
 async fn rollback_by_the_client_has_no_error_code() {
-    // With this value, the read compares the list with what clients saw last, and none has seen it.
+    // Appending 3 selects a comparing read, which rolls back because no client has seen the list yet.
     let (mut client, _) = client(Dialect::Postgres, []);
     let done = transaction(&mut client, json!([["r", "x", null], ["append", "y", 3]])).await;
     let (failure, is_in_doubt) = done.unwrap_err();
@@ -195,7 +197,7 @@ fn caveat_says_what_the_server_promises() {
     let of_mariadb = caveat(Dialect::MySql, Some(false), repeatable, Isolation::SnapshotIsolation).unwrap();
     assert!(of_mariadb.contains("only with innodb_snapshot_isolation=ON"), "{of_mariadb}");
 
-    // These servers promise what was checked, so nothing excuses an anomaly.
+    // These servers guarantee the checked level, so an anomaly needs no caveat.
     assert_eq!(caveat(Dialect::MySql, Some(true), repeatable, repeatable), None);
     assert_eq!(caveat(Dialect::MySql, None, serializable, repeatable), None);
     assert_eq!(caveat(Dialect::MySql, None, repeatable, Isolation::ReadCommitted), None);

@@ -1,5 +1,5 @@
-//! A transaction of a client, and what a lost answer means for it: until the server was asked to commit, it has committed
-//! nothing.
+//! Tracks whether a client's transaction may have committed. A lost response makes the outcome unknown only
+//! after the client has asked the server to commit.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) struct Transaction<'a> {
     level: Isolation,
     /// When the client gives up.
     deadline: Instant,
-    /// The time that the op was given, for messages.
+    /// The op's timeout, for error messages.
     limit: Duration,
     /// Whether the server was asked to commit a change.
     may_have_committed: bool,
@@ -28,7 +28,7 @@ pub(super) struct Transaction<'a> {
 /// Why an op has no result.
 pub(super) enum Stop {
     Failure(Failure),
-    /// The server answered with something that no client wrote.
+    /// The server returned a value that no client wrote.
     Invalid(InvalidResponse),
 }
 
@@ -49,7 +49,7 @@ impl<'a> Transaction<'a> {
         Transaction { session, dialect, level, deadline, limit, may_have_committed: false, is_open: false }
     }
 
-    /// The client waits on purpose.
+    /// Extends the deadline, so that a deliberate wait doesn't count against the timeout.
     pub(super) fn lasts_longer(&mut self, by: Duration) {
         self.deadline += by;
     }
@@ -59,13 +59,14 @@ impl<'a> Transaction<'a> {
         self.send(&self.dialect.begin(self.level)).await.map(drop)
     }
 
-    /// Begins at the level that the server is configured for.
+    /// Begins a transaction at the server's default isolation level.
     pub(super) async fn begin_at_default_level(&mut self) -> Result<(), Failure> {
         self.is_open = true;
         self.send("START TRANSACTION").await.map(drop)
     }
 
-    /// Runs a statement. If it changes something, a transaction must be open.
+    /// Runs a statement in the open transaction, or else in its own. Use `alone` for a write outside a
+    /// transaction.
     pub(super) async fn run(&mut self, sql: &str) -> Result<Answer, Failure> {
         if self.is_open {
             return self.send(sql).await;
@@ -82,12 +83,12 @@ impl<'a> Transaction<'a> {
         timeout_at(self.deadline, self.session.run(sql)).await.map_err(late)?
     }
 
-    /// Runs a statement that changes something and is a transaction of its own.
+    /// Runs a statement that commits: a single write in its own transaction, or `COMMIT`.
     pub(super) async fn alone(&mut self, sql: &str) -> Result<Answer, Failure> {
         self.may_have_committed = true;
         let answer = self.run(sql).await?;
         match answer.warning {
-            // PostgreSQL commits although a replica has not confirmed it, if the wait is cancelled.
+            // If the wait for a synchronous replica is cancelled, PostgreSQL commits locally and only warns.
             Some(warning) => Err(Failure::Lost(format!("committed with a warning: {warning}"))),
             None => Ok(answer),
         }
@@ -103,13 +104,14 @@ impl<'a> Transaction<'a> {
         Ok(())
     }
 
-    /// Whether this failure leaves open what happened.
+    /// True if the transaction may have committed despite this failure.
     pub(super) fn is_in_doubt(&self, failure: &Failure) -> bool {
         let is_definite = |code: &str| self.dialect.is_definite(code);
         self.may_have_committed && !matches!(failure, Failure::Refused { code, .. } if is_definite(code))
     }
 
-    /// Ends what is open. Returns whether the session can be used again.
+    /// Rolls back any open transaction, unless the connection was lost. Returns true if the session can be
+    /// reused.
     pub(super) async fn clean_up(mut self, failure: &Failure) -> bool {
         !matches!(failure, Failure::Lost(_)) && (!self.is_open || self.send("ROLLBACK").await.is_ok())
     }

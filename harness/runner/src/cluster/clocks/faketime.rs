@@ -1,11 +1,10 @@
-//! Wrong clocks of programs that know nothing of the harness, through [libfaketime].
+//! Skews the clocks of unmodified programs with [libfaketime].
 //!
-//! The library stands between a program and the functions of libc that read the time, and adds an offset that it
-//! reads from a file, each time anew. The program has read its wall clock when it has opened the file: that is the
-//! evidence.
+//! The library intercepts libc's time functions and adds an offset, which it rereads from a file on every
+//! call. Each open of that file is therefore evidence that the program read its wall clock.
 //!
-//! Only the wall clock is wrong: the library would let a monotonic clock jump. A program that reads the time without
-//! libc, as those in Go do, never sees the library.
+//! Only the wall clock is skewed, because the library would make a monotonic clock jump. Programs that read
+//! the time without libc, such as Go programs, are unaffected.
 //!
 //! [libfaketime]: https://github.com/wolfcw/libfaketime
 
@@ -17,9 +16,9 @@ use nemesis_net::Launch;
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
-/// The name of the library for programs with several threads.
+/// The thread-safe build of the library.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
-/// The folders in which distributions install it.
+/// The directories in which distributions install the library.
 const FOLDERS: [&str; 5] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib"];
 /// The file with the offset.
@@ -34,13 +33,15 @@ fn library() -> Option<PathBuf> {
     FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
 }
 
-/// The same program, with the library and a file in this folder for its offset.
+/// Makes `launch` preload the library and read its offset from a file in `folder`. Does nothing if the
+/// library is missing.
 pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Result<Launch> {
     let Some(library) = library() else { return Ok(launch) };
     fs::create_dir_all(folder)?;
     let folder = std::path::absolute(folder)?;
     set_offset(&folder, 0)?;
-    // The memory allocator jemalloc reads the time before the library is ready for it. So libc's own one comes first.
+    // jemalloc reads the time before libfaketime is initialized. Preload libc too, so that its allocator is
+    // used instead.
     let mut libraries = library.into_os_string();
     libraries.push(":libc.so.6");
     let others = launch.environment.iter().rfind(|(name, _)| name == "LD_PRELOAD");
@@ -58,7 +59,7 @@ pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Resu
     Ok(launch)
 }
 
-/// Replaces the offset, in nanoseconds. A program reads the old one or the new one, and never a part.
+/// Atomically replaces the offset, given in nanoseconds.
 fn set_offset(folder: &Path, offset: i64) -> io::Result<()> {
     let sign = if offset < 0 { '-' } else { '+' };
     let (seconds, rest) = (offset.unsigned_abs() / 1_000_000_000, offset.unsigned_abs() % 1_000_000_000);
@@ -74,7 +75,7 @@ pub(in crate::cluster) struct OffsetFile {
 }
 
 impl OffsetFile {
-    /// Starts to count how often the file in this folder is read.
+    /// Starts counting reads of the offset file in this directory.
     pub(in crate::cluster) fn watch(folder: &Path) -> io::Result<OffsetFile> {
         let opened = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         opened.add_watch(folder, AddWatchFlags::IN_OPEN)?;
@@ -86,7 +87,8 @@ impl OffsetFile {
         set_offset(&self.folder, offset)
     }
 
-    /// The readings since the last call. The kernel counts several in a row as one, so this is the least number.
+    /// Returns the number of reads since the last call. This is a lower bound, because inotify merges
+    /// consecutive events.
     pub(in crate::cluster) fn new_readings(&self) -> io::Result<u64> {
         let events = match self.opened.read_events() {
             Err(Errno::EAGAIN) => return Ok(0),
@@ -109,7 +111,7 @@ mod tests {
     use crate::cluster::clocks::foreign_clock::ForeignClock;
     use crate::cluster::clocks::{Clocks, Folders};
 
-    /// A shell that prints the time whenever it is asked.
+    /// Runs `date` with the library preloaded, before, during and after a clock jump.
     #[test]
     fn program_reads_a_wrong_time() {
         if library().is_none() {
@@ -135,7 +137,7 @@ mod tests {
         let skew = Skew::Jump { by: Shift::millis(-1_000_000) };
         let injected = evidence(clocks.skew(&of, skew).unwrap());
         let files = ClockFiles::open(folder.path()).unwrap();
-        // The use of the wrong clock is counted in the background.
+        // A background thread records reads of the skewed clock, so wait for it too.
         while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
             assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");
         }

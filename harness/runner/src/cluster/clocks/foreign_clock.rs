@@ -1,12 +1,12 @@
-//! The wall clock of a program that knows nothing of the harness.
+//! Skews the wall clock of an unmodified third-party program.
 //!
-//! The program adds an offset whenever it reads the time: through [a library](crate::cluster::clocks::faketime) if it uses libc for
-//! that, and otherwise through [a patch](wrong_clock) of its vDSO. A thread of the harness keeps the offset as
-//! [`machine::clock`] describes it, and records the program's readings as evidence. So it does for such a program what
-//! our servers do themselves.
+//! An offset is added whenever the program reads the time. [libfaketime](crate::cluster::clocks::faketime)
+//! adds it if the program uses libc, and a [vDSO patch](wrong_clock) does otherwise. A harness thread updates
+//! the offset as described in [`machine::clock`], and records the program's clock reads as evidence. The
+//! bundled servers do both themselves.
 //!
-//! A script may start either kind of program, so it gets both, and the patch leaves out programs that use libc. In
-//! virtual time, the tracer adds the offset instead.
+//! A script may start either kind of program, so it gets both mechanisms, and the patch skips programs that
+//! use libc. In virtual time, the tracer adds the offset instead.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -28,20 +28,20 @@ use crate::cluster::clocks::now;
 use crate::cluster::places::traced::Request;
 use crate::paths::find_program_of;
 
-/// How often an offset that changes is written, and how often readings are counted.
+/// The interval at which the offset is updated and clock reads are counted.
 const TURN: Duration = Duration::from_millis(5);
 /// The file that patched programs map.
 const PATCHED_CLOCK: &str = "clock.vdso";
-/// The programs that only start others.
+/// Shells and wrappers, which only start other programs.
 const SHELLS: [&str; 5] = ["sh", "bash", "dash", "zsh", "env"];
-/// The program of our own servers.
+/// The harness's own executable, which contains the bundled servers.
 const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// Why this machine does not allow the patch, if it does not.
+/// The reason, if any, why the vDSO patch doesn't work on this machine.
 static NO_PATCH: LazyLock<Option<String>> =
     LazyLock::new(|| wrong_clock::check_machine().err().map(|error| error.to_string()));
 
-/// Why the clock of this program cannot be made wrong, if it cannot.
+/// Returns the reason, if any, why this program's clock can't be skewed.
 pub(crate) fn obstacle(program: &Path) -> Option<String> {
     if !bypasses_libc(program) {
         return faketime::missing_library();
@@ -51,7 +51,7 @@ pub(crate) fn obstacle(program: &Path) -> Option<String> {
 
 /// Whether this program is known to be written in Go, or linked statically.
 pub(crate) fn bypasses_libc(program: &Path) -> bool {
-    // This program would find in itself the mark that it searches for.
+    // Exclude the harness itself, because its binary contains the marker that the check searches for.
     program != THIS_PROGRAM && wrong_clock::bypasses_libc(&find_program_of(program)).unwrap_or(false)
 }
 
@@ -73,15 +73,16 @@ fn is_script_or_shell(program: &Path) -> bool {
     (read.is_ok() && begin == *b"#!") || SHELLS.iter().any(|shell| program.ends_with(shell))
 }
 
-/// The wall clock of one node. It follows the faults until it is dropped.
+/// One node's wall clock. Applies clock faults until it is dropped.
 pub(in crate::cluster) struct ForeignClock {
     patch: Option<(Arc<Clock>, Scope)>,
-    /// The thread ends when this is gone.
+    /// Dropping this sender stops the background thread.
     _ends: mpsc::Sender<()>,
 }
 
 impl ForeignClock {
-    /// Starts to keep the clock in this folder. Returns the command with the library, unless all is patched.
+    /// Starts managing the clock through the files in `folder`. Also returns `launch` with libfaketime
+    /// preloaded, unless the patch covers all processes.
     pub(in crate::cluster) fn start(
         node: NodeId,
         mut launch: Launch,
@@ -100,7 +101,7 @@ impl ForeignClock {
         Ok((ForeignClock::keep(node, keeper, patch)?, launch))
     }
 
-    /// Starts to keep the clock of a node in virtual time.
+    /// Starts managing the clock of a node that runs in virtual time.
     pub(in crate::cluster) fn start_traced(node: NodeId, folder: &Path) -> io::Result<ForeignClock> {
         let keeper = Keeper { traced_host: Some(address(node)), ..Keeper::open(folder)? };
         ForeignClock::keep(node, keeper, None)
@@ -122,7 +123,7 @@ impl ForeignClock {
         Ok(ForeignClock { patch, _ends: ends })
     }
 
-    /// The command that starts this one with the patch, if the node gets it.
+    /// Wraps `launch` in the helper that applies the vDSO patch, if the node needs it.
     pub(in crate::cluster) fn launch(&self, launch: Launch) -> Launch {
         let Some((clock, scope)) = &self.patch else { return launch };
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
@@ -135,15 +136,16 @@ impl ForeignClock {
     }
 }
 
-/// Passes the offset from the files of the faults to a program, and the program's readings back.
+/// Copies the offset from the fault control files to a program, and records the program's clock reads in
+/// those files.
 struct Keeper {
     files: ClockFiles,
     library: Option<OffsetFile>,
     patched: Option<Arc<Clock>>,
     traced_host: Option<Ipv4Addr>,
-    /// How many readings of the patched clock are counted in `used`.
+    /// The patched clock's read count at the previous update.
     counted: u64,
-    /// The offset that the program gets, and the last time at which that was checked.
+    /// The program's current offset. `at` is the time when it was last checked.
     offset: i64,
     at: u64,
     used: ClockUse,
@@ -187,18 +189,18 @@ impl Keeper {
         Ok(())
     }
 
-    /// How often the program has read its clock since the last turn.
+    /// Returns the number of clock reads since the previous update.
     fn new_readings(&mut self) -> io::Result<u64> {
         let mut count = self.library.as_ref().map_or(Ok(0), OffsetFile::new_readings)?;
         if let Some(clock) = &self.patched {
             let readings = clock.readings();
-            // Readings just before a change are no evidence of the new offset.
+            // Reads that still saw the old offset aren't evidence for the new one.
             if readings.last_offset == self.offset {
                 count += readings.count - self.counted;
             }
             self.counted = readings.count;
         }
-        // The tracer only sees the readings of a wrong clock.
+        // The tracer only sees clock reads while the clock is skewed.
         if let Some(host) = self.traced_host.filter(|_| self.offset != 0) {
             count += Request::ShiftClock(host, self.offset).send::<u64>()?;
         }

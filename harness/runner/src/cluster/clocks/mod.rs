@@ -1,8 +1,8 @@
-//! Wrong clocks of nodes.
+//! Injects clock faults.
 //!
-//! Each of our servers reads from a file how its clocks are wrong, and writes to another one how it used them
-//! ([`machine::clock`]). So the evidence comes from the node itself. For other programs,
-//! [`foreign_clock`] does the same.
+//! Each bundled server reads its clock skew from one file and records its clock use in another (see
+//! [`machine::clock`]), so the evidence comes from the node itself. [`foreign_clock`] does this on behalf of
+//! third-party programs.
 
 pub(crate) mod faketime;
 pub(crate) mod foreign_clock;
@@ -18,23 +18,23 @@ use nemesis::evidence::{ClockReading, Offsets};
 use nemesis::{NodeId, Skew};
 use nix::time::{ClockId, clock_gettime};
 
-/// How long to wait until a node has read its new clocks. A node that runs does so within milliseconds.
+/// How long to wait for a node to read its changed clocks. A running node does so within milliseconds.
 const ANSWER: Duration = Duration::from_millis(500);
-/// The interval of checks while waiting.
+/// The polling interval while waiting for a node.
 const POLL: Duration = Duration::from_millis(1);
 
 /// The clocks of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// What the affected nodes had done with their clocks when the fault began.
+    /// Each affected node's clock use at the start of the fault.
     before: BTreeMap<NodeId, ClockUse>,
 }
 
-/// The folder of each affected node.
+/// The fault control directory of each affected node.
 pub(crate) type Folders = Vec<(NodeId, PathBuf)>;
 
 impl Clocks {
-    /// Makes clocks wrong, and reads them before and after.
+    /// Skews the nodes' clocks, and returns their offsets before and after.
     pub(crate) fn skew(&mut self, of: &Folders, skew: Skew) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         for (node, folder) in of {
             self.before.insert(*node, ClockFiles::open(folder)?.used()?);
@@ -46,7 +46,7 @@ impl Clocks {
         })
     }
 
-    /// Corrects clocks, and reads them before and after.
+    /// Heals the nodes' clocks, and returns their offsets before and after.
     pub(crate) fn set_right(&mut self, of: &Folders) -> io::Result<BTreeMap<NodeId, ClockReading>> {
         self.change(of, WrongClocks::set_right)
     }
@@ -65,7 +65,7 @@ impl Clocks {
             let begun = self.before.get(node).copied().unwrap_or_default();
             let reading = ClockReading {
                 before: offsets(used.offsets),
-                // For a node that is paused or down: it reads this when it continues.
+                // The fallback for a node that is paused or down, which sees the change when it resumes.
                 after: offsets(clocks.offsets(now)),
                 jumps: wrong.jumps(now),
                 stamps: used.stamps - begun.stamps,
@@ -92,7 +92,7 @@ impl Clocks {
     }
 }
 
-/// The clock that the nodes measure with.
+/// Reads `CLOCK_BOOTTIME`, the nodes' reference clock, in nanoseconds.
 pub(super) fn now() -> io::Result<u64> {
     let time = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME)?);
     Ok(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
@@ -109,7 +109,8 @@ mod tests {
 
     use super::*;
 
-    /// A fault of these clocks, and whether it had an effect on a node that uses them 20 times.
+    /// Injects `skew` into a node that calls `uses` 20 times. Returns true if the fault had an observed
+    /// effect.
     fn takes_effect(skew: Skew, uses: impl Fn(&NodeClocks)) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let (n1, of) = (NodeId(1), Folders::from([(NodeId(1), folder.path().to_owned())]));
@@ -122,7 +123,7 @@ mod tests {
         let mut lasted = Duration::ZERO;
         for _ in 0..20 {
             thread::sleep(POLL);
-            // Before the reading, so that the clock has drifted for at least this long.
+            // Measure before reading the clock, so that it has drifted for at least this long.
             lasted = begin.elapsed();
             read(&node);
             uses(&node);

@@ -1,7 +1,8 @@
-//! Faults of disks that the nodes of our own systems carry out themselves, as told by files in a folder of each node.
+//! Disk faults that the bundled servers simulate themselves, driven by control files in each node's
+//! directory.
 //!
-//! A node whose disk is full, or has failed a sync, halts. That is correct, and no unexpected exit, if its exit code
-//! fits to an error that its disk has returned to this very process.
+//! A node halts when its disk is full or a sync fails. Such an exit is expected only if the exit code matches
+//! an error that the disk returned to that same process.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,32 +18,32 @@ use crate::cluster::{Cluster, POLL, RESTART};
 
 /// The exit code of a node whose disk is full.
 const NO_ROOM: i32 = 4;
-/// The exit codes of a node whose disk failed while it ran, and while it started.
+/// The exit codes for a disk failure while running (3) and during startup (1).
 const FAILED: [i32; 2] = [3, 1];
 
-/// What the disks had done at certain times.
+/// Earlier values of the disk counters, used as baselines.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Disks {
-    /// When this trouble began.
+    /// The counters at the start of each active fault.
     before: Vec<(NodeId, Trouble, Counts)>,
-    /// When the current process of the node was started.
+    /// The counters at the start of each node's current process.
     at_start: BTreeMap<NodeId, Counts>,
 }
 
 impl Cluster {
-    /// The files about the disk of this node; none if the node has no folder for faults.
+    /// Opens the node's disk control files. Returns `None` if it has no fault directory.
     fn disk(&self, node: NodeId) -> Option<Control> {
         let folder = self.members.get(&node)?.endpoints.faults();
         folder.exists().then(|| Control::open(&folder).ok())?
     }
 
-    /// What the disk has done since the current process of this node was started.
+    /// The disk's activity since the node's current process started.
     fn disk_counts(&self, node: NodeId) -> Counts {
         let now = self.disk(node).and_then(|disk| disk.counts().ok()).unwrap_or_default();
         now.since(self.disks.at_start.get(&node).copied().unwrap_or_default())
     }
 
-    /// Called when a process of this node is about to start: earlier errors of the disk do not explain its end.
+    /// Resets the baseline before a new process starts, so that earlier disk errors can't explain its exit.
     pub(in crate::cluster) fn forget_disk_errors(&mut self, node: NodeId) {
         let now = self.disk(node).and_then(|disk| disk.counts().ok());
         self.disks.at_start.insert(node, now.unwrap_or_default());
@@ -53,7 +54,7 @@ impl Cluster {
         explains(self.disk_counts(node), status)
     }
 
-    /// Whether a process of this node could start now.
+    /// True if no active disk fault would keep the node from starting.
     pub(in crate::cluster) fn has_usable_disk(&self, node: NodeId) -> bool {
         let troubles = self.disk(node).and_then(|disk| disk.troubles().ok()).unwrap_or_default();
         !troubles.is_stuck && !troubles.is_full && self.mounted.get(node).is_none_or(NodeDisk::is_usable)
@@ -69,7 +70,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Afterwards, nodes that this trouble has made halt have ended.
+    /// Heals a disk fault and returns its effects. Waits for nodes that the fault halted to exit.
     pub(super) fn end_cooperative_trouble(
         &mut self,
         nodes: &Nodes,
@@ -98,7 +99,7 @@ impl Cluster {
         Ok(effects)
     }
 
-    /// A node whose disk has returned an error needs a moment to end, and can only then be started again.
+    /// Waits for a node to exit after a fatal disk error, so that it can be restarted.
     fn await_halt(&mut self, node: NodeId) -> io::Result<()> {
         let is_halting = self.disk_counts(node).fatal > 0;
         let deadline = Instant::now() + RESTART;
@@ -119,7 +120,7 @@ impl Cluster {
     }
 }
 
-/// Whether errors of its disk explain that a process ended with this status.
+/// True if the disk errors in `counts` explain this exit status.
 fn explains(counts: Counts, status: ExitStatus) -> bool {
     let fits = |code| match code {
         NO_ROOM => counts.refused_writes > 0,

@@ -1,4 +1,4 @@
-//! Deletes the keys of a run from a running etcd.
+//! Deletes a run's keys from an external etcd cluster.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,8 @@ use wire::etcdserverpb::DeleteRangeRequest;
 use super::Namespace;
 use crate::clients::grpc::DELETE_RANGE;
 
-/// One node is enough, but all are asked, in case they are not one cluster. The leases of the run end by themselves within seconds.
+/// Deletes all keys with the run's prefix. One success is enough, but every node gets the request in case
+/// they aren't one cluster. The run's leases expire within seconds, so they need no cleanup.
 pub(super) async fn delete_keys(
     namespace: &Namespace,
     nodes: &BTreeMap<NodeId, SocketAddr>,

@@ -1,7 +1,7 @@
-//! etcd that already runs, with data of others in it.
+//! A client for an external etcd cluster, which may hold other users' data.
 //!
-//! Every key gets the prefix of the run, and every lease an id of the run. Nothing is sent that concerns the whole store:
-//! no compaction, no change of members, and no comparison of hashes.
+//! Every key gets the run's prefix, and every lease ID gets the run's offset. The client sends no request
+//! that affects the whole store, such as a compaction, a membership change or a hash comparison.
 
 mod cleanup;
 mod namespace;
@@ -38,7 +38,8 @@ impl RunningEtcd {
         RunningEtcd(Arc::new(Namespace::new(login, prefix)))
     }
 
-    /// Nodes of two clusters would look like one cluster that loses writes.
+    /// Reports two nodes with different cluster IDs. Two separate clusters would look like one that loses
+    /// writes.
     async fn find_stranger(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
         let ids = nodes.values().map(async |address| {
             let status = self.0.call(&STATUS, &self.0.channel(*address), StatusRequest {}).await.ok()?;

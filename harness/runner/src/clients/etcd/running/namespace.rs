@@ -1,4 +1,4 @@
-//! Confines the requests of a run to its own keys and leases, and logs in for them.
+//! Confines a run's requests to its own keys and leases, and authenticates them.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ struct AuthenticateRequest {
     password: String,
 }
 
-/// Its response.
+/// The response of `Auth/Authenticate`.
 #[derive(Message)]
 struct AuthenticateResponse {
     #[prost(string, tag = "2")]
@@ -40,9 +40,10 @@ struct AuthenticateResponse {
 pub(in crate::clients::etcd) struct Namespace {
     pub(super) login: Login,
     pub(super) prefix: Bytes,
-    /// Workloads count their leases from 1.
+    /// Added to every lease ID, because all workloads number their leases from 1.
     lease_offset: i64,
-    /// None until a node was asked. It is empty if the store has no users. All clients share it: a login takes 0.1 s.
+    /// The auth token: `None` until a login succeeds, and empty if authentication is disabled. All clients
+    /// share it, because a login takes 0.1 s.
     token: Mutex<Option<String>>,
 }
 
@@ -54,7 +55,8 @@ impl Namespace {
         Namespace { login, prefix, lease_offset, token: Mutex::default() }
     }
 
-    /// The same call on the keys and leases of the run. None if it concerns the whole store.
+    /// Rewrites a call to use the run's keys and leases. Returns `None` for unsupported calls, such as
+    /// compactions and watches.
     pub(in crate::clients::etcd) fn confine(&self, call: Call) -> Option<Call> {
         let key = |key: &mut Bytes| *key = [&self.prefix[..], key].concat().into();
         let keys = |keys: &mut Keys| match keys {
@@ -92,7 +94,8 @@ impl Namespace {
         Some(Call::Request(request))
     }
 
-    /// Takes the prefix off the keys of an answer. The workload notices a key that does not have it.
+    /// Removes the prefix from the keys in a response. A key without the prefix is left for the workload to
+    /// detect.
     pub(in crate::clients::etcd) fn strip(&self, answer: &mut Answer) {
         match answer {
             Answer::Range(found) => {
@@ -114,7 +117,7 @@ impl Namespace {
         if user.is_empty() || password.is_empty() {
             return Ok(None);
         }
-        // The lock is not held during the call, or one node that is cut off would hold up the clients of all nodes.
+        // Don't hold the lock during the call, or one partitioned node would block the clients of all nodes.
         let known = self.known_token().clone();
         let token = if let Some(token) = known {
             token
@@ -130,7 +133,8 @@ impl Namespace {
         Ok(token.parse().ok().filter(|_| !token.is_empty()))
     }
 
-    /// Tokens expire, and a node that restarts forgets them. Then the next request logs in again.
+    /// Discards the token after an authentication error, so that the next request logs in again. Tokens
+    /// expire, and a node forgets them when it restarts.
     pub(in crate::clients::etcd) fn notice(&self, status: &Status) {
         if status.code() == Code::Unauthenticated
             || status.message().ends_with("revision of auth store is old")
@@ -143,7 +147,8 @@ impl Namespace {
         self.token.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A call that is no op. The error is a sentence.
+    /// Makes a call that isn't part of the history, with the probe timeout. The error is a message for the
+    /// user.
     pub(super) async fn call<Q: Message, R: Message + Default>(
         &self,
         method: &Method<Q, R>,

@@ -1,4 +1,4 @@
-//! Asks a node of a running etcd for its status, and whether it serves the run.
+//! Probes the status and readiness of a node in an external etcd cluster.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl protocol::Probe for Probe {
         self.refusal().map(|refusal| refusal.is_none()).boxed()
     }
 
-    /// A linearizable read needs a login, the permission for the prefix, a leader, and a quorum.
+    /// Tries a linearizable read, which needs a valid login, access to the prefix, a leader and a quorum.
     fn refusal(&self) -> BoxFuture<'_, Option<String>> {
         let request = RangeRequest { key: self.namespace.prefix.clone(), ..RangeRequest::default() };
         self.namespace.call(&RANGE, &self.node, request).map(Result::err).boxed()

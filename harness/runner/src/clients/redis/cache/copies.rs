@@ -19,13 +19,13 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// A shard on one node.
 struct Copy {
     shard: u16,
-    /// Its last applied record.
+    /// The sequence number of the last applied record.
     seq: u64,
     /// The digest of its content.
     digest: String,
 }
 
-/// The first problem, in a sentence.
+/// Describes lost shards or the first difference between replicas. Lagging replicas get time to catch up.
 pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
     if addresses.len() == 1 {
         return None;
@@ -61,14 +61,14 @@ enum Difference {
 async fn copies(addresses: &BTreeMap<NodeId, SocketAddr>) -> Vec<(NodeId, Vec<Copy>)> {
     let mut all = Vec::new();
     for (node, address) in addresses {
-        // The run checks separately whether nodes answer.
+        // Skip a node that doesn't respond. The run checks availability separately.
         let Some(Reply::List(lines)) = call(*address, &["CACHE", "DIGEST"]).await else { continue };
         all.push((*node, lines.iter().filter_map(|line| parsed(&text(line)?)).collect()));
     }
     all
 }
 
-/// Parses `17 230 00ab…`: the shard, its last record, its digest.
+/// Parses a line such as `17 230 00ab…`, which holds the shard, sequence number and digest.
 fn parsed(line: &str) -> Option<Copy> {
     let mut words = line.split(' ');
     let (shard, seq) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);

@@ -1,7 +1,7 @@
 //! Replaces nodes of `cache-server`: one leaves the cluster, and a new one joins in its place.
 //!
-//! A node that is to leave first hands over all that it holds, so this takes some seconds. A new node adds itself. The
-//! slot keeps its name and its addresses, see [`node_slots`](crate::cluster::node_slots).
+//! A leaving node first hands off all its shards, which takes a few seconds. The new node adds itself to the
+//! cluster, and reuses the slot's name and addresses. See [`node_slots`](crate::cluster::node_slots).
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -13,16 +13,16 @@ use crate::clients::redis::probe::ask;
 use crate::cluster::Cluster;
 use crate::cluster::membership::{Membership, Removed, since};
 
-/// How long a node may take to hand over what it holds, and to leave.
+/// How long a node may take to hand off its shards and leave.
 const LEAVE: Duration = Duration::from_secs(40);
-/// How long a new node may take until it votes.
+/// How long a new node may take to become a voter.
 const JOIN: Duration = Duration::from_secs(30);
-/// The pause between two looks.
+/// The interval between status checks.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The pause before a node that ended while it joined is started again.
+/// The minimum time between starts of a node that exits while joining.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Replaces members as told above.
+/// Membership changes for `cache-server`.
 pub(crate) struct Members;
 
 impl Membership for Members {
@@ -36,7 +36,7 @@ impl Membership for Members {
                 let found = member_at(&members, cluster, node);
                 match (found, &named) {
                     (None, None) => return Ok(Removed::none("it is not a member")),
-                    // It has left.
+                    // The member that we asked to leave is gone.
                     (found, Some(before)) if found.as_ref() != Some(before) => {
                         return Ok(Removed::Yes { member: format!("n{before}") });
                     }
@@ -45,7 +45,7 @@ impl Membership for Members {
                         match cluster.wait_for(ask(address, ["CLUSTER", "FORGET", &id])) {
                             Some(Ok(_)) => is_asked = true,
                             Some(Err(why)) => {
-                                // The request before may have taken effect.
+                                // An earlier request may have taken effect.
                                 is_asked = why.contains("leaving already");
                                 last = why;
                             }
@@ -70,7 +70,7 @@ impl Membership for Members {
         let began = Instant::now();
         let deadline = began + JOIN;
         if cluster.slots.doubtful.contains(&node) {
-            // A node that was asked to leave cannot stay.
+            // A removal can't be cancelled, so wait for it to finish.
             while Instant::now() < deadline {
                 let all = others(cluster, node);
                 let seen = all.into_iter().find_map(|address| cluster.wait_for(status(address)));
@@ -104,7 +104,7 @@ impl Membership for Members {
                 let votes =
                     members.get("voters").is_some_and(|voters| voters.split(',').any(|id| id == member));
                 if votes {
-                    // The next fault may end a node: others must hold its data by then.
+                    // The next fault may kill a node, so wait until every shard has a second copy.
                     let runtime = cluster.runtime.clone();
                     runtime.block_on(cluster.await_health(JOIN));
                     let joining = Joining {
@@ -122,7 +122,8 @@ impl Membership for Members {
         Ok((None, starts))
     }
 
-    /// Only changes of the cluster are on disk. This one allows what is allowed already.
+    /// Triggers a disk write. Only cluster changes are persisted, so this makes a harmless one: it resumes
+    /// shard moves, which aren't paused.
     fn use_disks(&self, cluster: &Cluster) {
         let resume = async |address| {
             ask(address, ["CACHE", "MOVES", "RESUME"]).await.is_some_and(|reply| reply.is_ok())
@@ -137,12 +138,12 @@ impl Membership for Members {
     }
 }
 
-/// The addresses of the other nodes for clients.
+/// The client addresses of all nodes except `node`.
 fn others(cluster: &Cluster, node: NodeId) -> Vec<std::net::SocketAddr> {
     cluster.addresses().into_iter().filter(|(other, _)| *other != node).map(|(_, address)| address).collect()
 }
 
-/// The number of the member that serves clients at the address of this slot.
+/// The ID of the member that has this slot's client address.
 fn member_at(members: &Lines, cluster: &Cluster, node: NodeId) -> Option<String> {
     let address = cluster.addresses().get(&node)?.to_string();
     members.members().find(|(_, at)| *at == address).map(|(id, _)| id.to_owned())

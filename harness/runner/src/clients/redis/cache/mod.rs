@@ -1,4 +1,4 @@
-//! `cache-server`: a cache that replicates its data in memory. A node that ends loses its copies.
+//! Launches `cache-server`, a replicated in-memory cache. A node loses its data when it exits.
 
 mod copies;
 pub(crate) mod membership;
@@ -28,7 +28,7 @@ use crate::error::Error;
 use crate::settings::layout::Ports;
 use crate::settings::plan::{Disk, Plan, Reads};
 
-/// The server in this program, or another build of it.
+/// The `cache-server` system. Runs the bundled server unless the plan names another binary.
 pub struct Cache;
 
 impl System for Cache {
@@ -60,7 +60,8 @@ impl System for Cache {
         true
     }
 
-    /// A node hands over all shards before it leaves, and leads each of them for some seconds.
+    /// Replacing a node is slow: it must hand off all its shards before it leaves, and it remains their
+    /// primary for a few seconds.
     fn replacement(&self) -> Duration {
         Duration::from_secs(15)
     }
@@ -130,13 +131,13 @@ pub(crate) async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketA
     primaries.map(|(_, address)| address.parse().ok()).collect()
 }
 
-/// The number of copies of the shard that has the fewest, if this node of a cluster answers.
+/// Returns the number of copies of the least replicated shard, or `None` if the node doesn't report it.
 #[cfg(feature = "bench")]
 pub(crate) async fn fewest_copies(address: SocketAddr) -> Option<u64> {
     probe::status(address).await?.get("smallest_set")?.parse().ok()
 }
 
-/// Its clients use the protocol of Redis; its status has commands of its own.
+/// The protocol of `cache-server`: Redis commands for clients, and `CACHE` commands for cluster status.
 struct Nodes {
     is_unsharded: bool,
 }

@@ -46,8 +46,8 @@ impl Probe {
         Some(NodeStatus { member, term, leader, version })
     }
 
-    /// Whether the cluster knows the current process of this node, and each shard has at least two copies. If
-    /// that is true for all nodes, one of them can end without a loss.
+    /// True if the cluster knows this node's current incarnation, and every shard has at least two copies.
+    /// Once this holds for all nodes, any one of them can crash without losing data.
     async fn can_be_spared(&self) -> Option<bool> {
         let info = Lines(text(&call(self.address, &["INFO"]).await?)?);
         let Some(incarnation) = info.get("cache_incarnation") else {
@@ -62,12 +62,12 @@ impl Probe {
     }
 }
 
-/// The state on which all nodes agree.
+/// Reads the replicated cluster state with `CACHE STATUS`.
 pub(super) async fn status(address: SocketAddr) -> Option<Lines> {
     text(&call(address, &["CACHE", "STATUS"]).await?).map(Lines)
 }
 
-/// Lines with a name and a value each.
+/// A response that consists of `name:value` lines.
 pub(super) struct Lines(String);
 
 impl Lines {
@@ -75,7 +75,7 @@ impl Lines {
         self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
-    /// The number and the client address of each member.
+    /// The ID and client address of each member.
     pub(super) fn members(&self) -> impl Iterator<Item = (&str, &str)> {
         let nodes = self.0.lines().filter_map(|line| line.strip_prefix("node:"));
         nodes.filter_map(|line| {

@@ -1,4 +1,4 @@
-//! Deletes the keys of a run from a running Redis.
+//! Deletes a run's keys from an external Redis.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use workload::redis::{Reply, moved};
 
 use super::session::Session;
 
-/// In a cluster, each primary has some of the keys.
+/// Deletes the keys with this prefix on every primary, because Redis Cluster spreads them across primaries.
 pub(super) async fn delete_keys(
     nodes: &BTreeMap<NodeId, SocketAddr>,
     login: &Login,
@@ -27,13 +27,15 @@ pub(super) async fn delete_keys(
     if has_primary { outcome } else { outcome.and(Err("no node is a primary".to_owned())) }
 }
 
-/// Returns whether the node is a primary. A replica gets the deletions from its primary.
+/// Deletes the keys on one node, and returns true if it is a primary. Skips a replica, which gets the
+/// deletions through replication.
 async fn delete_keys_at(address: SocketAddr, login: &Login, prefix: &str) -> Result<bool, String> {
     let mut session = Session::open(address, login).await?;
     if session.info().await?.get("role") == Some("slave") {
         return Ok(false);
     }
-    // Before the run there is no key, and only this shows whether the user may delete one.
+    // Check that the user may run `DEL`. Before the run there are no keys, so the loop below wouldn't test
+    // that.
     match session.call(&["DEL".into(), prefix.to_owned().into()]).await {
         Err(why) if moved(&why).is_none() => return Err(why),
         _ => {}
@@ -52,7 +54,7 @@ async fn delete_keys_at(address: SocketAddr, login: &Login, prefix: &str) -> Res
     }
 }
 
-/// The next cursor and the keys in an answer to `SCAN`.
+/// Parses a `SCAN` response into the next cursor and the keys.
 fn page(answer: &Reply) -> Option<(Bytes, Vec<Bytes>)> {
     let Reply::List(page) = answer else { return None };
     let [Reply::Text(next), Reply::List(keys)] = &page[..] else { return None };

@@ -1,6 +1,6 @@
-//! Redis that already runs, with data of others in it.
+//! A client for an external Redis, which may hold other users' data.
 //!
-//! Every key gets the prefix of the run. No command is sent that changes anything but these keys.
+//! Every key gets the run's prefix, and the client changes nothing except those keys.
 
 mod cleanup;
 mod probe;
@@ -86,7 +86,7 @@ impl Protocol for RunningRedis {
     }
 }
 
-/// The same command on the keys of the run.
+/// Adds the run's prefix to every key in a command.
 pub(super) fn with_prefix(mut command: Command, prefix: &str) -> Command {
     let words = &mut command.words;
     let keys = match &words[0][..] {
@@ -96,11 +96,11 @@ pub(super) fn with_prefix(mut command: Command, prefix: &str) -> Command {
         }
         b"MGET" | b"WATCH" => 1..words.len(),
         b"GET" | b"SET" | b"INCR" | b"INCRBY" | b"SADD" | b"SMEMBERS" | b"HGETALL" => 1..2,
-        // A guess could change the data of others.
+        // Guessing which arguments are keys could overwrite other users' data.
         other => panic!("the keys of {} are not known", other.escape_ascii()),
     };
     for key in &mut words[keys] {
-        // The braces keep each key in the slot of a cluster in which the workload expects it.
+        // A hash tag keeps the key in its original Redis Cluster slot, which the workload relies on.
         let has_tag = key.starts_with(b"{");
         let (open, close): (&[u8], &[u8]) = if has_tag { (b"", b"") } else { (b"{", b"}") };
         *key = [prefix.as_bytes(), open, key, close].concat().into();

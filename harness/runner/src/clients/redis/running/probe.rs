@@ -1,4 +1,4 @@
-//! Asks a node of a running Redis for its role, and whether it serves the run.
+//! Probes the role and readiness of an external Redis node.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,12 +14,13 @@ use super::session::Session;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// The addresses of the Sentinels are not known. So the leader is the node that became a primary last.
+/// A probe of one node. The Sentinels' addresses are unknown, so the node that most recently became a primary
+/// counts as the leader.
 pub(super) struct Probe {
     pub(super) node: NodeId,
     pub(super) address: SocketAddr,
     pub(super) login: Login,
-    /// A key of the run that does not exist.
+    /// A nonexistent key with the run's prefix, which the readiness check reads.
     pub(super) key: Bytes,
     pub(super) claims: Arc<Mutex<Claims>>,
 }

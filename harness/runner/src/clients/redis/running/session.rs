@@ -1,4 +1,4 @@
-//! Commands to a running Redis that are not ops of the run.
+//! Sends commands that aren't part of the history to an external Redis.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use workload::redis::{Answer, Reply};
 use crate::clients::redis::probe::{Fields, text};
 use crate::clients::redis::{Connection, late, resp};
 
-/// A connection for probes and for the cleanup. Each error is a sentence.
+/// A connection for probes and cleanup. Its errors are messages for the user.
 pub(super) struct Session<'a> {
     connection: Connection,
     login: &'a Login,
@@ -29,7 +29,7 @@ impl<'a> Session<'a> {
         Ok(Fields::of_lines(&text(&self.call(&["INFO".into()]).await?).unwrap_or_default()))
     }
 
-    /// Each key needs a command of its own, since it may be in another slot.
+    /// Deletes keys with one pipelined `DEL` each, because they may be in different hash slots.
     pub(super) async fn delete(&mut self, keys: &[Bytes]) -> Result<(), String> {
         let Connection { stream, read } = &mut self.connection;
         for key in keys {
