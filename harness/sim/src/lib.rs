@@ -55,7 +55,7 @@ pub use shrink::script::NoScript;
 pub use sweep::{NoVerdict, SweepResult, sweep};
 pub use system::{System, bugs_named, names_of, supports};
 
-/// Names of earlier releases, which programs may still use.
+/// Aliases for backward compatibility with earlier releases.
 #[doc(hidden)]
 pub use {
     CoverageTable as Table, LinkDelay as Pace, Missing as Lack, NoVerdict as Doubt, NotShrunk as NotSmall,

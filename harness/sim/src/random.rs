@@ -5,7 +5,7 @@
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
-/// What a stream is drawn for.
+/// The purpose of a random stream.
 #[derive(Clone, Copy)]
 pub(crate) enum RandomStream {
     Settings,
@@ -15,11 +15,11 @@ pub(crate) enum RandomStream {
     Nemesis,
     Ops,
     Wall,
-    /// Which messages of a process that ends still arrive.
+    /// Which in-flight messages still arrive when a process exits.
     ProcessExits,
     /// The order in which a resumed node looks at timers and messages, repeated power cuts, which disk call fails.
     Misc,
-    /// What the operator asks for without need, and when.
+    /// The choice and timing of the operator's requests.
     Operator,
     /// How long a message between a client and its node takes.
     Clients,
@@ -29,19 +29,19 @@ pub(crate) enum RandomStream {
     Stalls,
     /// Which long values are written, when, and to which node.
     LongValues,
-    /// After how many changes on a disk its power is cut.
+    /// The number of disk changes before a power cut.
     PowerCuts,
-    /// When processes continue what they do beside the state machine.
+    /// The timing of background work.
     Work,
     /// How long messages between second cores take.
     Frames,
     /// Which messages between second cores still arrive when a process ends.
     FrameExits,
-    /// When second cores learn what happened.
+    /// The seeds, stalls and notification delays of second cores.
     SecondCores,
-    /// What only the cache has.
+    /// Settings that are specific to the cache.
     Cache,
-    /// What only the event store has.
+    /// Settings that are specific to the event store.
     EventStore,
     Disk(u16),
     SecondDisk(u16),

@@ -11,20 +11,21 @@ pub(crate) struct Clock {
     /// The true time at which the monotonic clock showed `mono`.
     since: u64,
     mono: u64,
-    /// How much faster than true time the clock runs, in percent: now, and without a fault.
+    /// How much faster than true time the monotonic clock runs, in percent. `usual_drift` is the value when
+    /// no fault is active.
     drift: i8,
     pub(crate) usual_drift: i8,
     /// How far the wall clock is ahead of true time.
     pub(crate) offset: i64,
-    /// The same without a fault.
+    /// The wall clock's offset when no fault is active.
     usual: i64,
-    /// How often the wall clock was set since it was last right.
+    /// The number of wall clock jumps since the last reset.
     pub(crate) jumps: u64,
     /// When the current process began, in true time.
     began: u64,
 }
 
-/// What the wall clock shows at true time 0. Any constant after 1970 would do.
+/// The wall clock reading at true time 0. Any constant after 1970 would do.
 const EPOCH: u64 = 1_700_000_000_000_000_000;
 
 impl Clock {
@@ -38,13 +39,13 @@ impl Clock {
         Clock { since: now, mono: 0, began: now, ..self.clone() }
     }
 
-    /// This clock, running this many percent too fast whenever there is no fault.
+    /// Sets the drift, in percent, that applies when no fault is active.
     #[must_use]
     pub(crate) fn running(self, percent: i8) -> Clock {
         Clock { drift: percent, usual_drift: percent, ..self }
     }
 
-    /// What the node reads at this true time.
+    /// Returns the node's clock readings at the given true time.
     pub(crate) fn read(&self, now: u64) -> Now {
         let wall = (EPOCH + now).saturating_add_signed(self.offset);
         Now { mono: Mono(self.mono_at(now)), wall: Wall(wall) }
@@ -69,7 +70,7 @@ impl Clock {
         self.jumps += 1;
     }
 
-    /// Sets the wall clock to its offset without a fault.
+    /// Resets the wall clock to its usual offset.
     pub(crate) fn set_right(&mut self) {
         self.offset = self.usual;
         self.jumps = 0;
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_due_at_its_true_time_and_not_before_whatever_the_rate() {
+    fn deadline_is_exact_at_any_drift() {
         for percent in [-50_i8, -7, 0, 13, 50] {
             let mut clock = Clock::starting(1_000, 0);
             clock.drift(5_003, percent);
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_rate_is_no_jump_and_a_jump_no_change_of_rate() {
+    fn drift_and_jumps_are_independent() {
         let mut clock = Clock::starting(0, 0);
         clock.drift(1_000, 50);
         assert_eq!(clock.read(1_000).mono, Mono(1_000));

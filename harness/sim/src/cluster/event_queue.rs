@@ -6,12 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Sequence numbers from here on sort behind all others of the same time.
+/// A flag in the sequence number that sorts an event after all unflagged events with the same time.
 const LAST: u64 = 1 << 63;
 
 /// A priority queue of events.
 pub(crate) struct EventQueue<H> {
-    /// Time, sequence number, and position in `events`: the heap moves small items only.
+    /// The time, sequence number and index in `events`. Storing events separately keeps heap items small.
     heap: BinaryHeap<Reverse<(u64, u64, u32)>>,
     events: Vec<Option<H>>,
     free: Vec<u32>,
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn things_happen_in_the_order_of_their_times_and_equals_in_the_order_in_which_they_were_noted() {
+    fn events_are_ordered_by_time_then_by_insertion() {
         let mut queue = EventQueue::new();
         for (time, what) in [(5, 'd'), (1, 'a'), (5, 'e'), (3, 'b'), (3, 'c')] {
             queue.push(time, what);

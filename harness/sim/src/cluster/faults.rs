@@ -1,10 +1,11 @@
 //! The effects of faults on a simulated cluster.
 //!
-//! Each method corresponds to signals, proxies and disks of the runner for real processes, and returns the same
-//! evidence. A process ID is made of the node's number and how often it was started.
+//! Each method mirrors what the real runner does with signals, proxies and disks, and returns the same
+//! evidence. Process IDs are derived from the node's number and boot count.
 //!
-//! Only here: damage to disks is limited, so that the other nodes can always go on. A node with a damaged log rightly
-//! refuses to start. If a majority did, no cluster could make progress, and the run would show nothing.
+//! Unlike the real runner, the simulator limits disk corruption so that a quorum always survives. A node with
+//! a corrupt log correctly fails to start. If a majority did, no cluster could make progress, and the run
+//! would prove nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,10 +26,11 @@ use crate::cluster::second_core::{Input, SecondCore as _};
 use crate::cluster::{SimCluster, index_of};
 use crate::system::Machine;
 
-/// Simulated messages have no size. What a cut held back is reported as this many bytes per message.
+/// The message size, in bytes, for reporting the traffic that a partition held back. Simulated messages have
+/// no real size.
 const MESSAGE: u64 = 64;
 
-/// The byte and bit of a bit number in a file.
+/// Splits a bit offset in a file into a byte offset and a bit.
 fn as_rot((file, bit): (String, u64)) -> Rot {
     Rot { file, byte: bit / 8, bit: u8::try_from(bit % 8).expect("a byte has eight bits") }
 }
@@ -60,7 +62,7 @@ impl<M: Machine> SimCluster<M> {
         ProcessExit { node: id, pid, status: status.to_owned(), killed }
     }
 
-    /// Whether a fault may end the process of this node: a cache keeps its data in memory, so others must hold it.
+    /// True if a fault may kill this node. A cache keeps its data in memory, so other nodes must have copies.
     fn can_end(&self, id: NodeId) -> bool {
         M::Second::can_end(&self.nodes, index_of(id))
     }
@@ -89,15 +91,16 @@ impl<M: Machine> SimCluster<M> {
         readings
     }
 
-    /// Whether the disk of this node may be damaged, without leaving too few others.
+    /// True if a quorum would remain after corrupting this node's disk.
     fn may_damage(&self, id: NodeId) -> bool {
         let damaged = |(at, node): (usize, &Node<M>)| node.damaged && at != index_of(id);
         let others = self.nodes.iter().enumerate().filter(|node| damaged(*node)).count();
         others < (self.nodes.len() - 1) / 2 && self.can_spare(index_of(id))
     }
 
-    /// Ends all faults and all settings that act like faults: starts stopped nodes that can start, resumes paused ones,
-    /// and makes links fast. Replaces damaged event files by copies, since nodes do not repair them.
+    /// Prepares the cluster for the progress check: disables settings that act like faults, restarts stopped
+    /// nodes, resumes paused nodes and makes links fast. Also repairs corrupt event files, because nodes
+    /// don't.
     pub(crate) fn heal_all(&mut self) {
         self.calm();
         for index in 0..self.nodes.len() {
@@ -156,7 +159,7 @@ impl<M: Machine> Target for SimCluster<M> {
 
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
         for id in nodes {
-            // It was asked to stop and still hands over what it holds: a second signal ends it.
+            // If the node is still handing over its data after a stop request, a second signal stops it.
             if std::mem::take(&mut self.node_mut(*id).is_leaving) {
                 self.stop_process(index_of(*id));
             }
@@ -175,7 +178,7 @@ impl<M: Machine> Target for SimCluster<M> {
             let pid = self.pid(*id);
             let index = index_of(*id);
             let stops = if M::Second::EXISTS && self.nodes[index].state == NodeState::Running {
-                // It ends when others hold all that it holds.
+                // The process exits once it has handed over all its data.
                 self.nodes[index].is_leaving = true;
                 self.give_second(index, Input::Leave);
                 true
@@ -343,7 +346,7 @@ impl<M: Machine> Target for SimCluster<M> {
 
     fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
         for id in nodes {
-            // Changes of the folder are rare, so they fail in one case of three only.
+            // Directory changes are rare, so only one fault in three targets them.
             let folder = trouble == Trouble::FailedSync && self.misc_rng.random_ratio(1, 3);
             let failing = if folder { Failing::Folder } else { Failing::File };
             let ends = matches!(trouble, Trouble::Full | Trouble::FailedSync);

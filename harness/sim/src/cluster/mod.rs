@@ -1,14 +1,14 @@
 //! The simulated cluster: nodes, links, disks and clocks, and the event loop that drives them.
 //!
-//! Everything that happens is a [`SimEvent`] on the [`EventQueue`]: a message arrives, a disk completes a change, a
-//! call reaches a node. A node is driven as by its event loop in a real process: it steps what came in, then the timers
-//! that expired, flushes, and its effects are applied. What arrives during such a turn waits for the next one, so calls
-//! are batched and writes merged as in reality. The real event loop sorts its input by source and limits its amount;
-//! here a turn takes all of it, in the order of arrival.
+//! Everything that happens is a [`SimEvent`] on the [`EventQueue`], such as a message arriving or a disk
+//! write completing. Nodes run in turns, like the event loop of a real process. A turn handles the inputs and
+//! expired timers, flushes, and applies the effects. Inputs that arrive during a turn wait for the next turn,
+//! so calls are batched and writes are merged as in production. The real event loop groups its inputs by
+//! source and limits the batch size, whereas a simulated turn takes all inputs in arrival order.
 //!
-//! A *slot* has an address, links, clients and a disk. When a member was removed, a new machine takes its slot, under
-//! the next member number: n9 may run in slot n2. Faults, links and clients address slots, the protocol addresses
-//! members.
+//! A *slot* has an address, links, clients and a disk. After a member is removed, a new machine takes its
+//! slot with the next member ID, so n9 may run in slot n2. Faults, links and clients refer to slots, while
+//! the protocol refers to members.
 //!
 //! The invariants are checked after every step of a node. The first violation ends the run, and so does a node that
 //! reports an impossible state by itself.
@@ -62,30 +62,31 @@ const SECOND: u64 = 1_000_000_000;
 /// After a power cut in the middle of a disk call, the power returns after this time, in nanoseconds.
 const POWER_BACK: u64 = 200_000_000;
 
-/// More events per virtual second than any sound cluster has: nine nodes have about two thousand.
-const MOST_EVENTS: u64 = 1_000_000;
+/// The event limit per virtual second, which detects runaway clusters. Nine healthy nodes produce about two
+/// thousand events.
+const MAX_EVENTS_PER_SECOND: u64 = 1_000_000;
 
-/// Links, syncs and turns that take longer than this, in nanoseconds, are not made slower still: heartbeats must arrive
-/// before elections begin.
+/// Links, syncs and turns that already exceed these latencies, in nanoseconds, aren't slowed further.
+/// Heartbeats must still arrive within the election timeout.
 const SLOWEST_LINK: u64 = 20_000_000;
 const SLOWEST_SYNC: u64 = 5_000_000;
 const SLOWEST_TURN: u64 = 500_000;
 
 /// In runs with stalls, one turn in this many is a long one.
 const STALL_EVERY: u32 = 200;
-/// How much longer it takes, in nanoseconds.
+/// The duration of a stall, in nanoseconds.
 const STALL: Range<u64> = 1_000_000..50_000_000;
 
-/// The pause between two steps of what a process does beside the state machine, in nanoseconds.
+/// The interval between steps of background work, in nanoseconds.
 const WORK_PAUSE: Range<u64> = 1_000_000..40_000_000;
-/// How much later messages reach a resumed process that did not fit into its sockets, in nanoseconds.
+/// The extra delay for messages that didn't fit into a paused process's socket buffers, in nanoseconds.
 const LATE: Range<u64> = 1_000_000..300_000_000;
-/// The first call ID of what comes from there.
+/// The start of the call ID range for background work and second cores.
 const WORK_CALLS: u64 = 1 << 54;
 
 /// An event of the simulation. `boot` names the process that it belongs to: events of earlier processes are ignored.
 pub(crate) enum SimEvent<M: Machine> {
-    /// The message of this number arrives at the end of the link, unless the link was cut meanwhile.
+    /// A message arrives at the end of a link, unless the link has been cut.
     Arrives { link: Link, number: u64 },
     /// A node takes a turn of its event loop.
     Turn { node: usize, boot: u32 },
@@ -93,13 +94,13 @@ pub(crate) enum SimEvent<M: Machine> {
     Disk { node: usize, boot: u32, ticket: Ticket },
     /// A client's call reaches a node.
     Call { node: usize, id: CallId, call: Call<M::Query> },
-    /// An event that waited while the process was paused reaches it.
+    /// A resumed process receives an event that was delayed by its pause.
     Late { node: usize, boot: u32, event: Event<M::Query> },
-    /// A process continues what it does beside the state machine.
+    /// A process takes a step of background work.
     Work { node: usize, boot: u32 },
-    /// A wall clock that jumps back and forth jumps again.
+    /// A strobing wall clock jumps again.
     Strobe { node: usize, strobe: Strobe },
-    /// The message of this number arrives in a connection between second cores.
+    /// A message arrives on a connection between second cores.
     Frame { link: Link, number: u64 },
     /// A second core takes a pass of its event loop.
     Pass { node: usize, boot: u32 },
@@ -114,7 +115,7 @@ pub(crate) enum SimEvent<M: Machine> {
 /// A wall clock that jumps back and forth.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Strobe {
-    /// Which strobe of its node this is: a strobe that has ended must not continue as part of the next.
+    /// The strobe's sequence number on its node, so that leftover events of an earlier strobe are ignored.
     turn: u64,
     /// How far the clock jumps next, in nanoseconds.
     by: i64,
@@ -122,7 +123,7 @@ pub(crate) struct Strobe {
     every: u64,
 }
 
-/// What the cluster reports to the driver of the run.
+/// A notification from the cluster to the driver of the run.
 pub(crate) enum Notice<R> {
     /// The outcome of a call reaches its client.
     Answer(CallId, Outcome<R>),
@@ -141,7 +142,7 @@ pub(crate) struct ClusterConfig {
     pub(crate) seed: u64,
     pub(crate) settings: Settings,
     pub(crate) bugs: Bugs,
-    /// Whether processes also do what servers do [beside](Background) the state machine.
+    /// Whether processes run [background work](Background) in addition to the state machine.
     pub(crate) has_background: bool,
     /// The placement with which the cache is created.
     pub(crate) placement: Placement,
@@ -151,21 +152,21 @@ pub(crate) struct SimCluster<M: Machine> {
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node<M>>,
     pub(crate) network: Network<Envelope>,
-    /// What connects the second cores.
+    /// The network and connections between the second cores.
     pub(crate) second: SecondPlane<M>,
     pub(crate) coverage: Coverage,
     /// The first violation.
     pub(crate) breach: Option<Breach>,
     /// Ignore violations that only an observer inside the nodes can see.
     pub(crate) black_box: bool,
-    /// The nodes whose process ended since this list was last read: connections of their clients break.
+    /// The nodes whose processes have exited, and whose clients haven't been disconnected yet.
     pub(crate) ended: Vec<usize>,
     /// The newest membership that is known to be committed, and the index of its entry.
     pub(crate) members: (Index, Arc<Membership>),
-    /// Until then, a requested membership change may still take effect.
+    /// The time until which a requested membership change may still take effect.
     pub(crate) membership_unsure_until: u64,
     pub(crate) leader_transfers: LeaderTransfers,
-    /// What happens, line by line, if that was requested.
+    /// The timestamped trace lines, if tracing is enabled.
     pub(crate) trace: Option<Vec<(u64, String)>>,
     /// The number of events when the current virtual second began.
     before_this_second: u64,
@@ -177,7 +178,7 @@ pub(crate) struct SimCluster<M: Machine> {
     stall_rng: ChaCha8Rng,
     work_rng: ChaCha8Rng,
     work_calls: u64,
-    /// For rare decisions.
+    /// The random stream for infrequent decisions.
     pub(crate) misc_rng: ChaCha8Rng,
     digest: Digest,
     /// The last entry of each node's log, to notice truncations.
@@ -205,7 +206,7 @@ impl<M: Machine> SimCluster<M> {
             let mut node = Node::new(id, disk, RandomStream::Timers(id.0).rng(seed));
             let turn = config.settings.turn;
             node.turn = turn * uneven.slowness(turn, SLOWEST_TURN).0;
-            // Real clocks are never exact. In runs with leases, their rates are as wrong as the lease allows.
+            // Real clocks are never exact. In runs with leases, they drift as much as the lease allows.
             let offset = i64::from(wall.next_u32() % 100_000_000) - 50_000_000;
             node.clock = Clock::starting(0, offset).running(config.settings.usual_drift(&mut wall));
             node
@@ -269,7 +270,7 @@ impl<M: Machine> SimCluster<M> {
             self.now = time;
             self.coverage.events += 1;
             let events = self.coverage.events - self.before_this_second;
-            if events > MOST_EVENTS {
+            if events > MAX_EVENTS_PER_SECOND {
                 self.breach = Some(Breach::Runaway { events });
                 return None;
             }
@@ -336,7 +337,7 @@ impl<M: Machine> SimCluster<M> {
         self.queue.push(at, SimEvent::Call { node, id, call });
     }
 
-    /// The slot of the leader; if several nodes believe to lead, of the one with the highest term.
+    /// Returns the leader's slot. If several running nodes claim to be leader, the highest term wins.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leaders = self.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Running);
         let leaders = leaders.filter_map(|(index, node)| Some((index, node.replica.as_ref()?.raft())));
@@ -379,8 +380,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// From now on links are fast and uniform, and there are no stalls and power cuts, so that progress can be
-    /// required.
+    /// Makes links fast and uniform, and disables stalls and power cuts, so that the cluster can be expected
+    /// to make progress.
     pub(crate) fn calm(&mut self) {
         self.network.calm(Settings::plain().link_delay);
         self.calm_second();
@@ -421,7 +422,7 @@ impl<M: Machine> SimCluster<M> {
         self.deliver(node, Event::Disk(ticket, result));
     }
 
-    /// The power of a node failed in the middle of a disk call, as planned with `cut_after`. It returns soon.
+    /// Handles a power cut that `cut_after` triggered during a disk call, and schedules the restart.
     pub(crate) fn power_fails(&mut self, index: usize) {
         self.end_process(index, NodeState::Down);
         let node = &mut self.nodes[index];
@@ -434,7 +435,7 @@ impl<M: Machine> SimCluster<M> {
         self.queue.push(self.now + POWER_BACK, SimEvent::PowerBack { node: index, boot });
     }
 
-    /// A process continues what it does beside the state machine.
+    /// Runs one step of a process's background work.
     fn on_work(&mut self, index: usize, boot: u32) {
         let node = &mut self.nodes[index];
         let (Some(replica), true) = (&node.replica, node.boot == boot) else { return };
@@ -597,7 +598,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Keeps a violation that was seen inside a node, if it is the first.
+    /// Records the first violation of an internal invariant. Does nothing in black-box mode.
     fn keep_breach(&mut self, breach: Breach) {
         if !self.black_box {
             self.breach.get_or_insert(breach);
@@ -649,7 +650,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// A node halts itself. That is legitimate after a disk error, damage or removal; otherwise it is a violation.
+    /// Handles a node that halted itself. This is a violation unless a disk error, corruption or the node's
+    /// removal explains it.
     fn on_halt(&mut self, index: usize, why: &Halt) {
         let id = self.nodes[index].id;
         self.trace_line(|| format!("{id} halts: {why}"));
@@ -691,8 +693,8 @@ struct Uneven {
 }
 
 impl Uneven {
-    /// The factor for the next one, which usually takes `usual` ns: one in four is five times slower, unless `usual` is
-    /// above `most` already.
+    /// Samples a slowdown factor for a component that normally takes `usual` nanoseconds. One component in
+    /// four is five times slower, unless `usual` already exceeds `most`.
     fn slowness(&mut self, usual: u64, most: u64) -> Slowness {
         Slowness(if self.enabled && usual <= most && self.rng.random_ratio(1, 4) { 5 } else { 1 })
     }

@@ -1,22 +1,23 @@
 //! The simulated network: when, and whether, a message between two nodes arrives.
 //!
-//! Each directed link has conditions of its own. Without a fault, a message takes a random short time; links keep the
-//! order, as a connection does, or not, depending on the run. Faults delay, lose, duplicate or reorder messages, or cut
-//! the link. A cut link holds its messages until it is mended, like a connection that retransmits, or drops them, like
-//! one that broke. It affects messages that are sent during the cut, and messages in flight that would arrive during
-//! it.
+//! Each directed link has its own conditions. Without faults, a message has a short random delay, and the
+//! run's settings determine whether links preserve order. Faults delay, drop, duplicate or reorder messages,
+//! or cut the link. A cut link either holds messages until it heals, like a connection that retransmits, or
+//! drops them, like a broken connection. A cut affects every message that is sent or due to arrive while it
+//! lasts.
 //!
-//! When a process ends, its connections break:
-//! * Messages *from* it may have left the machine or not: all, none, or the first few on each link arrive.
-//! * Messages *to* it may have reached its machine, and are lost. The rest waits at the senders, together with what
-//!   they send while the process is down, and reaches its next process. So a node may receive messages that were meant
-//!   for its earlier process, which knew something that the node has forgotten.
+//! When a process exits, its connections break:
+//! * Messages *from* the process may or may not have left the machine. On each link, all of them arrive, or
+//!   none, or a prefix.
+//! * Messages *to* the process are lost if they had reached its machine. Senders queue the rest, along with
+//!   anything that they send during the downtime, and deliver them after the restart. A node may therefore
+//!   receive messages meant for its previous process, whose state it has partly forgotten.
 //!
-//! [`Arriving`] is drawn for both each time. Links connect slots; the member in a slot may change, as behind an
-//! address.
+//! [`Arriving`] is sampled for both directions at each exit. Links connect slots, and the member in a slot
+//! may change, just as the machine behind an address can.
 //!
-//! A [`Parcel`] that travels in a connection is never lost, overtaken or duplicated on the way, only late, and nothing of a
-//! connection reaches another process than that for which it was opened.
+//! A [`Parcel`] that is sent over a connection can be delayed, but is never lost, reordered or duplicated in
+//! transit. It only reaches the process that the connection was opened to.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -27,7 +28,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-/// The most messages that a cut link, or a sender, holds. The oldest are dropped first.
+/// The maximum number of messages that a cut link or a sender queues. The oldest are dropped first.
 const HELD: usize = 4096;
 
 /// The delay of messages without a fault.
@@ -60,10 +61,10 @@ pub(crate) struct PacketStats {
     pub(crate) overtaken: u64,
 }
 
-/// What a network carries.
+/// A message type that the network can carry.
 pub(crate) trait Parcel: Clone {
-    /// Whether it travels in a connection, which keeps the order, sends lost packets again, and ends with the process at
-    /// either end.
+    /// True if messages use a TCP-like connection, which preserves order, retransmits lost packets, and
+    /// closes when either process exits.
     const IN_CONNECTION: bool;
 }
 
@@ -71,8 +72,8 @@ impl Parcel for Envelope {
     const IN_CONNECTION: bool = false;
 }
 
-/// A lost packet of a connection arrives this much later, in nanoseconds: it is sent again.
-const RESENT: u64 = 200_000_000;
+/// The retransmission delay for a lost packet on a connection, in nanoseconds.
+const RETRANSMIT_DELAY: u64 = 200_000_000;
 
 /// All links of a cluster.
 pub(crate) struct Network<L> {
@@ -84,7 +85,7 @@ pub(crate) struct Network<L> {
 }
 
 struct Wire<L> {
-    /// By which factor messages are slower than usual.
+    /// The factor by which this link's latency is multiplied.
     slowness: Slowness,
     cut: Option<Sever>,
     cut_counts: CutCounts,
@@ -96,9 +97,9 @@ struct Wire<L> {
     in_flight: VecDeque<(u64, L)>,
     /// Messages that a cut holds.
     held: LiteMap<u64, L>,
-    /// When the last message arrives that must keep the order.
+    /// The arrival time of the latest in-order message.
     last: u64,
-    /// Set while the receiver is down: what happens to messages that are sent meanwhile.
+    /// The handling of new messages while the receiver is down, or `None` while it is up.
     down: Option<WhileDown>,
     /// Messages at the sender that wait for the receiver's next process.
     waiting: VecDeque<L>,
@@ -106,13 +107,13 @@ struct Wire<L> {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WhileDown {
-    /// They wait at the sender, up to [`HELD`].
+    /// The sender queues up to [`HELD`] messages.
     Queue,
-    /// They are lost: there is no connection.
+    /// Messages are dropped, because there is no connection.
     Drop,
 }
 
-/// By which factor something is slower than usual.
+/// A latency multiplier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Slowness(pub(crate) u64);
 
@@ -137,7 +138,7 @@ pub(crate) struct Arrivals {
     pub(crate) again: Option<Arrival>,
 }
 
-/// Which messages in flight arrive although a process has ended.
+/// The in-flight messages that still arrive when a process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Arriving {
     /// All of them.
@@ -149,7 +150,7 @@ enum Arriving {
 }
 
 impl Arriving {
-    /// Each with the same probability.
+    /// Picks a variant uniformly at random.
     fn draw(rng: &mut ChaCha8Rng) -> Arriving {
         match rng.random_range(0..3) {
             0 => Arriving::All,
@@ -158,7 +159,7 @@ impl Arriving {
         }
     }
 
-    /// How many of `all` messages on a link.
+    /// Returns how many of a link's `all` messages arrive.
     fn count_of(self, all: usize, rng: &mut ChaCha8Rng) -> usize {
         match self {
             Arriving::All => all,
@@ -175,7 +176,7 @@ impl<L: Parcel> Network<L> {
         Network { nodes, delay, wires, rng, exit_rng }
     }
 
-    /// Sends a message, and says when it arrives: not at all if the link is cut.
+    /// Sends a message and returns its scheduled arrivals. There are none if it is dropped or held.
     pub(crate) fn send(&mut self, now: u64, link: Link, parcel: L) -> Arrivals {
         let index = self.index(link);
         if let Some(kept) = self.wires[index].down {
@@ -203,7 +204,7 @@ impl<L: Parcel> Network<L> {
             if !L::IN_CONNECTION {
                 return Arrivals::default();
             }
-            resent = RESENT;
+            resent = RETRANSMIT_DELAY;
         }
         let overtaken = percent(conditions.reorder) && !L::IN_CONNECTION;
         let repeated = percent(conditions.duplicate) && !L::IN_CONNECTION;
@@ -237,8 +238,8 @@ impl<L: Parcel> Network<L> {
         Some(parcel)
     }
 
-    /// The process of a node ended: loses some messages from and to it, and those that waited at it. Returns how many
-    /// are lost.
+    /// Handles a process exit. Drops some of the in-flight messages to and from the node, and all messages
+    /// that it had queued. Returns the number of lost messages.
     pub(crate) fn process_ends(&mut self, node: NodeId) -> u64 {
         let arriving = Arriving::draw(&mut self.exit_rng);
         let mut lost = 0;
@@ -257,7 +258,7 @@ impl<L: Parcel> Network<L> {
         lost
     }
 
-    /// A node has a new process: sends the messages that waited for it, in their order.
+    /// Handles a process start by sending the messages that were queued for the node, in order.
     pub(crate) fn process_starts(&mut self, now: u64, node: NodeId) -> Vec<(Link, Arrivals)> {
         let mut in_flight = Vec::new();
         for other in self.all_nodes() {
@@ -288,7 +289,7 @@ impl<L: Parcel> Network<L> {
         self.wires[self.index(link)].cut == Some(Sever::Hold)
     }
 
-    /// Whether a new connection can be opened there: the link is not refused, and the receiver has a process.
+    /// True if a connection can be opened: the link isn't rejecting traffic, and the receiver is up.
     pub(crate) fn is_open(&self, link: Link) -> bool {
         let wire = &self.wires[self.index(link)];
         wire.cut != Some(Sever::Cut) && wire.down.is_none()
@@ -307,7 +308,7 @@ impl<L: Parcel> Network<L> {
         }
     }
 
-    /// Mends a link, and sends the messages that it held, in their order.
+    /// Heals a link, and sends its held messages in order.
     pub(crate) fn mend(&mut self, now: u64, link: Link) -> (Vec<Arrival>, CutCounts) {
         let ordered = self.is_ordered();
         let wire = self.wire(link);
@@ -328,14 +329,14 @@ impl<L: Parcel> Network<L> {
         (again.collect(), cut_counts)
     }
 
-    /// Sets or removes the packet faults of a link. Returns what the previous ones did.
+    /// Sets or removes a link's packet faults. Returns the statistics of the previous faults.
     pub(crate) fn set_conditions(&mut self, link: Link, conditions: Option<LinkConditions>) -> PacketStats {
         let wire = self.wire(link);
         wire.conditions = conditions;
         std::mem::take(&mut wire.packets)
     }
 
-    /// From now on no link is slower than this, so that progress can be required.
+    /// Caps the delay of every link, so that the cluster can be expected to make progress.
     pub(crate) fn calm(&mut self, most: LinkDelay) {
         self.delay.least = self.delay.least.min(most.least);
         self.delay.spread = self.delay.spread.min(most.spread);
@@ -398,7 +399,8 @@ impl<L> Wire<L> {
         Arrival { at, number }
     }
 
-    /// When a message arrives that could arrive at `at`: on an ordered link not before the previous one.
+    /// Returns the arrival time of a message that is due at `at`. On an ordered link, it can't arrive before
+    /// the previous message.
     fn in_turn(&mut self, at: u64, ordered: bool) -> u64 {
         let at = if ordered { at.max(self.last) } else { at };
         self.last = at;
@@ -524,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_dies_may_take_with_it_what_it_sent_last_or_all_or_nothing() {
+    fn sender_crash_loses_a_suffix_of_its_messages() {
         let mut kept = BTreeMap::new();
         for seed in 0..300 {
             let mut network = network(seed);
@@ -539,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn what_had_not_reached_a_process_that_died_may_reach_the_next_one_and_what_is_sent_meanwhile_too() {
+    fn undelivered_messages_may_arrive_after_receiver_restarts() {
         let mut reached = BTreeMap::new();
         for seed in 0..300 {
             let mut network = network(seed);
@@ -565,7 +567,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_another_process_dies_with_its_sender_and_meets_a_cut() {
+    fn queued_messages_are_lost_on_sender_crash_and_held_by_cut() {
         for seed in 0..50 {
             let mut network = network(seed);
             network.process_ends(NodeId(1));
@@ -583,7 +585,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_cut_held_keeps_its_order_and_later_messages_come_later() {
+    fn held_messages_stay_in_order_after_healing() {
         for seed in 0..50 {
             let mut network = network(seed);
             let mut in_flight = send(&mut network, 1, 2, 2);
@@ -601,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_and_conditions_of_a_link_are_counted_apart() {
+    fn cuts_and_packet_faults_are_counted_separately() {
         let mut network = network(1);
         let conditions = LinkConditions { loss: 100, ..LinkConditions::default() };
         network.set_conditions(link(1, 2), Some(conditions));

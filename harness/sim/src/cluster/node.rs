@@ -15,15 +15,15 @@ use crate::system::Machine;
 /// The state of a node's process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum NodeState {
-    /// It runs.
+    /// The process is running.
     Running,
-    /// It is paused, as by SIGSTOP.
+    /// The process is paused, as if by SIGSTOP.
     Paused,
-    /// It was stopped or killed, or lost its power.
+    /// The process was stopped or killed, or the machine lost power.
     Down,
-    /// It halted itself, for this reason.
+    /// The process halted itself for the given reason.
     Halted(String),
-    /// It refused to start on a damaged disk, with this error.
+    /// The process failed to start with this error, because its disk is corrupt.
     Refused(String),
     /// The member was removed and its machine switched off. The slot waits for a new member.
     Vacant,
@@ -34,7 +34,7 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) id: NodeId,
     /// The replica, while there is a process.
     pub(crate) replica: Option<Replica<M, SimDisk>>,
-    /// What the process computes beside it, in runs that need this.
+    /// The state of the process's background work, if the workload needs any.
     pub(crate) background: Option<M::Background>,
     /// Its second core, for systems that have one.
     pub(crate) second: Option<SecondLoop<M>>,
@@ -43,13 +43,13 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) disk: SimDisk,
     pub(crate) clock: Clock,
     pub(crate) state: NodeState,
-    /// Whether its disk was damaged by a fault: then it may refuse to start.
+    /// True if a fault corrupted the disk, in which case the node is allowed to fail on startup.
     pub(crate) damaged: bool,
-    /// Whether it was asked to stop, and hands over first what it holds.
+    /// True if the node was asked to stop, and is still handing over its data.
     pub(crate) is_leaving: bool,
-    /// Whether a fault of its disk is active that can end its process.
+    /// True while a disk fault that can crash the process is active.
     pub(crate) has_disk_trouble: bool,
-    /// How many syncs were slow and how many requests had failed on its disk when the current disk fault began.
+    /// The counts of slow syncs and failed disk requests when the current disk fault began.
     pub(crate) disk_counts: (u64, u64),
     /// The number of the current strobe of its wall clock; changes whenever a strobe begins or ends.
     pub(crate) strobe_count: u64,
@@ -57,20 +57,20 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) stamped_entries: u64,
     /// How many timers expired on its monotonic clock.
     pub(crate) expired_timers: u64,
-    /// The same two numbers when the current clock fault began.
+    /// The values of `stamped_entries` and `expired_timers` when the current clock fault began.
     pub(crate) clock_use: (u64, u64),
     /// Whether its last process ended by a power cut.
     pub(crate) lost_power: bool,
-    /// Set when it was just resumed: the order of its first turn.
+    /// The order of messages and timers in the next turn. Only set right after the node is resumed.
     pub(crate) wake_order: Option<WakeOrder>,
-    /// The number of its current process. Events of earlier ones are ignored.
+    /// The boot count, which identifies the current process. Events for earlier processes are ignored.
     pub(crate) boot: u32,
     /// Events that it has not handled yet.
     pub(crate) inbox: Vec<Event<M::Query>>,
     pub(crate) timers: Timers,
     /// How long a turn of its event loop takes, in nanoseconds.
     pub(crate) turn: u64,
-    /// How many requests its disk had refused when the current process began.
+    /// The count of failed disk requests when the current process started.
     pub(crate) refused_at_start: u64,
     /// The end of its last turn.
     pub(crate) busy_until: u64,
@@ -141,8 +141,8 @@ impl<M: Machine> Node<M> {
     }
 }
 
-/// What a resumed process handles first. Messages have arrived and timers have expired while it was paused, and the
-/// order in which its threads handle them is not defined.
+/// The order in which a resumed process handles the messages and timers that became due while it was paused.
+/// In a real process, this depends on thread scheduling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WakeOrder {
     /// All messages, then its timers.
@@ -154,7 +154,7 @@ pub(crate) enum WakeOrder {
 }
 
 impl WakeOrder {
-    /// Each with the same probability.
+    /// Picks a variant uniformly at random.
     pub(crate) fn draw(rng: &mut ChaCha8Rng) -> WakeOrder {
         match rng.random_range(0..3) {
             0 => WakeOrder::MessagesFirst,

@@ -1,20 +1,20 @@
-//! The operator of the cluster: replaces members, gives learners a vote, and transfers leadership.
+//! A simulated cluster operator who replaces members, promotes learners and transfers leadership.
 //!
-//! The operator sees the committed membership, as a person does who asks for the list of members, and has one request
-//! out at a time. Each action follows from the state of the cluster and not from earlier actions, so lost answers do no
-//! harm:
+//! Like a person who lists the members, the operator sees the committed membership. It has at most one
+//! request in flight. Each action depends on the cluster's state rather than on earlier actions, so lost
+//! responses are harmless:
 //! 1. A removed member is switched off, sometimes after a while, during which it may disturb the others.
 //! 2. If the cluster has added a member for a vacant slot, a new machine with an empty disk starts there. A member that
 //!    no slot waits for is removed again.
-//! 3. A member is removed if its slot [is to be vacated](Operator::vacate_slot), or if its disk is damaged for good:
-//!    the node returns as a new member, with a new number.
-//! 4. Learners become voters, one by one or all in one step.
+//! 3. A member is removed if its slot [should be vacated](Operator::vacate_slot), or if its disk is
+//!    permanently corrupt. The node later rejoins with a new member ID.
+//! 4. Learners are promoted to voters, one by one or all in one step.
 //!
-//! If nothing of this is to be done, there may be an optional request: a leader transfer, a voter that becomes a
-//! learner for a while, a member that is replaced in one step.
+//! If none of these apply, the operator may make an optional request: transfer leadership, temporarily demote
+//! a voter, or replace a member in one step.
 //!
-//! The operator never asks for a membership that would have no quorum with undamaged disks. The leader refuses that
-//! too, but goes by which nodes it heard from lately, and does not know about damage.
+//! The operator avoids memberships in which the nodes with intact disks have no quorum. The leader has a
+//! similar check, but it only knows which nodes it has heard from recently, not which disks are corrupt.
 
 use bytes::Bytes;
 use nemesis::NodeId as Slot;
@@ -32,9 +32,9 @@ use crate::system::{Machine, Removal};
 
 /// How often the operator acts, in nanoseconds.
 pub(crate) const LOOK_INTERVAL: u64 = 50_000_000;
-/// How long it waits for an answer, in nanoseconds.
+/// The timeout for the operator's requests, in nanoseconds.
 const ANSWER_TIMEOUT: u64 = 2_000_000_000;
-/// For how long a membership change without an answer may still take effect, in nanoseconds.
+/// How long a membership change may still take effect if there was no response, in nanoseconds.
 const MEMBERSHIP_DOUBT: u64 = 10_000_000_000;
 /// The first call ID of its requests.
 const FIRST_CALL: u64 = 1 << 48;
@@ -50,7 +50,8 @@ pub(crate) struct Operator {
     lingering: Vec<Option<u64>>,
     /// Optional requests: the average interval in nanoseconds, when the next one is due, and what is asked for.
     optional: Option<(u64, u64, OperatorRequest)>,
-    /// The faults are over: no optional requests, and removed members are switched off at once.
+    /// True once faults have ended. The operator then makes no optional requests, and shuts down removed
+    /// members immediately.
     finishing: bool,
 }
 
@@ -61,7 +62,7 @@ struct Pending {
 
 /// The next request.
 enum Todo<Q> {
-    /// What has to come before a removal.
+    /// A call that brings the state machine in line with a member's removal.
     Prepare(Call<Q>),
     Change(Vec<Change>),
     Transfer(Option<NodeId>),
@@ -82,12 +83,12 @@ impl Operator {
         }
     }
 
-    /// From now on, the member of this slot is to be removed.
+    /// Marks this slot's member for removal.
     pub(crate) fn vacate_slot(&mut self, slot: Slot) {
         self.to_vacate[index_of(slot)] = true;
     }
 
-    /// From now on, this slot is to have a member again.
+    /// Allows a new member to fill this slot.
     pub(crate) fn refill_slot(&mut self, slot: Slot) {
         self.to_vacate[index_of(slot)] = false;
     }
@@ -98,13 +99,13 @@ impl Operator {
         vacant || self.to_vacate[index_of(slot)] || self.lingering[index_of(slot)].is_some()
     }
 
-    /// From now on, only required changes are made.
+    /// Restricts the operator to the changes that restore a full cluster.
     pub(crate) fn finish(&mut self) {
         self.finishing = true;
         self.to_vacate.fill(false);
     }
 
-    /// How many things remain to be done.
+    /// Returns the number of tasks left until every slot has a healthy voter.
     pub(crate) fn open_tasks<M: Machine>(cluster: &SimCluster<M>) -> u64 {
         let members = &cluster.members.1;
         let out_of_order = |(at, node): (usize, &crate::cluster::node::Node<M>)| {
@@ -119,7 +120,7 @@ impl Operator {
         slots + orphans + u64::from(members.is_joint())
     }
 
-    /// Handles an answer. Returns whether it was to one of the operator's requests.
+    /// Handles a response. Returns false if the call wasn't made by the operator.
     pub(crate) fn on_answer<M: Machine>(
         &mut self,
         cluster: &mut SimCluster<M>,
@@ -216,7 +217,7 @@ impl Operator {
         for removal in removed {
             match removal {
                 Removal::Free | Removal::Due => {}
-                // No other node may be about to end meanwhile.
+                // Don't start the handover while a disk fault could crash another node.
                 Removal::First(call)
                     if next.decide(&cluster.sound_members())
                         && cluster.nodes.iter().all(|node| !node.has_disk_trouble) =>
@@ -229,15 +230,17 @@ impl Operator {
         self.allows(cluster, members, &next).then_some(Todo::Change(changes))
     }
 
-    /// Whether these next members would have a quorum. When the faults are over, a node with a damaged disk counts as long as
-    /// it runs, if nodes have a second core: one that has handed everything over has to be replaced, and cannot wait.
+    /// True if the nodes with intact disks would form a quorum of `next`.
+    ///
+    /// With a second core, running nodes with corrupt disks also count once faults have ended. A node that
+    /// has handed over all its data must be replaced, and that can't wait.
     fn allows<M: Machine>(&self, cluster: &SimCluster<M>, members: &Membership, next: &Membership) -> bool {
         let runs = |id: &NodeId| cluster.index_of_member(*id).is_some_and(|at| cluster.nodes[at].is_alive());
         let running = members.nodes().into_iter().filter(runs).collect();
         next.decide(&cluster.sound_members()) || M::Second::EXISTS && self.finishing && next.decide(&running)
     }
 
-    /// A change that is needed to bring the cluster into order.
+    /// Returns the next membership change needed to reach the desired state, if any.
     fn required_change<M: Machine>(
         &mut self,
         cluster: &SimCluster<M>,
@@ -259,7 +262,7 @@ impl Operator {
                 || matches!(removal(cluster, cluster.nodes[*at].id), Some(Removal::Due));
             wanted && !is_vacant(*at) && members.contains(cluster.nodes[*at].id)
         };
-        // A second node that leaves may have to wait for the first, whichever slot that has.
+        // One removal may have to wait for another, so prefer a node that can leave now.
         let can_leave = |at: &usize| {
             let next = members.change(&[Change::Remove(cluster.nodes[*at].id)]);
             M::Second::EXISTS && next.is_ok_and(|next| self.allows(cluster, members, &next))
@@ -270,7 +273,8 @@ impl Operator {
         }
         if let Some(at) = indices(cluster).find(|at| is_vacant(*at) && !self.to_vacate[*at]) {
             let context = slot_context(at);
-            // A second voter would be needed to commit its own addition, and its node starts only after that.
+            // Don't add a voter directly to a single-voter cluster. Committing the change would need the new
+            // node, which only starts after the commit.
             let votes = self.rng.random_ratio(1, 8) && members.voters().len() > 1;
             return Some(vec![if votes {
                 Change::AddVoter { context }
@@ -279,7 +283,7 @@ impl Operator {
             }]);
         }
         let learners: Vec<Change> = members.learners().iter().map(|id| Change::Promote(*id)).collect();
-        // A learner may remain one for a while.
+        // Leave learners unpromoted for a while.
         let keeps_learning = !self.finishing && self.rng.random_ratio(3, 4);
         match learners.len() {
             0 => None,
@@ -337,9 +341,10 @@ impl Operator {
             Todo::Change(changes) => {
                 let at = if self.rng.random_ratio(1, 2) { leader.or(any_node) } else { any_node };
                 cluster.membership_unsure_until = cluster.now + MEMBERSHIP_DOUBT;
-                // As the commands for operators do: if the members have changed since, the request must not count.
+                // Like the admin commands, make the request conditional on the membership being unchanged.
                 let since = Change::Since(cluster.members.0);
-                // No seeds of workloads with a background are published.
+                // Omit the condition where it would change the runs of published seeds. Workloads with
+                // background work have no published seeds.
                 let since = (!M::HAS_PUBLISHED_SEEDS || cluster.config.has_background).then_some(since);
                 (at, Call::Change(since.into_iter().chain(changes).collect()))
             }
@@ -352,7 +357,7 @@ impl Operator {
         self.pending = Some(Pending { call: name, until: cluster.now + ANSWER_TIMEOUT });
     }
 
-    /// A call found no running process. Returns whether it was one of the operator's requests.
+    /// Handles a refused connection. Returns false if the call wasn't made by the operator.
     pub(crate) fn on_refused(&mut self, call: CallId) -> bool {
         let is_own = call.0 >= FIRST_CALL;
         if is_own {
@@ -367,7 +372,7 @@ impl Operator {
     }
 }
 
-/// What has to happen before this member is removed, by the newest state of any node.
+/// Returns the precondition for removing this member, according to the most up-to-date node.
 fn removal<M: Machine>(cluster: &SimCluster<M>, member: NodeId) -> Option<Removal<M::Query>> {
     let is_lost = cluster.index_of_member(member).is_some_and(|at| Operator::has_lost_disk(cluster, at));
     Some(newest(cluster)?.removal(member, is_lost))

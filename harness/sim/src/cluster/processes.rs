@@ -69,7 +69,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Opens the node's disk and recovers its state. The power may fail again meanwhile; then the next process tries.
+    /// Opens the node's disk and recovers its state. Starts over if the power fails again during recovery.
     fn open(
         &mut self,
         index: usize,
@@ -114,9 +114,9 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// After how many disk calls the power fails again during recovery; `None` if it does not.
+    /// Chooses the number of disk calls after which the power fails again during recovery, if it does.
     fn power_cut_again(&mut self, index: usize) -> Option<u64> {
-        // At most 90 percent, so that recovery succeeds at some time.
+        // Cap the probability so that recovery eventually succeeds.
         let percent = u32::from(self.config.settings.power_cut_again.min(90));
         let lost_power = std::mem::take(&mut self.nodes[index].lost_power);
         let again = lost_power && self.misc_rng.random_ratio(percent, 100);
@@ -178,7 +178,7 @@ impl<M: Machine> SimCluster<M> {
         config
     }
 
-    /// Ends a process. The caller has to call `kill` or `cut_power` of the disk.
+    /// Ends a process. The caller must also call `kill` or `cut_power` on the disk.
     pub(crate) fn end_process(&mut self, index: usize, state: NodeState) {
         let node = &mut self.nodes[index];
         let id = node.id;
@@ -195,7 +195,7 @@ impl<M: Machine> SimCluster<M> {
         self.digest.mix(&[self.now, 5, u64::from(id.0)]);
     }
 
-    /// Stops a process in good order: writes in progress are completed. Returns whether that succeeded.
+    /// Stops a process gracefully, completing its pending writes. Returns true on success.
     pub(crate) fn stop_process(&mut self, index: usize) -> bool {
         if self.nodes[index].state != NodeState::Running {
             return false;
@@ -225,8 +225,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// While a process was paused, its sockets took only some of its messages. The others wait at their senders, and
-    /// arrive later. So the process may resume with an outdated view of the cluster.
+    /// Randomly delays some messages to a resumed process, as if its socket buffers had filled up during the
+    /// pause. The process may therefore resume with a stale view of the cluster.
     fn delay_messages(&mut self, index: usize) {
         if self.misc_rng.random_bool(0.5) {
             return;
@@ -234,7 +234,7 @@ impl<M: Machine> SimCluster<M> {
         let node = &mut self.nodes[index];
         let kept = self.misc_rng.random_range(0..=node.inbox.len());
         let at = self.now + self.misc_rng.random_range(LATE);
-        // Completions of its own disk do not come through sockets.
+        // Disk completions don't go through sockets, so they aren't delayed.
         let (own, late): (Vec<_>, Vec<_>) =
             node.inbox.split_off(kept).into_iter().partition(|event| matches!(event, Event::Disk(..)));
         node.inbox.extend(own);
@@ -245,7 +245,7 @@ impl<M: Machine> SimCluster<M> {
         self.network.delay_until(slot_at(index), at);
     }
 
-    /// Erases what is known of a node whose disk was wiped.
+    /// Resets the simulator's bookkeeping for a node whose disk was wiped.
     pub(crate) fn lost_disk(&mut self, index: usize) {
         self.view.invariants.lost_disk(self.nodes[index].id);
         self.clear_disk_state(index, NodeState::Down);
@@ -260,7 +260,7 @@ impl<M: Machine> SimCluster<M> {
         node.state = state;
     }
 
-    /// Switches off a removed member for good. Since member numbers are never reused, its disk can be erased.
+    /// Permanently shuts down a removed member. Wiping its disk is safe because member IDs are never reused.
     pub(crate) fn vacate(&mut self, index: usize) {
         if self.nodes[index].is_alive() {
             self.end_process(index, NodeState::Down);
@@ -299,7 +299,7 @@ impl<M: Machine> SimCluster<M> {
         sure && self.members.1.decide(&rest) && believed.all(|members| members.decide(&rest))
     }
 
-    /// Makes the clocks of a node run this many percent too fast.
+    /// Makes a node's monotonic clock run this many percent too fast.
     pub(crate) fn drift(&mut self, index: usize, percent: i8) {
         self.nodes[index].clock.drift(self.now, percent);
         self.plan_timers(index);

@@ -1,24 +1,25 @@
-//! Bits that must not be flipped, because no log could detect it.
+//! Protects the bytes whose corruption no log could detect.
 //!
-//! A log whose end is damaged was either torn by a crash or has rotted in its last group. If nothing follows the
-//! damage, only the [mark](mod@wal::hard) distinguishes the two, and it is written after the log was idle for ten
-//! milliseconds. Damage before that looks like a torn write: the group is cut off although it was acknowledged. No
-//! implementation could avoid that, so such a run would show nothing.
+//! Damage at the end of a log is either a torn write or bit rot in the last group. Only the
+//! [mark](mod@wal::hard) tells them apart, and it is written after the log has been idle for ten
+//! milliseconds. Until then, corruption looks like a torn write, so recovery truncates an acknowledged group.
+//! No implementation could avoid that, so such a run would prove nothing.
 //!
-//! All other data may rot. Older groups are followed by later ones, snapshots have checksums, and `hard` keeps votes
-//! and terms twice. It keeps the mark once, and without it the log uses the mark before: so after a first damage that
-//! only the mark proves, the mark is protected as well.
+//! All other data may be corrupted. Older groups are followed by later groups, snapshots have checksums, and
+//! `hard` stores two copies of the term and vote. It stores the mark only once, however, and falls back to
+//! the previous mark if that copy is corrupt. The mark is therefore also protected once the disk has been
+//! corrupted, since it may be the only evidence.
 //!
-//! Event files may rot. A read that finds the damage returns an error. Nodes do not repair these files, so they are
-//! repaired when all faults end, and the final reads have answers.
+//! Event files may be corrupted too, and a read that detects this returns an error. Nodes don't repair these
+//! files, so the simulator repairs them before the final reads.
 
 use wal::SegmentNumber;
 use wal::hard::{self, Hard, Position};
 
 use crate::cluster::disk::SimDisk;
 
-/// Whether a byte of a file must not rot, given that the last sync of that file made it durable. On a disk that has
-/// `rotted` before, this includes the newest mark.
+/// Returns a predicate that is true if a byte must not be corrupted, assuming that its file's last sync made
+/// it durable. If the disk has already `rotted`, the newest mark is protected too.
 pub fn is_protected(disk: &SimDisk, rotted: bool) -> impl Fn(&str, usize) -> bool + use<> {
     let hard = disk.durable(hard::FILE).and_then(|bytes| Hard::newest(&bytes).ok().flatten());
     let marked = hard.unwrap_or_default().mark.synced;

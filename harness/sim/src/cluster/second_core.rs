@@ -1,12 +1,13 @@
-//! A second core in the process of a node, beside the replica. `cache-server` keeps its data there.
+//! A second core: a component that runs in a node's process next to the Raft replica. `cache-server` keeps
+//! its data there.
 //!
-//! It has an event loop of its own, clients, and connections to the second cores of the other nodes. It follows the state
-//! machine of the replica, and makes calls to it. As in a real process it learns of a new state a moment after the replica
-//! has applied it, and may skip some.
+//! A second core has its own event loop, clients and connections to its peers. It observes the replica's
+//! state machine and makes calls to the replica. As in a real process, it sees each new state after a short
+//! delay, and may skip states.
 //!
-//! A connection carries messages in one direction. Nothing is lost on the way, but a connection can break: when a process
-//! at either end ends, when the link refuses traffic, and when the receiver closes it. The sender learns of that, unless the
-//! link holds all traffic, and opens another connection, with a higher number.
+//! Connections are one-way and reliable. A connection breaks when either process exits, when the link rejects
+//! traffic, or when the receiver closes it. Unless the link is holding all traffic, the sender is notified
+//! and opens a new connection with a higher number.
 
 use std::fmt::{self, Display};
 use std::hash::Hash;
@@ -29,27 +30,27 @@ use crate::run::settings::Settings;
 use crate::run::variant::Placement;
 use crate::system::Machine;
 
-/// How long it takes until a second core learns that the replica has applied entries, in nanoseconds: usually, and in one
-/// case of 32.
-const NEWS: [Range<u64>; 2] = [10_000..200_000, 200_000..30_000_000];
+/// The delay before a second core learns of applied entries, in nanoseconds. The longer range is used one
+/// time in 32.
+const NOTIFY_DELAY: [Range<u64>; 2] = [10_000..200_000, 200_000..30_000_000];
 /// How long it takes until a sender learns that its connection is broken, in nanoseconds.
 const RESET: Range<u64> = 50_000..1_000_000;
 
-/// The second core of a process. The defaults are for one that does nothing.
+/// The second core of a process. The default methods do nothing.
 pub(crate) trait SecondCore<M: Machine>: Sized {
-    /// Whether nodes with this state machine have one.
+    /// True if nodes with this state machine have a second core.
     const EXISTS: bool;
 
-    /// What second cores send to each other.
+    /// A message between second cores.
     type Message: Clone + Hash + Display;
 
-    /// What is remembered of all nodes, to check them.
+    /// The cluster-wide state that invariant checks need.
     type Observer: Default;
 
-    /// Begins with a process.
+    /// Creates the core when its process starts.
     fn begin(process: &Process<'_>) -> Self;
 
-    /// From now on, progress can be required.
+    /// Disables any random behavior that could prevent progress.
     fn calm(&mut self) {}
 
     /// Whether a client's call is for the second core, and not for the replica.
@@ -62,10 +63,10 @@ pub(crate) trait SecondCore<M: Machine>: Sized {
         Output::default()
     }
 
-    /// Checks what the last pass of this node did.
+    /// Checks the invariants after a pass of this node.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Describes the violated invariant.
     fn observe(
         _observer: &mut Self::Observer,
         _nodes: &[Node<M>],
@@ -75,20 +76,20 @@ pub(crate) trait SecondCore<M: Machine>: Sized {
         Ok(())
     }
 
-    /// Whether the process of this node can end without a loss: others hold what it holds in memory.
+    /// True if this node's process can exit without losing data, because other nodes have copies.
     fn can_end(_nodes: &[Node<M>], _index: usize) -> bool {
         true
     }
 
-    /// What a cluster without faults still has to do, if anything.
+    /// Explains why the cluster hasn't converged yet, or returns `None` if it has.
     fn missing(_nodes: &[Node<M>]) -> Option<String> {
         None
     }
 
-    /// Checks the data of all nodes, when nothing is missing.
+    /// Compares the data of all nodes after the cluster has converged.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Describes the data that differs or was lost.
     fn compare(_nodes: &[Node<M>]) -> Result<(), String> {
         Ok(())
     }
@@ -116,7 +117,7 @@ pub(crate) struct Process<'a> {
     pub(crate) placement: Placement,
 }
 
-/// What second cores of this state machine send to each other.
+/// The message type of this state machine's second core.
 pub(crate) type MessageOf<M> = <<M as Machine>::Second as SecondCore<M>>::Message;
 
 /// An input of a second core.
@@ -125,30 +126,30 @@ pub(crate) enum Input<M: Machine> {
     Applied,
     /// A client's call.
     Call(CallId, Call<M::Query>),
-    /// A message of another node, over the connection of this number.
+    /// A message from another node, with its connection number.
     Message(NodeId, u64, MessageOf<M>),
-    /// The connections to this node up to this number are broken.
+    /// All connections to the given node, up to the given connection number, are broken.
     Broken(NodeId, u64),
     /// The process is asked to stop.
     Leave,
 }
 
-/// What a pass leads to.
+/// The effects of a pass.
 pub(crate) struct Output<M: Machine> {
     /// Messages to other nodes, each with the number of its connection. A new number opens a new connection.
     pub(crate) send: Vec<(NodeId, u64, MessageOf<M>)>,
-    /// Connections from other nodes that are closed.
+    /// Incoming connections to close.
     pub(crate) close: Vec<(NodeId, u64)>,
     pub(crate) reply: Vec<(CallId, Outcome<M::Reply>)>,
     /// Calls to the replica. Their outcomes are not reported.
     pub(crate) calls: Vec<Call<M::Query>>,
-    /// When the next pass is due, if there is no input before.
+    /// The delay until the next pass, unless an input arrives first.
     pub(crate) rest: Duration,
-    /// Why the core cannot go on.
+    /// A fatal error in the core.
     pub(crate) fault: Option<String>,
-    /// Whether the process ends, as it was asked to.
+    /// True if the process was asked to stop and is now ready to exit.
     pub(crate) has_left: bool,
-    /// What a trace says about the pass.
+    /// Lines to add to the trace.
     pub(crate) remarks: Vec<String>,
     /// The [situations](Machine::situations) that occurred.
     pub(crate) occurred: Vec<&'static str>,
@@ -191,14 +192,14 @@ pub(crate) struct SecondLoop<M: Machine> {
     busy_until: u64,
     /// When its next pass is scheduled.
     pass_at: Option<u64>,
-    /// The last applied entry of which it was told.
+    /// The last applied index for which a notification was scheduled.
     told: u64,
 }
 
-/// What connects the second cores.
+/// The network and connections between the second cores.
 pub(crate) struct SecondPlane<M: Machine> {
     pub(crate) network: Network<Frame<MessageOf<M>>>,
-    /// By link: the highest number of a connection so far, and up to which number they are broken.
+    /// The highest opened and the highest broken connection number of each link.
     connections: Vec<(u64, u64)>,
     rng: ChaCha8Rng,
     is_calm: bool,
@@ -220,7 +221,7 @@ impl<M: Machine> SecondPlane<M> {
     }
 }
 
-/// The messages of nodes without a second core: there are none.
+/// The uninhabited message type for nodes without a second core.
 #[derive(Clone, Copy, Hash)]
 pub(crate) enum Never {}
 
@@ -270,12 +271,12 @@ impl<M: Machine> SimCluster<M> {
             pass_at: None,
             told: 0,
         });
-        // Nothing waits for it: connections end with a process.
+        // No messages are queued for the new process, because connections don't survive a restart.
         self.second.network.process_starts(self.now, slot_at(index));
         self.plan_pass(index, self.now);
     }
 
-    /// The process of a node has ended, and its connections with it.
+    /// Breaks the connections of a node whose process has exited.
     pub(super) fn end_second(&mut self, index: usize) {
         if !M::Second::EXISTS {
             return;
@@ -317,12 +318,12 @@ impl<M: Machine> SimCluster<M> {
             second.told = applied;
             let boot = node.boot;
             let late = self.second.rng.random_ratio(1, 32);
-            let at = self.now + self.second.rng.random_range(NEWS[usize::from(late)].clone());
+            let at = self.now + self.second.rng.random_range(NOTIFY_DELAY[usize::from(late)].clone());
             self.queue.push(at, SimEvent::Second { node: index, boot, input: Input::Applied });
         }
     }
 
-    /// A message arrives at the end of a connection.
+    /// Delivers a message, unless its connection has broken or its receiver is gone.
     pub(super) fn on_frame(&mut self, link: Link, number: u64) {
         let Some(frame) = self.second.network.on_arrival(link, number) else { return };
         let to = super::index_of(link.to);
@@ -446,7 +447,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// While a process was paused, its sockets took only some of what was sent to it. The rest comes later.
+    /// Resumes a second core. Some inputs may be delayed, as if its socket buffers had filled up.
     pub(super) fn resume_second(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         let Some(second) = &mut node.second else { return };

@@ -41,7 +41,7 @@ fn n1() -> Nodes {
     [nemesis::NodeId(1)].into()
 }
 
-/// The reading when the clocks of n1 are set right, after they were wrong for this time.
+/// Skews the clocks of n1 for `time` nanoseconds, then resets them and returns the reading.
 fn wrong_for(cluster: &mut SimCluster<kv::Store>, skew: Skew, time: u64) -> ClockReading {
     cluster.skew(&n1(), skew).unwrap();
     pass(cluster, time);
@@ -112,7 +112,7 @@ fn messages_in_flight_are_lost_or_reach_next_process() {
     assert!(reached.contains(&true) && reached.contains(&false), "{reached:?}");
 }
 
-/// Whether a heartbeat arrives that was sent 0.1 ms before the receiver's process was killed.
+/// Restarts a follower 0.1 ms after a heartbeat is sent to it. Returns true if the heartbeat arrives.
 fn heartbeat_reaches_next_process(seed: u64) -> bool {
     let mut cluster = cluster_of(seed, 3);
     pass(&mut cluster, 2 * SECOND);

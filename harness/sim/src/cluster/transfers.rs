@@ -1,7 +1,7 @@
-//! Leaders that were asked to transfer their leadership, and their successors.
+//! Tracks the leadership transfers that the nemesis requests.
 //!
-//! Only the answer to such a call proves that the transfer took effect. Another leader alone does not: the old one may
-//! have been cut off meanwhile.
+//! Only the response proves that a transfer took effect. A change of leader isn't enough, because the old
+//! leader may have been partitioned in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use replica::{Call, CallId, Outcome};
 use crate::cluster::{SimCluster, index_of};
 use crate::system::Machine;
 
-/// The first call ID of these requests; those that test whether nodes can commit follow.
+/// The start of the call ID range for transfers. The progress check's probe writes use higher IDs.
 const FIRST_CALL: u64 = 1 << 50;
 
 /// Transfers that the nemesis has requested.
@@ -25,12 +25,12 @@ pub(crate) struct LeaderTransfers {
 }
 
 impl LeaderTransfers {
-    /// Whether a call is one of these requests.
+    /// True if the call is a transfer request.
     pub(crate) fn is_transfer(call: CallId) -> bool {
         call.0 >= FIRST_CALL
     }
 
-    /// Removes and returns the successors of these nodes. Later answers are ignored.
+    /// Removes and returns the successors of these nodes. Later responses are ignored.
     pub(crate) fn end(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, String> {
         self.asked.retain(|_, node| !nodes.contains(node));
         let ended = nodes.iter().filter_map(|node| Some((*node, self.successors.remove(node)?.to_string())));
@@ -49,7 +49,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Handles the answer to such a request.
+    /// Handles the response to a transfer request.
     pub(crate) fn on_transfer_answer(&mut self, call: CallId, outcome: &Outcome<M::Reply>) {
         if let Some(node) = self.leader_transfers.asked.remove(&call)
             && let Outcome::Leads(successor) = outcome

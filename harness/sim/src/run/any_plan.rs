@@ -1,4 +1,4 @@
-//! Plans for all simulated workloads. [`Plan`] can only name those of a closed list.
+//! Plans for any simulated workload, including those that aren't in the enum that [`Plan`] uses.
 
 use std::sync::atomic::AtomicBool;
 
@@ -48,13 +48,13 @@ impl AnyName {
 }
 
 impl System {
-    /// The names of all workloads that it can be simulated with.
+    /// Returns the names of all workloads that this system can be simulated with.
     pub fn workload_names(self) -> Vec<&'static str> {
         AnyName::of(self).map(AnyName::as_str).collect()
     }
 }
 
-/// What the runs of a sweep have in common, with any simulated workload.
+/// The configuration that all runs of a sweep share, for any simulated workload.
 #[derive(Clone, Debug)]
 pub struct AnyPlan {
     base: Plan,
@@ -69,7 +69,8 @@ impl From<Plan> for AnyPlan {
 }
 
 impl AnyPlan {
-    /// A plan with this system and this workload instead of its own. None if the system lacks the workload.
+    /// Creates a plan that overrides the system and workload of `plan`. Returns `None` if the system doesn't
+    /// support the workload.
     pub fn new(system: System, workload: &str, plan: Plan) -> Option<AnyPlan> {
         let workload = AnyName::find(system, workload)?;
         let listed = if let AnyName::Listed(name) = workload { name } else { system.workloads()[0] };
@@ -93,7 +94,7 @@ impl AnyPlan {
         self.variant.options()
     }
 
-    /// Everything but the workload and the options.
+    /// Returns the underlying plan, which defines everything except the workload and the options.
     pub fn base(&self) -> &Plan {
         &self.base
     }

@@ -1,7 +1,7 @@
 //! The content of a file.
 
-/// The content of a file. Zeros behind the last written byte take no memory, as in a sparse file: log segments are
-/// created with their full size, and most of it is never read.
+/// The content of a file. As in a sparse file, zeros after the last written byte take no memory. This matters
+/// because log segments are preallocated, and most of that space is never read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Content {
     written: Vec<u8>,
@@ -45,7 +45,7 @@ impl Content {
         self.length = length;
     }
 
-    /// By how much a write of `length` bytes would extend the written part.
+    /// Returns the number of new bytes that this write would allocate.
     pub(super) fn growth(&self, offset: usize, length: usize) -> usize {
         (offset + length).saturating_sub(self.written.len()).min(length)
     }
@@ -55,7 +55,7 @@ impl Content {
         self.written[bit / 8] ^= 1 << (bit % 8);
     }
 
-    /// How many bytes differ. A missing byte is a zero.
+    /// Counts the bytes that differ, treating missing bytes as zeros.
     pub(super) fn differing(&self, other: &Content) -> u64 {
         let both = self.written.len().min(other.written.len());
         let unequal = self.written.iter().zip(&other.written).filter(|(a, b)| a != b).count();

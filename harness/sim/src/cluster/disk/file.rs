@@ -1,4 +1,4 @@
-//! One file: as a process sees it, and as it survives a power cut.
+//! A simulated file, which tracks both its visible and its durable content.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use wal::disk::Edit;
 use super::addressable;
 use super::content::Content;
 
-/// The size of the pieces that are written as a whole or not at all.
+/// The unit of atomic writes, in bytes.
 pub(super) const SECTOR: usize = 512;
 
 /// Whether an edit changes this byte.
@@ -59,7 +59,7 @@ impl File {
         bytes.sum()
     }
 
-    /// Whether a power cut could change it.
+    /// True if a power cut could change the file's content.
     pub(super) fn has_unsynced_data(&self) -> bool {
         self.lost_sync || !self.unsynced.is_empty()
     }
@@ -87,14 +87,14 @@ impl File {
         self.synced_last.iter().any(|range| range.contains(&offset_in_file))
     }
 
-    /// Fails a sync in the way of a page cache: the data counts as written, remains visible, and is not written by
-    /// later syncs.
+    /// Fails a sync the way a page cache does: the data is marked clean and stays visible, but later syncs
+    /// don't write it.
     pub(super) fn fail_sync(&mut self) {
         self.unsynced.clear();
         self.lost_sync = true;
     }
 
-    /// The process has ended: the cache drops data of failed syncs.
+    /// Evicts the data of failed syncs from the page cache. Called when the process exits.
     pub(super) fn evict(&mut self) {
         if std::mem::take(&mut self.lost_sync) {
             self.now.clone_from(&self.durable);
@@ -128,7 +128,7 @@ impl File {
         seen.differing(&self.now)
     }
 
-    /// Flips a durable bit. Returns whether that is visible: a cache with newer data for the place hides it.
+    /// Flips a durable bit. Returns false if newer data in the page cache hides the corruption.
     pub(super) fn flip(&mut self, bit: usize) -> bool {
         let offset_in_file = bit / 8;
         let visible = self.now.written().get(offset_in_file) == self.durable.written().get(offset_in_file);

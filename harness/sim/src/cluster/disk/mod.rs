@@ -10,23 +10,23 @@
 //! [`SimDisk`] implements [`wal::Disk`], so the real log runs on it. For every file it keeps what a process sees, what
 //! is durable, and the changes between the two. Changes wait in a queue: the simulator takes them with
 //! [`begin_next`](SimDisk::begin_next), which says when each will complete, and completes them at that time with
-//! [`finish`](SimDisk::finish). Changes of one file complete in order; those of different files, and of the folder, may
-//! overtake each other.
+//! [`finish`](SimDisk::finish). Changes to one file complete in order. Changes to different files, or to the
+//! directory, may be reordered.
 //!
-//! What a power cut leaves is random: written data by sectors of 512 bytes, and file names one by one. One cut in four
-//! loses everything that was not synced, another one in four nothing.
+//! A power cut loses unsynced changes at random, separately for each 512-byte sector and each directory
+//! entry. One cut in four loses all unsynced data, and another one in four loses none.
 //!
 //! # Power cuts at every call
-//! Completed changes are counted, and [`cut_after`](SimDisk::cut_after) cuts the power after a given number. A test
-//! that repeats a run with every number covers every possible place.
+//! The disk counts completed changes, and [`cut_after`](SimDisk::cut_after) cuts the power after a given
+//! count. A test can cover every crash point by repeating a run with every count.
 //!
 //! # Cost and limits
 //! A change costs time in proportion to its own size, not to the size of the file. Zeros at the end of a file take no
 //! memory, but reading them does, so simulated logs should have small segments.
 //!
-//! Not simulated: disks that ignore syncs or write to the wrong place, which no log with a single copy can survive, and
-//! torn sectors, which disk makers exclude. After a power cut, a rename may have lost both names or kept both.
-//! Journalling file systems exclude that, POSIX does not.
+//! Ignored syncs and misdirected writes aren't simulated, because no single-copy log can survive them.
+//! Neither are torn sectors, which disk vendors rule out. A power cut after a rename may lose both names or
+//! keep both. POSIX allows this, although journaling file systems prevent it.
 
 mod content;
 mod file;
@@ -54,16 +54,16 @@ pub struct SimDisk {
     state: Rc<RefCell<State>>,
 }
 
-/// What [fails](SimDisk::fail_next) next.
+/// The kind of call that [fails](SimDisk::fail_next) next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failing {
     /// A sync of a file.
     File,
-    /// A sync of the folder, or creating, renaming or removing a file.
+    /// A directory sync, or creating, renaming or removing a file.
     Folder,
 }
 
-/// What a power cut lost: the difference to what the process had seen.
+/// The data that a power cut lost, relative to what the process could see before.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Lost {
     /// Bytes that are missing or have an older value.
@@ -73,13 +73,13 @@ pub struct Lost {
 }
 
 impl SimDisk {
-    /// An empty disk. The seed determines how long calls take and what crashes leave.
+    /// Creates an empty disk. The seed determines call latencies and which data survives a crash.
     pub fn new(seed: u64) -> SimDisk {
         let state = State::new(ChaCha8Rng::seed_from_u64(seed));
         SimDisk { state: Rc::new(RefCell::new(state)) }
     }
 
-    /// A disk whose syncs always take this much longer.
+    /// Adds a constant latency to every sync.
     #[must_use]
     pub fn slower(self, by: Duration) -> SimDisk {
         self.state().troubles.usual = by;
@@ -92,8 +92,8 @@ impl SimDisk {
 
     // --- for the simulator --------------------------------------------------------------------
 
-    /// Begins the next waiting change, and says when it will complete, in simulated nanoseconds; [`u64::MAX`] while the
-    /// disk is stuck.
+    /// Starts the next queued change. Returns its ticket and its completion time in simulated nanoseconds.
+    /// The time is [`u64::MAX`] while the disk is stuck.
     pub fn begin_next(&self, now: u64) -> Option<(Ticket, u64)> {
         let mut state = self.state();
         let ticket = state.queue.next()?;
@@ -106,12 +106,12 @@ impl SimDisk {
     }
 
     /// Completes a change, and returns the result for the replica, unless the power [has failed](SimDisk::is_cut).
-    /// Changes of ended processes are not made.
+    /// Changes from a process that has exited are not applied.
     pub fn finish(&self, ticket: Ticket) -> io::Result<()> {
         self.state().finish(ticket)
     }
 
-    /// Adds a second disk to the machine. Processes end, and the power fails, for both at once.
+    /// Adds a second disk to the machine. Process kills and power cuts affect both disks.
     pub(crate) fn add_second(&self, disk: SimDisk) {
         self.state().second = Some(disk);
     }
@@ -121,9 +121,9 @@ impl SimDisk {
         self.state().second.clone()
     }
 
-    /// The process ends, but not the machine. The kernel already had some of the waiting changes: for each file, the
-    /// first few are made. The next process sees everything that was written, synced or not, unless a sync of it
-    /// failed. Must be called before every start of a process but the first.
+    /// Simulates a process exit while the machine stays up. For each file, a random prefix of the queued
+    /// changes has already reached the kernel, and is applied. The next process sees all written data, synced
+    /// or not, except for data whose sync failed. Must be called before every restart.
     pub fn kill(&self) {
         self.state().kill();
         self.second().iter().for_each(SimDisk::kill);
@@ -144,7 +144,7 @@ impl SimDisk {
         self.state().is_cut
     }
 
-    // --- faults, each until it is ended -------------------------------------------------------
+    // --- faults, which stay active until they are healed --------------------------------------
 
     /// Changes that begin from now on wait until [`release`](SimDisk::release). Changes that have begun will still
     /// complete.
@@ -152,7 +152,7 @@ impl SimDisk {
         self.state().troubles.stuck = true;
     }
 
-    /// Ends that, and says when the waiting changes will complete.
+    /// Unblocks a stuck disk, and returns the completion times of the blocked changes.
     pub fn release(&self, now: u64) -> Vec<(Ticket, u64)> {
         let mut state = self.state();
         state.troubles.stuck = false;
@@ -165,8 +165,8 @@ impl SimDisk {
         self.state().troubles.slow = by.unwrap_or_default();
     }
 
-    /// Fills the disk except for a few kilobytes. Half of the disks still accept writes over existing data; the others
-    /// copy what they change, and need room for that as well.
+    /// Fills the disk except for a few kilobytes. Half of the time, overwrites still succeed. Otherwise the
+    /// disk is copy-on-write, so overwrites need free space too.
     pub fn fill(&self, full: bool) {
         self.state().fill(full);
     }
@@ -235,7 +235,7 @@ impl SimDisk {
         self.state().files().map(file::File::unsynced_bytes).sum()
     }
 
-    /// The part of a file that survives any power cut, if its name does.
+    /// Returns a file's durable content, or `None` if its directory entry isn't durable.
     pub fn durable(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state();
         let (_, id) = state.names.durable().find(|(there, _)| *there == name)?;
@@ -265,7 +265,7 @@ impl SimDisk {
         state.names.iter().map(|(name, id)| (name.clone(), contents(id))).collect()
     }
 
-    /// A hash of all changes in their order. Two runs of one seed have the same.
+    /// Returns a hash of all changes, in order. Runs with the same seed have the same hash.
     pub fn digest(&self) -> u64 {
         self.state().digest.finish()
     }
@@ -316,7 +316,7 @@ impl Disk for SimDisk {
         self.state().queue.add(change)
     }
 
-    /// Completes all changes up to this one at once, whatever the time, and even if the disk is stuck.
+    /// Immediately completes all changes up to this ticket, even if the disk is slow or stuck.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()> {
         self.state().finish_upto(ticket)
     }

@@ -1,4 +1,4 @@
-//! The file names in a folder: as a process sees them, and as they survive a power cut.
+//! A simulated directory, which tracks both its visible and its durable entries.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use wal::FileId;
 pub(super) struct Names {
     now: LiteMap<String, FileId>,
     durable: LiteMap<String, FileId>,
-    /// After a failed sync: the names that the cache takes for durable, and will not write again.
+    /// The entries that the page cache treats as durable after a failed sync, and won't write again.
     assumed_durable: Option<LiteMap<String, FileId>>,
 }
 
@@ -51,13 +51,13 @@ impl Names {
         }
     }
 
-    /// Fails a sync as for the content of a file: the names count as written, remain visible, and are not written by
-    /// later syncs.
+    /// Fails a directory sync. As with file data, the entries are marked clean and stay visible, but later
+    /// syncs don't write them.
     pub(super) fn fail_sync(&mut self) {
         self.assumed_durable = Some(self.now.clone());
     }
 
-    /// The process has ended: the cache drops names of failed syncs.
+    /// Evicts the entries of failed syncs from the page cache. Called when the process exits.
     pub(super) fn evict(&mut self) {
         if let Some(assumed_durable) = self.assumed_durable.take() {
             let seen = std::mem::replace(&mut self.now, self.durable.clone());
@@ -70,8 +70,8 @@ impl Names {
         self.now.iter().chain(self.durable.iter()).any(|(_, there)| *there == file)
     }
 
-    /// Cuts the power. Each name is afterwards as at the last sync of the folder, or as now. Returns how many differ
-    /// from what the process had seen.
+    /// Cuts the power. Each unsynced entry either survives or reverts to its state at the last directory
+    /// sync. Returns the number of entries that reverted.
     pub(super) fn cut(&mut self, mut keep: impl FnMut() -> bool) -> u64 {
         let mut touched: Vec<String> =
             self.now.iter().chain(self.durable.iter()).map(|(name, _)| name.clone()).collect();

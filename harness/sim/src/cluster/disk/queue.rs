@@ -1,4 +1,4 @@
-//! The changes that a process has requested and that are not complete yet, and their times.
+//! The queue of pending disk changes, and their completion times.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -29,11 +29,11 @@ fn is_sync(change: &Change) -> bool {
     matches!(change, Change::Sync(_) | Change::SyncDir)
 }
 
-/// How long calls take, in nanoseconds: to pass data to the kernel, to write it to the disk, and for slow exceptions.
+/// The latencies of a write to the page cache, a normal sync and an unusually slow sync, in nanoseconds.
 const WRITE: Range<u64> = 10_000..40_000;
 const SYNC: Range<u64> = 50_000..500_000;
 const HICCUP: Range<u64> = 500_000..10_000_000;
-/// One sync in this many is a slow exception.
+/// One in this many syncs is unusually slow.
 const HICCUPS: u32 = 200;
 
 #[derive(Debug, Default)]
@@ -41,11 +41,11 @@ pub(super) struct Queue {
     last: u64,
     /// All incomplete changes.
     changes: LiteMap<Ticket, Change>,
-    /// Those that have not begun.
+    /// Changes that haven't started.
     waiting: VecDeque<Ticket>,
-    /// Those that began while the disk was stuck.
+    /// Changes that started while the disk was stuck.
     hanging: Vec<Ticket>,
-    /// When the last change that has begun in a lane will complete.
+    /// The completion time of the last change that has started in each lane.
     busy_until: LiteMap<Lane, u64>,
 }
 
@@ -58,7 +58,7 @@ impl Queue {
         ticket
     }
 
-    /// Whether an incomplete change is one of this file.
+    /// True if this file has a pending change.
     pub(super) fn concerns(&self, file: FileId) -> bool {
         self.changes.iter().any(|(_, change)| Lane::of(change) == Lane::File(file))
     }
@@ -88,7 +88,7 @@ impl Queue {
         self.changes.get(&ticket).is_some_and(is_sync)
     }
 
-    /// When a change that begins now will complete: after all earlier ones in its lane.
+    /// Chooses the completion time of a change that starts now, after all earlier changes in its lane.
     pub(super) fn time(&mut self, ticket: Ticket, now: u64, slow: Duration, rng: &mut impl Rng) -> u64 {
         let change = self.changes.get(&ticket).expect("it has not begun");
         let takes = if is_sync(change) {
@@ -116,12 +116,13 @@ impl Queue {
         Some(change)
     }
 
-    /// The oldest incomplete change, up to this one.
+    /// Returns the oldest pending change, if its ticket is at most `upto`.
     pub(super) fn oldest(&self, upto: Ticket) -> Option<Ticket> {
         self.changes.first().map(|(oldest, _)| *oldest).filter(|oldest| *oldest <= upto)
     }
 
-    /// Removes all changes. Returns those that had reached the kernel: in each lane the first few.
+    /// Removes all changes. Returns those that had reached the kernel, which are a random prefix of each
+    /// lane.
     pub(super) fn abandon(&mut self, rng: &mut impl Rng) -> Vec<Change> {
         let mut left: LiteMap<Lane, usize> = LiteMap::default();
         for (_, change) in self.changes.iter() {

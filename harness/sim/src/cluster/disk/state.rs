@@ -1,4 +1,4 @@
-//! The state of a disk: the effects of changes, and of faults.
+//! The state of a simulated disk, and how changes and faults modify it.
 
 use std::hash::Hash;
 use std::io;
@@ -16,7 +16,7 @@ use super::queue::Queue;
 use super::{Failing, Lost, SimDisk, addressable};
 use crate::checks::digest::Digest;
 
-/// A full disk has at most this much room left, so that it refuses writes soon.
+/// The maximum free space on a full disk, in bytes. It is small so that writes soon fail.
 const ROOM: usize = 4096;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct State {
     pub(super) troubles: Troubles,
     /// The failed changes of the current process.
     failures: LiteMap<Ticket, Failure>,
-    /// Changes up to this one belong to ended processes.
+    /// Tickets up to this one belong to processes that have exited.
     ended_upto: Ticket,
     /// How many changes were completed, and after how many the power fails.
     pub(super) calls: u64,
@@ -42,7 +42,7 @@ pub(super) struct State {
     pub(super) slowed: u64,
     /// The last flipped bit, while it is visible.
     pub(super) rot: Option<Rot>,
-    /// All flipped bits: the file, the position in it, and the value of the byte afterwards.
+    /// All flipped bits, each as its file, its bit offset and the corrupted byte's value.
     pub(super) rotten: Vec<(FileId, usize, u8)>,
     pub(super) digest: Digest,
     /// See [`SimDisk::add_second`].
@@ -63,7 +63,7 @@ pub(super) struct Rot {
 pub(super) struct Troubles {
     pub(super) stuck: bool,
     pub(super) slow: Duration,
-    /// How much longer a sync takes on this disk without a fault.
+    /// The extra sync latency when no fault is active.
     pub(super) usual: Duration,
     full: Option<Full>,
     pub(super) failing: Option<Failing>,
@@ -144,7 +144,7 @@ impl State {
         self.forget_closed();
     }
 
-    /// Frees the memory of closed files without a name, unless a change of them is still to come.
+    /// Frees closed files that have been unlinked and have no pending or unsynced changes.
     fn forget_closed(&mut self) {
         let State { closed, files, names, queue, .. } = self;
         closed.retain(|&file| {
@@ -275,7 +275,7 @@ impl State {
         }
     }
 
-    // --- ends of processes, power cuts --------------------------------------------------------
+    // --- process exits and power cuts ---------------------------------------------------------
 
     pub(super) fn kill(&mut self) {
         for change in self.queue.abandon(&mut self.rng) {
@@ -318,7 +318,7 @@ impl State {
         self.end_process();
     }
 
-    /// Forgets the state of the ended process, and files without a name.
+    /// Discards the state of the exited process, and frees unlinked files.
     fn end_process(&mut self) {
         self.ended_upto = self.queue.last();
         self.failures.clear();
@@ -334,8 +334,9 @@ impl State {
             full.then(|| Full { room: self.rng.random_range(0..ROOM), copies: self.rng.random_ratio(1, 2) });
     }
 
-    /// Flips a bit, preferably of a byte that is not zero. Half of the time it chooses a file first, otherwise any
-    /// byte: so large files are damaged more often, and small ones often enough.
+    /// Flips a bit, preferably in a nonzero byte. Half of the time all files are equally likely, and
+    /// otherwise all bytes are. Large files are therefore corrupted more often, but small files still get
+    /// hit.
     pub(super) fn flip_bit(&mut self, protected: impl Fn(&str, usize) -> bool) -> Option<(String, u64)> {
         let all: usize = self.written().map(|(.., length)| length).sum();
         if all == 0 {
@@ -364,7 +365,7 @@ impl State {
         Some((name, bit))
     }
 
-    /// Whether this bit belongs to the file, and its byte has not been written since.
+    /// True if the flipped bit is in this file, and its byte still has the corrupted value.
     pub(super) fn is_rotten(&self, (rotten, bit, byte): &(FileId, usize, u8), file: FileId) -> bool {
         *rotten == file && self.file(file).durable().written().get(bit / 8) == Some(byte)
     }
@@ -375,7 +376,7 @@ impl State {
         let (found, others): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.rotten).into_iter().partition(|rot| files.contains(&rot.0));
         self.rotten = others;
-        // In reverse order, since a byte can be damaged twice.
+        // Undo the flips in reverse order, because a byte can be corrupted twice.
         for rot in found.into_iter().rev() {
             if self.is_rotten(&rot, rot.0) {
                 self.file_mut(rot.0).flip(rot.1);
@@ -410,7 +411,7 @@ impl State {
 }
 
 impl Troubles {
-    /// Whether this call is to fail; true only once.
+    /// True if this kind of call is set to fail. Clears the fault, so that it only triggers once.
     fn fails(&mut self, what: Failing) -> bool {
         let fails = self.failing == Some(what);
         if fails {
@@ -420,7 +421,7 @@ impl Troubles {
     }
 }
 
-/// What a power cut leaves of data that was not synced.
+/// The amount of unsynced data that survives a power cut.
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Nothing,
