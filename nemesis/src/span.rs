@@ -18,17 +18,17 @@ const UNITS: [(&str, u64); 4] = [("s", 1_000_000_000), ("ms", 1_000_000), ("us",
 const MILLISECOND: u64 = 1_000_000;
 
 impl Span {
-    /// This many milliseconds.
+    /// Creates a span from milliseconds.
     pub const fn millis(millis: u64) -> Span {
         Span(millis.saturating_mul(MILLISECOND))
     }
 
-    /// This many seconds.
+    /// Creates a span from seconds.
     pub const fn seconds(seconds: u64) -> Span {
         Span(seconds.saturating_mul(1000 * MILLISECOND))
     }
 
-    /// Whether it is zero.
+    /// True if the span is zero.
     pub fn is_zero(&self) -> bool {
         self.0 == 0
     }
@@ -56,7 +56,7 @@ impl fmt::Display for Span {
 impl FromStr for Span {
     type Err = Malformed;
 
-    /// `2s`, `2.5s`, `250ms`, `40us`, `7ns`.
+    /// Parses a duration such as `2.5s`, `250ms`, `40us` or `7ns`.
     fn from_str(text: &str) -> Result<Span, Malformed> {
         let found = nanoseconds(text).map(Span);
         found.ok_or_else(|| {
@@ -70,7 +70,7 @@ impl FromStr for Span {
 pub struct Shift(pub i64);
 
 impl Shift {
-    /// This many milliseconds ahead, or behind if negative.
+    /// Creates a shift from milliseconds. A negative value moves a clock back.
     pub const fn millis(millis: i64) -> Shift {
         Shift(millis.saturating_mul(1_000_000))
     }
@@ -91,7 +91,7 @@ impl fmt::Display for Shift {
 impl FromStr for Shift {
     type Err = Malformed;
 
-    /// `+2.5s`, `-300ms`; without a sign it is ahead.
+    /// Parses a shift such as `+2.5s` or `-300ms`. The plus sign is optional.
     fn from_str(text: &str) -> Result<Shift, Malformed> {
         let malformed =
             || Malformed::new(text, "a shift in time such as \"+2.5s\" or \"-300ms\", in m, s, ms, us or ns");
@@ -109,8 +109,8 @@ impl FromStr for Shift {
 pub enum Wait {
     /// A fixed duration: `5s`.
     Exactly(Span),
-    /// A random duration with this mean, drawn anew each time: `~5s`. It is exponentially distributed: mostly
-    /// shorter than the mean, sometimes much longer.
+    /// An exponentially distributed duration with this mean, written `~5s`. Each use takes a new sample,
+    /// which is usually shorter than the mean and occasionally much longer.
     About(Span),
 }
 
@@ -121,8 +121,8 @@ impl Wait {
         mean
     }
 
-    /// Returns the duration, or draws one: in whole milliseconds, at least 1, and between 0.05 and 5 times
-    /// the mean.
+    /// Returns the fixed duration, or samples a random one. A sample is clamped to between 0.05 and 5 times
+    /// the mean, and rounded to whole milliseconds, with a minimum of 1 ms.
     pub fn draw(self, rng: &mut impl Rng) -> Span {
         match self {
             Wait::Exactly(span) => span,
@@ -154,7 +154,7 @@ impl fmt::Display for Wait {
 impl FromStr for Wait {
     type Err = Malformed;
 
-    /// `5s`, or `~5s`.
+    /// Parses a fixed wait such as `5s`, or a random wait such as `~5s`.
     fn from_str(text: &str) -> Result<Wait, Malformed> {
         let (kind, span): (fn(Span) -> Wait, &str) = match text.strip_prefix('~') {
             Some(span) => (Wait::About, span),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_durations_are_refused_with_an_example() {
+    fn malformed_durations_are_rejected_with_an_example() {
         let message = |error: Malformed| error.to_string();
         assert!(message("5".parse::<Span>().unwrap_err()).contains("such as \"2.5s\""));
         assert!(message("--5s".parse::<Shift>().unwrap_err()).contains("such as \"+2.5s\""));

@@ -1,26 +1,27 @@
 //! Random schedules with overlapping faults, for the simulator.
 //!
-//! Mixing all faults all the time would always test the same thing: a cluster that cannot work. Bugs need
-//! rare combinations, such as a slow disk followed by a power failure while clocks and links are fine. So
-//! each schedule has a different mix ("swarm testing", Groce et al.): which kinds occur at all, how often,
-//! how dense the faults are, and how long the phases. In calm phases everything is healed, which shows
-//! whether the cluster recovers. In fault phases several faults overlap, each from 50 ms to several seconds,
-//! and most are aimed at the leader.
+//! Injecting every fault all the time would only ever test a cluster that can't work. Bugs need rare
+//! combinations, such as a slow disk followed by a power failure while clocks and links are healthy. Each
+//! schedule therefore picks its own fault kinds, weights, fault rate and phase lengths ("swarm testing",
+//! Groce et al.).
 //!
-//! **A majority stays available.** Without one no system can make progress, and nothing is tested. So
-//! concurrent faults never take away more nodes than a minority, except for occasional short blackouts, since
-//! a cluster must also recover from those. It is not known in advance which node will have a role, so the
-//! worst case is assumed: no two faults hit the same node.
+//! In a calm phase, all faults are healed, which shows whether the cluster recovers. In a fault phase,
+//! several faults overlap. Each lasts from 50 ms to several seconds, and most target the leader.
 //!
-//! **Combinations that are rarely random:**
-//! - Most power failures find everything synced, about 19 of 20. So if a schedule has slow disks, most of its
-//!   power failures are preceded by a slow disk.
-//! - A new leader that fails at once has entries of its predecessors, but none of its own on other nodes. So
-//!   sometimes, when the leader is killed, up to three of its successors are killed as soon as they are
-//!   known.
+//! **A majority stays available.** Without a majority, the system makes no progress and nothing is tested.
+//! Concurrent faults therefore take down at most a minority of the nodes. The exception is an occasional
+//! short blackout, which a cluster must also recover from. Targets are only resolved during the run, so the
+//! generator assumes the worst case, in which no two faults hit the same node.
 //!
-//! A flipped bit may keep a node down for good. So it comes in the second half of a schedule, and only on as
-//! many nodes as the others can do without.
+//! **Some combinations are too rare to leave to chance:**
+//! - About 19 in 20 power failures find all data already synced. If a schedule includes slow disks, it
+//!   therefore slows the disks before most power failures.
+//! - A leader that fails right after its election holds entries from earlier terms, but hasn't replicated any
+//!   of its own. To reach that state, a schedule that kills the leader sometimes also kills up to three
+//!   successors as soon as they are elected.
+//!
+//! A bit flip may take a node down permanently. Bit flips therefore occur only in the second half of a
+//! schedule, and only on a minority of the nodes.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +39,7 @@ use crate::ids::Time;
 use crate::schedule::{Start, Step};
 use crate::span::{Span, Wait};
 
-/// How often each kind occurs, relative to the others. The weight of kinds that are not listed is random.
+/// The relative frequency of each fault kind. Unlisted kinds get a random weight.
 pub type Weights = BTreeMap<Kind, u32>;
 
 /// The parameters of random schedules.
@@ -54,23 +55,23 @@ pub struct RandomFaults {
     pub night: Option<Wait>,
 }
 
-/// The shortest fault, in milliseconds.
+/// The minimum duration of a fault, in milliseconds.
 const SHORTEST: u64 = 50;
-/// The longest fault that may leave no majority, in milliseconds.
-const LONGEST_BLACKOUT: u64 = 1_500;
-/// How long a schedule waits for a new leader to kill, in milliseconds, drawn from this range. When the time
-/// is over, the new leader is restarted.
+/// The maximum duration of a fault that may leave the cluster without a majority, in milliseconds.
+const MAX_BLACKOUT: u64 = 1_500;
+/// The range of durations, in milliseconds, for a step that kills the next leader. The duration includes the
+/// wait for the election. The node is restarted when the step ends.
 const SUCCESSOR_KILL: (u64, u64) = (700, 1_500);
-/// How long a node needs to be useful again after a fault.
+/// The time that a node is assumed to need to recover after a fault is healed.
 const RECOVERY: Span = Span::millis(300);
 
 impl RandomFaults {
-    /// Only these kinds; everything else is random.
+    /// Uses these fault kinds, with random weights and phase lengths.
     pub fn of(kinds: Kinds) -> RandomFaults {
         RandomFaults { kinds, ..RandomFaults::default() }
     }
 
-    /// Draws a schedule for this many nodes that ends by `limit`.
+    /// Generates a schedule that ends by `limit`, for a cluster of this size.
     pub fn draw(&self, seed: u64, nodes: usize, limit: Time) -> Vec<Step> {
         let rng = ChaCha8Rng::seed_from_u64(seed);
         let generator = Generator { rng, nodes, limit, steps: Vec::new(), outages: Vec::new() };
@@ -78,7 +79,7 @@ impl RandomFaults {
     }
 }
 
-/// A schedule in the making.
+/// The state of a schedule that is being generated.
 struct Generator {
     rng: ChaCha8Rng,
     nodes: usize,
@@ -105,7 +106,7 @@ impl Generator {
         let calm = random.day.unwrap_or_else(|| about(1_000, 6_000, &mut self.rng));
         let faulty = random.night.unwrap_or_else(|| about(4_000, 16_000, &mut self.rng));
         let gap = about(100, 1_000, &mut self.rng);
-        // Each kind comes once before weights decide, so that short schedules include all of their kinds.
+        // Use each kind once before sampling by weight, so that short schedules include all of their kinds.
         let mut pending: Vec<Kind> = weights.iter().map(|(kind, _)| *kind).collect();
         pending.shuffle(&mut self.rng);
         let mut phase_end = Time::default();
@@ -114,8 +115,8 @@ impl Generator {
             phase_end = phase_start.after(faulty.draw(&mut self.rng).duration()).min(self.limit);
             let mut now = phase_start;
             while now < phase_end {
-                // Faults are added in the order of time, so past outages are irrelevant. Without this,
-                // drawing a long schedule took hours.
+                // Faults are added in chronological order, so past outages can be dropped. Otherwise,
+                // generating a long schedule takes hours.
                 self.outages.retain(|outage| outage.until > now);
                 let ready = pending.iter().rposition(|kind| self.is_allowed(*kind, now));
                 let kind = match ready {
@@ -144,8 +145,8 @@ impl Generator {
         self.steps
     }
 
-    /// Usually slows all disks a little, and returns when the power failure may come: then there is data that
-    /// is not synced yet.
+    /// Usually adds a step that slows all disks, so that a power failure finds unsynced data. Returns the
+    /// time at which to cut the power.
     fn slow_disks_before_power_failure(&mut self, now: Time, phase_end: Time) -> Time {
         let [sync, wait, length] = [(20, 90), (100, 500), (600, 1_200)]
             .map(|(least, most)| Span::millis(self.rng.random_range(least..=most)));
@@ -158,7 +159,7 @@ impl Generator {
         now.after(wait.duration())
     }
 
-    /// The kinds in this schedule, and their weights.
+    /// Chooses the fault kinds for this schedule, and their weights.
     fn weights(&mut self, random: &RandomFaults) -> Vec<(Kind, u32)> {
         let mut left_out = Vec::new();
         let mut weights = Vec::new();
@@ -178,7 +179,8 @@ impl Generator {
         weights
     }
 
-    /// Faults that may end a node for good come in the second half.
+    /// True if this kind may start at `now`. A bit flip can disable a node permanently, so it must wait for
+    /// the second half.
     fn is_allowed(&self, kind: Kind, now: Time) -> bool {
         kind != Kind::BitFlip || now.0 >= self.limit.0 / 2
     }
@@ -197,7 +199,7 @@ impl Generator {
             if !blackout || for_good {
                 return;
             }
-            length = length.min(LONGEST_BLACKOUT);
+            length = length.min(MAX_BLACKOUT);
         }
         let until = end(length);
         if until < at.after(Span::millis(SHORTEST).duration()) {
@@ -213,7 +215,8 @@ impl Generator {
         self.steps.push(Step::at(at, until, aim));
     }
 
-    /// Kills the next leaders, too. A fault that is aimed at the leader waits until one is known.
+    /// Adds steps that kill the next few leaders. They can share a start time, because each waits until a
+    /// leader is known.
     fn kill_successors(&mut self, harm: Harm, at: Time, phase_end: Time) {
         let at = at.after(Span::millis(1).duration());
         for _ in 0..self.rng.random_range(1..=3) {
@@ -227,13 +230,14 @@ impl Generator {
         }
     }
 
-    /// An upper bound of the nodes that are unavailable at any one time in this interval.
+    /// Returns an upper bound on the number of nodes that are unavailable at the same time during this
+    /// interval.
     fn unavailable_during(&self, from: Time, until: Time) -> usize {
         let meanwhile = self.outages.iter().filter(|outage| outage.from < until && from < outage.until);
         meanwhile.map(|outage| outage.count).sum()
     }
 
-    /// A random aim, in most cases at the leader.
+    /// Generates a random aim, biased towards the leader.
     fn aim(&mut self, kind: Kind) -> Aim {
         let rng = &mut self.rng;
         let to_leader = rng.random_ratio(1, 2);
@@ -258,7 +262,7 @@ impl Generator {
     }
 }
 
-/// How many nodes it makes unavailable in the worst case.
+/// Returns the number of nodes that this aim makes unavailable in the worst case.
 fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
     let minority = nodes.saturating_sub(1) / 2;
     match aim {
@@ -286,11 +290,11 @@ fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
     }
 }
 
-/// Whether it may look like a failed node to a node that waits for heartbeats.
+/// True if these conditions can lose or delay enough heartbeats to make a node appear dead.
 fn looks_like_a_failure(weather: &LinkConditions) -> bool {
     weather.loss > 25 || weather.delay.0.saturating_add(weather.jitter.0) > Span::millis(150).0
 }
 
-/// The name of earlier releases.
+/// The old name, kept for compatibility.
 #[doc(hidden)]
 pub use RandomFaults as Storm;

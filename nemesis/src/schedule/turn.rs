@@ -1,4 +1,5 @@
-//! Faults and aims of any sort: built in, or defined by a user. And what a [`Nemesis`](crate::Nemesis) asks for.
+//! The actions that a [`Nemesis`](crate::Nemesis) returns, and types that cover both built-in and
+//! user-defined faults.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +10,7 @@ use crate::fault::spec::{KindSpec, MAINTENANCE, Outage};
 use crate::fault::{Claim, Fault};
 use crate::ids::{NodeId, Nodes, Time, list};
 
-/// What to do next.
+/// The next action for the caller to take.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Turn {
@@ -17,15 +18,15 @@ pub enum Turn {
     Inject(AnyFault),
     /// Heal this fault, which was injected before.
     Heal(AnyFault),
-    /// Report that this was skipped, with the reason in a sentence.
+    /// Report that this fault was skipped. The string explains why.
     Skip(AnyAim, String),
-    /// Nothing until this moment.
+    /// Wait until this time.
     Wait(Time),
-    /// Nothing any more.
+    /// The schedule has finished.
     Done,
 }
 
-/// A built-in fault, or one that a user defines, on named nodes or links.
+/// A built-in or user-defined fault, resolved to specific nodes or links.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AnyFault(pub(crate) Resolved);
 
@@ -38,7 +39,7 @@ pub(crate) enum Resolved {
 /// Identifies a kind of fault that has no variant in [`Fault`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Name {
-    /// A row of the table. Maintenance also has a command, once that is chosen.
+    /// A kind from the `KindSpec` table. A maintenance fault also has a command name, once one is chosen.
     Table(&'static KindSpec, Option<String>),
     /// A loss or delay at a request, with the ID of its hit. A node can have several at the same time.
     Hit(&'static KindSpec, u64),
@@ -62,11 +63,12 @@ impl Name {
     }
 }
 
-/// Something that only one fault at a time may work on.
+/// A resource that only one fault at a time may affect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum AnyClaim {
     BuiltIn(Claim),
-    /// What the commands of a user change is not known, so a node has one such fault at a time.
+    /// A node with a user-defined fault. The user's commands could change anything, so a node can have only
+    /// one such fault at a time.
     Own(NodeId),
 }
 
@@ -79,7 +81,7 @@ impl AnyFault {
         }
     }
 
-    /// Its name in `--nemesis`.
+    /// The fault's name in `--nemesis`.
     pub fn name(&self) -> &str {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.kind().name(),
@@ -101,7 +103,7 @@ impl AnyFault {
         if let Resolved::Named { name, .. } = &self.0 { name.command() } else { None }
     }
 
-    /// The nodes that it acts on.
+    /// The nodes that the fault affects.
     pub fn nodes(&self) -> Nodes {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.nodes(),
@@ -128,7 +130,7 @@ impl From<Fault> for AnyFault {
 }
 
 impl fmt::Display for AnyFault {
-    /// Such as `kill n1` or `isolate n1 n2`.
+    /// Formats the fault as in `kill n1` or `isolate n1 n2`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Resolved::BuiltIn(fault) => fault.fmt(f),
@@ -154,7 +156,7 @@ impl AnyAim {
         AnyAim(Aimed::Named { name, who })
     }
 
-    /// The aim that means this fault, whatever the state of the cluster.
+    /// Returns an aim that always resolves to this fault.
     pub(crate) fn exactly(fault: AnyFault) -> AnyAim {
         AnyAim(match fault.0 {
             Resolved::BuiltIn(fault) => Aimed::BuiltIn(Aim::Exactly(fault)),
@@ -162,7 +164,7 @@ impl AnyAim {
         })
     }
 
-    /// Its fault, if that does not depend on the state of the cluster.
+    /// Returns the aim's fault, if it doesn't depend on the state of the cluster.
     pub(crate) fn exact_fault(&self) -> Option<AnyFault> {
         match &self.0 {
             Aimed::BuiltIn(Aim::Exactly(fault)) => Some(fault.clone().into()),
@@ -186,7 +188,7 @@ impl AnyAim {
         self.built_in().map(Aim::kind)
     }
 
-    /// Its name in `--nemesis`.
+    /// The fault's name in `--nemesis`.
     pub fn name(&self) -> &str {
         match &self.0 {
             Aimed::BuiltIn(aim) => aim.kind().name(),

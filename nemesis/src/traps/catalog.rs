@@ -1,4 +1,4 @@
-//! The distinct requests of a run, and the faults that each has had.
+//! Tracks the distinct requests of a run, and the faults that were injected at each.
 //!
 //! A name can still contain a value that looks like a word, as in `GET /users/alice`. Once too many different words
 //! have followed the same prefix, they are merged into `GET /users/*`, so that they don't crowd out other requests.
@@ -14,9 +14,10 @@ use crate::fault::at_request::Sweep;
 use crate::schedule::moment::LITERAL_STAR;
 use crate::{Activity, RequestFault, Roles, Time};
 
-/// The limit for each pair of roles.
+/// The maximum number of request names for each pair of roles.
 const MAX_NAMES: usize = 256;
-/// The number of different words after one prefix. Most applications have fewer tables or routes than this.
+/// The maximum number of different words after one prefix before they are merged. Most applications have
+/// fewer tables or routes than this.
 const MAX_VARIANTS: usize = 40;
 const SEPARATORS: [char; 3] = [' ', '/', ':'];
 
@@ -30,7 +31,7 @@ pub struct RequestCounts {
     pub to: String,
     /// The request without its values.
     pub name: String,
-    /// How often it was sent.
+    /// The number of times the request was sent.
     pub seen: u64,
     /// How often each fault was injected. A fault that was requested but never injected has the count 0.
     pub faults: BTreeMap<String, u64>,
