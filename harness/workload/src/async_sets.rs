@@ -1,8 +1,8 @@
-//! Sets in a system that replicates asynchronously: the same ops as in [`Sets`](crate::Sets), and at the end the question how
-//! many writes the system has lost.
+//! Sets in an asynchronously replicated system. The ops are the same as in [`Sets`](crate::Sets), plus a
+//! final query for the number of writes that the system has lost.
 //!
-//! The final reads show which answered adds are missing. Only then the system is asked for its own count, so that it can be
-//! compared.
+//! The final reads show which acknowledged adds are missing. The system is asked for its own count after
+//! those reads, so that the two numbers are comparable.
 
 use checker::Checker;
 use checker::async_set::{AsyncSet, Losses, Op, Ret};
@@ -18,10 +18,10 @@ use crate::redis::{Command, Commands, Dialect, Reply};
 use crate::registry::Definition;
 use crate::store::{self, Asked, Asking, InvalidResponse, object};
 
-/// The key of the last question, which concerns all sets.
+/// The history key for the lost-writes query, which covers all sets.
 const ALL: &str = "$losses";
 
-/// A workload over sets of which the end may be lost.
+/// A set workload that allows the most recent adds to be lost.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct AsyncSets(pub Sets);
 
@@ -64,7 +64,7 @@ impl Subject for SetOps {
     }
 }
 
-/// Asks for the losses when everything is read.
+/// A generator that queries the number of lost writes after the final reads.
 struct Counted {
     sets: PerKey<SetOps>,
     losses: Option<FinalReads<Op>>,
@@ -123,7 +123,8 @@ impl Commands for AsyncSets {
     }
 }
 
-/// Finds what `CACHE STATUS` says about lost writes. A cluster without async mode has no window, and must lose none.
+/// Parses the lost-write counters from `CACHE STATUS`. A cluster that isn't in async mode reports no window,
+/// and must not lose any writes.
 fn losses(status: &Reply) -> Option<Losses> {
     let Reply::Text(status) = status else { return None };
     let lines = || str::from_utf8(status).unwrap_or_default().lines().filter_map(|line| line.split_once(':'));

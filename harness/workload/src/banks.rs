@@ -1,7 +1,8 @@
 //! Banks: ops move money between the accounts of a bank, or read all of its balances.
 //!
-//! Each key is a bank with accounts of its own, so keys can be checked separately, and replaced after their
-//! share of ops. Amounts and accounts are few, so that transfers overlap, and some find too little money.
+//! Each key is a separate bank, so keys can be checked independently and retired after a fixed number of ops.
+//! There are few accounts and balances are small, so that transfers conflict and some have insufficient
+//! funds.
 
 use checker::Checker;
 use checker::bank::{self, Bank, Op, Ret};
@@ -19,11 +20,11 @@ use crate::sql::Table;
 pub struct Banks {
     /// The accounts and rules of each bank.
     pub bank: Bank,
-    /// Transfers are of 1 up to this.
+    /// The maximum amount of a transfer. The minimum is 1.
     pub greatest: u8,
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// When a key is replaced.
+    /// The limits at which a key is replaced.
     pub share: Share,
     /// Whether Redis stores each account as a string, instead of each bank as a hash.
     pub as_strings: bool,
@@ -86,11 +87,11 @@ impl Subject for BankOps {
     type Op = Op;
     type Ret = Ret;
 
-    /// A transfer is always between two accounts, if there are two.
+    /// Generates a transfer between two different accounts, unless the bank has only one.
     fn change(&mut self, rng: &mut ChaCha8Rng) -> Op {
         let from = rng.random_range(0..self.accounts);
         let steps = if self.accounts == 1 { 0 } else { rng.random_range(1..self.accounts) };
-        // Any of the other accounts with equal probability: counted from `from`, modulo the number of accounts.
+        // Compute `(from + steps) % accounts` without overflow. Every other account is equally likely.
         let room = self.accounts - from;
         let to = if steps < room { from + steps } else { steps - room };
         Op::Transfer { from, to, amount: rng.random_range(1..=self.greatest) }

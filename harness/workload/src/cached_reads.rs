@@ -1,4 +1,5 @@
-//! Registers whose clients keep the values that they have read, until the server says that these are outdated.
+//! Registers with client-side caching. A client caches each value that it reads until the server invalidates
+//! it.
 
 use checker::Checker;
 use checker::cached::CachedReads as Outdated;
@@ -14,15 +15,15 @@ use crate::redis::{Command, Commands, Dialect, Reply as RedisReply};
 use crate::registry::Definition;
 use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 
-/// Reads, and some writes of unique values, by clients that keep what they have read. Only for the protocol of Redis.
+/// A read-heavy workload with unique writes and client-side caching. It requires the Redis protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedReads {
     /// How many hot keys there are. They share half of the ops.
     pub hot: usize,
-    /// How many quiet keys there are. They share the other half. A node that is cut off still tells its clients of the writes that
-    /// it gets itself, so an error shows only on keys that few clients write.
+    /// The number of quiet keys, which share the other half. A partitioned node still sends invalidations for
+    /// the writes that it receives itself, so stale reads only show up on rarely written keys.
     pub quiet: usize,
-    /// For how long a value may be used after it was replaced.
+    /// How long a cached value may still be read after it was overwritten.
     pub outdated: Outdated,
 }
 
@@ -44,7 +45,7 @@ impl Workload for CachedReads {
 
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Op, Ret = Ret>> {
         let spread = Spread::Halves { hot: self.hot, quiet: self.quiet };
-        // No key is replaced: what clients keep is to outlast the faults, and the check takes hardly longer.
+        // Never replace keys, so that cached values outlive the faults. This barely slows the checker.
         let share = Share { ops: u32::MAX, unanswered: u32::MAX };
         Box::new(per_key(Ops { last: 0 }, Keys::new(spread, share), seed))
     }

@@ -1,13 +1,13 @@
-//! Several generators as one: at the same time, one after the other, or each with processes of its own.
+//! Combines generators by mixing them, running them in sequence, or giving each its own processes.
 //!
-//! The guarantees of each combinator stand at its constructor. One is common to all: *a part observes exactly
-//! the lines of its own ops*, as if it were alone. So a rule that a part keeps, such as the limit of ops per
-//! key, also holds in any combination.
+//! Each combinator's constructor documents its guarantees. All of them guarantee that *a part observes
+//! exactly the history lines of its own ops*, as if it were running alone. A part's invariants, such as its
+//! limit on ops per key, therefore hold in any combination.
 //!
-//! Parts do not know each other. Two parts that generate keys or values generate the same ones: give them
-//! different subjects, or use a checker that allows for that.
+//! Parts don't coordinate, so two parts can generate the same keys or values. Give them different subjects,
+//! or use a checker that tolerates duplicates.
 //!
-//! At the end, all parts return their final reads, also those that were done before or never had a turn.
+//! At the end, every part issues its final reads, even if it finished early or never ran.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +17,19 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::generator::{Generator, Next, Now};
 
-/// The earlier of two times to call again, where none means "when something happens".
+/// Returns the earlier of two wake-up times. `None` means waiting for an event, with no deadline.
 fn earlier(one: Option<u64>, two: Option<u64>) -> Option<u64> {
     one.into_iter().chain(two).min()
 }
 
 // --- mix --------------------------------------------------------------------------------------------
 
-/// Several generators at the same time.
+/// A generator that randomly interleaves the ops of several generators.
 #[derive(Clone, Debug)]
 pub struct Mix<G> {
     parts: Vec<Weighted<G>>,
     rng: ChaCha8Rng,
-    /// The part whose op each process has open.
+    /// Maps each process with an op in flight to the part that generated the op.
     invoked_by: BTreeMap<Process, usize>,
 }
 
@@ -40,11 +40,11 @@ struct Weighted<G> {
     done: bool,
 }
 
-/// Mixes the ops of all parts, each as often as its weight says.
+/// Mixes the ops of all parts in proportion to their weights.
 ///
-/// Guarantees: one of the parts that have an op is chosen at random, in proportion to the weights. A part of
-/// weight 0 only has its final reads. The mix waits while all parts that are not done wait, until the first of
-/// them is due, and is done when all are.
+/// Each op comes from a weighted random choice among the parts that have an op ready. A part with weight 0
+/// issues only its final reads. If all unfinished parts are waiting, the mix waits until the earliest is due.
+/// The mix is done when all parts are done.
 pub fn mix<G: Generator>(seed: u64, parts: impl IntoIterator<Item = (u32, G)>) -> Mix<G> {
     let weighted = |(weight, inner)| Weighted { inner, weight, done: weight == 0 };
     Mix {
@@ -55,7 +55,7 @@ pub fn mix<G: Generator>(seed: u64, parts: impl IntoIterator<Item = (u32, G)>) -
 }
 
 impl<G> Mix<G> {
-    /// One of these parts at random, in proportion to the weights. None if there are none.
+    /// Picks one of these parts at random, by weight. Returns `None` if the list is empty.
     fn drawn(&mut self, among: &[usize]) -> Option<usize> {
         let weight = |part: usize| u64::from(self.parts[part].weight.max(1));
         let all: u64 = among.iter().map(|&part| weight(part)).sum();
@@ -113,7 +113,7 @@ impl<G: Generator> Generator for Mix<G> {
 
 // --- phases -----------------------------------------------------------------------------------------
 
-/// Several generators, one after the other.
+/// A generator that runs several generators in sequence.
 #[derive(Clone, Debug)]
 pub struct Phases<G> {
     parts: Vec<G>,
@@ -125,9 +125,9 @@ pub struct Phases<G> {
 
 /// Returns the ops of the first part, then those of the second, and so on.
 ///
-/// Guarantees: a part gets no turn before the previous one was done *and all its ops had ended*. So ops of
-/// different phases do not overlap, except ops with an unknown outcome. Times are those of the run:
-/// `phases([until(5 s, a), until(8 s, b)])` gives b three seconds.
+/// A part starts only after the previous part is done *and all of its ops have completed*. Ops from different
+/// phases therefore don't overlap, unless their outcome is unknown. Times are relative to the start of the
+/// run, so `phases([until(5 s, a), until(8 s, b)])` gives `b` three seconds.
 pub fn phases<G: Generator>(parts: impl IntoIterator<Item = G>) -> Phases<G> {
     Phases { parts: parts.into_iter().collect(), current: 0, ending: false, open: BTreeSet::new() }
 }
@@ -179,28 +179,28 @@ impl<G: Generator> Generator for Phases<G> {
 
 // --- reserve ----------------------------------------------------------------------------------------
 
-/// Several generators at the same time, each with processes of its own.
+/// A generator that runs several generators concurrently, each on its own processes.
 #[derive(Clone, Debug)]
 pub struct Reserve<G> {
     concurrency: u64,
     parts: Vec<Reserved<G>>,
-    /// The part that is called first. It changes with every op.
+    /// The part to poll first. It advances after every op.
     turn: usize,
 }
 
 #[derive(Clone, Debug)]
 struct Reserved<G> {
     inner: G,
-    /// The first slot that no longer belongs to this part.
+    /// The exclusive end of this part's range of slots.
     end: u64,
     done: bool,
 }
 
 /// Reserves a number of the `concurrency` client slots for each part; the last part gets the rest.
 ///
-/// Guarantees: process p is in slot p mod concurrency, and so are the processes that replace it. A slot belongs
-/// to one part, in the order of the parts, and no other part is told that it is free. Parts take turns. The
-/// slots of a part that is done stay unused. A part without a slot gets no turn, not even for its final reads.
+/// Process `p` and its replacements use slot `p % concurrency`. Slots are assigned to the parts in order, and
+/// a part sees only the free processes in its own slots. Parts are polled round-robin. A finished part's
+/// slots stay idle. A part without slots never runs, not even for its final reads.
 pub fn reserve<G: Generator>(
     concurrency: usize,
     parts: impl IntoIterator<Item = (usize, G)>,

@@ -1,7 +1,7 @@
 //! Counters: ops add a number or read the sum.
 //!
-//! An add that was executed twice, or not at all, shows in every later sum. The numbers are few and small,
-//! because the checker treats unanswered adds of the same number as one.
+//! A duplicated or lost add shows up in every later sum. Adds use only a few distinct amounts, because the
+//! checker treats adds with the same amount and an unknown outcome as interchangeable.
 
 use checker::Checker;
 use checker::counter::{self, Op, Ret};
@@ -18,11 +18,11 @@ use crate::sql::Table;
 /// A workload over counters.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Counters {
-    /// Adds are of 1 up to this.
+    /// The maximum amount of an add. The minimum is 1.
     pub greatest: u8,
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// When a key is replaced.
+    /// The limits at which a key is replaced.
     pub share: Share,
 }
 

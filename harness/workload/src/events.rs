@@ -1,10 +1,11 @@
 //! Events: clients append events to streams, read streams in both directions, and read all events at the end.
 //!
-//! There are few streams at a time, so that clients meet, and a stream is replaced after a number of ops. An
-//! append with an unknown outcome is repeated by another process with the same events: the store must append
-//! them once. Some appends that succeeded are repeated too, as by a client that did not receive the answer.
+//! Only a few streams are in use at a time, so that clients contend, and each is replaced after a fixed
+//! number of ops. If an append's outcome is unknown, another process retries it with the same events, and the
+//! store must deduplicate them. Some successful appends are retried too, as if the response had been lost.
 //!
-//! At the end each node is asked for all events, and again after all nodes were killed and started.
+//! The final reads fetch all events from each node. They are repeated after all nodes have been killed and
+//! restarted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,26 +20,26 @@ use crate::generator::{Generator, Next, Now, Workload};
 use crate::keys::{Keys, Share, Spread};
 use crate::registry::Definition;
 
-/// How often a node is asked for all events.
+/// The maximum number of attempts at each node's final read.
 const TRIES: u32 = 3;
 
-/// A workload of events.
+/// The workload for an event store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Events {
     /// How many hot streams are in use at a time. They share half of the ops.
     pub hot: usize,
     /// How many quiet streams are in use at a time. They share the other half.
     pub quiet: usize,
-    /// After how many ops a stream is replaced.
+    /// The number of ops after which a stream is replaced.
     pub ops_per_stream: u32,
     /// Whether clients also subscribe, and resume later where they stopped.
     pub follows: bool,
-    /// Whether clients also delete streams and set their metadata, and then repeat appends from before.
+    /// True if clients also delete streams, set their metadata, and retry appends from before a deletion.
     pub deletes: bool,
 }
 
 impl Events {
-    /// Appends, and subscriptions instead of most reads.
+    /// Returns the variant in which clients also subscribe to streams.
     pub fn subscription() -> Events {
         Events { follows: true, ..Events::default() }
     }
@@ -101,26 +102,27 @@ struct EventOps {
     rng: ChaCha8Rng,
     /// The number of the last event.
     number: u64,
-    /// The last revision of each stream, as far as results tell.
+    /// The latest revision of each stream, according to the results so far.
     last: BTreeMap<Key, Option<u64>>,
     open: BTreeMap<Process, (Key, Op)>,
     /// Appends to repeat.
     again: VecDeque<(Key, Op)>,
-    /// How many processes there are at a time.
+    /// The number of concurrent processes.
     slots: usize,
     /// The nodes of the final reads: process p talks to node p mod n.
     nodes: Vec<NodeId>,
     finish: Option<Finish>,
     given_up: usize,
     follows: bool,
-    /// Up to where each process has followed a stream and prefix, from its last subscription.
+    /// The position at which each process's latest subscription stopped, per stream and prefix.
     followed: BTreeMap<(Process, Key, Option<Arc<str>>), u64>,
     deletes: bool,
-    /// The appends to each stream that have succeeded, where streams are deleted.
+    /// The successful appends to each stream. Tracked only if `deletes` is set.
     done: BTreeMap<Key, Vec<Op>>,
 }
 
-/// The nodes that have answered the final read or were given up, and the attempts on each.
+/// The progress of the final reads: the nodes that succeeded or ran out of attempts, and the attempts per
+/// node.
 #[derive(Default)]
 struct Finish {
     done: BTreeSet<NodeId>,
@@ -162,7 +164,7 @@ impl EventOps {
         Op::SetMetadata { event, metadata }
     }
 
-    /// After a deletion, an old append to the stream may arrive again.
+    /// Sometimes queues a retry of an old append, to simulate a duplicate that arrives after a deletion.
     fn repeat_old(&mut self, stream: &Key) {
         let done = self.done.get(stream).map_or(&[][..], Vec::as_slice);
         if !done.is_empty() && self.rng.random_bool(0.5) {
@@ -186,7 +188,7 @@ impl EventOps {
         self.nodes.get(usize::try_from(place).ok()?).copied()
     }
 
-    /// Asks each node that has not answered yet for all events, through any process that talks to it.
+    /// Reads all events from each remaining node, using any free process that is connected to it.
     fn finish(&mut self, now: Now<'_>) -> Next<Op> {
         let Some(finish) = &self.finish else { return Next::Done };
         let asked: BTreeSet<NodeId> = self.open.keys().filter_map(|process| self.node_of(*process)).collect();
@@ -265,7 +267,7 @@ impl Generator for EventOps {
             Kind::Info(_) if is_append => self.again.push_back((key, op)),
             Kind::Ok(ret) => {
                 match ret {
-                    // It has a revision in another stream.
+                    // The revision belongs to the metadata stream, not to this one.
                     Ret::Appended { .. } if matches!(op, Op::SetMetadata { .. }) => {}
                     Ret::Changed { .. } => self.repeat_old(&key),
                     Ret::Appended { revision, .. } => {

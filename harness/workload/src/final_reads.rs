@@ -1,9 +1,9 @@
 //! Final reads: when the run is over and all faults are healed, everything is read once more.
 //!
-//! A lost write shows here at the latest, so a failed read is retried. Some nodes may never serve it: a database standby
-//! rejects `SERIALIZABLE` transactions, for example. A retry therefore goes to a process whose last read succeeded. While
-//! there is none, processes take turns, so that every node is asked. Reads that never succeed are counted, because a key
-//! that was not read was not checked.
+//! These reads are the last chance to detect a lost write, so a failed read is retried. Some nodes may never
+//! serve it. For example, a database standby rejects `SERIALIZABLE` transactions. A retry therefore goes to a
+//! process whose last read succeeded. If there is none, processes take turns, so that every node is tried.
+//! Reads that never succeed are counted, because a key that was not read was not checked.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,10 +11,10 @@ use history::{Key, Kind, NodeId, Observation, Process};
 
 use crate::generator::{Next, Now};
 
-/// A read is given up when it has failed this often at one node.
+/// The number of failures on one node after which a read is abandoned.
 const TRIES: u32 = 3;
 
-/// Repeats each of some ops until it succeeds. Generators use it for their last phase; it is not a generator itself.
+/// Runs a list of ops, retrying those that fail. Generators use this helper for their last phase.
 #[derive(Clone, Debug)]
 pub struct FinalReads<Op> {
     ops: Vec<(Option<Key>, Op)>,
@@ -30,7 +30,7 @@ struct Progress {
     served: BTreeSet<Process>,
     /// The processes whose last read failed.
     failed: BTreeSet<Process>,
-    /// The process that had the last op: processes take turns.
+    /// The process that was used last, for round-robin assignment.
     last: Option<Process>,
     given_up: usize,
 }
@@ -39,12 +39,12 @@ struct Progress {
 struct Read {
     /// The position of its op in [`FinalReads::ops`].
     position: usize,
-    /// How often it has failed at each node.
+    /// The number of failures on each node.
     failures: BTreeMap<Option<NodeId>, u32>,
 }
 
 impl<Op: Clone> FinalReads<Op> {
-    /// These ops, in this order.
+    /// Queues these ops in order.
     pub fn new(ops: impl IntoIterator<Item = (Option<Key>, Op)>) -> FinalReads<Op> {
         let ops: Vec<_> = ops.into_iter().collect();
         FinalReads { progress: Progress::new(ops.len()), ops }
@@ -60,14 +60,14 @@ impl<Op: Clone> FinalReads<Op> {
         if is_done { Next::Done } else { Next::Wait { until: None } }
     }
 
-    /// Takes note of a line of the history.
+    /// Updates the progress from a history line.
     pub fn observe<Ret>(&mut self, seen: &Observation<Op, Ret>) {
         if !matches!(seen.kind, Kind::Invoke(_)) {
             self.progress.complete(seen.process, seen.node, matches!(seen.kind, Kind::Ok(_)));
         }
     }
 
-    /// The number of ops that never succeeded, and were given up after three failures at one node.
+    /// The number of ops that were abandoned after three failures on one node.
     pub fn given_up(&self) -> usize {
         self.progress.given_up
     }
@@ -122,7 +122,7 @@ impl Progress {
     }
 }
 
-/// Returns the first of these processes that comes after `last`, or else the first one. They are in ascending order.
+/// Returns the first process after `last`, wrapping around at the end. `processes` must be sorted.
 pub(crate) fn in_turn(processes: &[Process], last: Option<Process>) -> Option<Process> {
     let later = processes.iter().find(|&&process| last.is_none_or(|last| process > last));
     later.or(processes.first()).copied()

@@ -1,19 +1,20 @@
 //! The interface between a generator, which decides the next op, and the driver, which sends it.
 //!
-//! A generator is a value. The driver tells it the time and the free processes, and it returns the next op. It
-//! never waits, sends or reads a clock, so the runner (real time) and the simulator (virtual time) drive the
-//! same one. With the same seed and the same observations it returns the same ops.
+//! A generator is a pure state machine. The driver passes it the time and the free processes, and it returns
+//! the next op. It never blocks, does I/O or reads a clock, so it works in both the runner (real time) and
+//! the simulator (virtual time). The same seed and observations always produce the same ops.
 //!
-//! What a driver does; [`ClientSlots`](crate::ClientSlots) implement most of it:
-//! 1. While clients and faults are active: call [`next`](Generator::next) whenever a process becomes free, an
-//!    observation arrives or the time of the last [`Next::Wait`] has come. Record and send the op. Pass every
-//!    line of the history to [`observe`](Generator::observe), invocations too.
-//! 2. At [`Next::Done`]: let open ops end, heal all faults, and wait until the system serves.
-//! 3. Call [`conclude`](Generator::conclude) and repeat step 1 until the next `Done` or until a deadline: a
-//!    system that does not recover answers no final read.
-//! 4. If the workload [asks for it](Workload::outlives_all_nodes): kill all nodes, start them again, and repeat
+//! A driver follows these steps, most of which [`ClientSlots`](crate::ClientSlots) implements:
+//! 1. While clients and faults are active, call [`next`](Generator::next) whenever a process becomes free, an
+//!    observation arrives or the last [`Next::Wait`] expires. Record and send the op. Pass every history line
+//!    to [`observe`](Generator::observe), including invocations.
+//! 2. On [`Next::Done`], let open ops complete, heal all faults, and wait until the system serves requests.
+//! 3. Call [`conclude`](Generator::conclude) and repeat step 1 until the next `Done`. Set a deadline, because
+//!    a system that doesn't recover never responds to the final reads.
+//! 4. If the workload [asks for it](Workload::outlives_all_nodes), kill and restart all nodes, and repeat
 //!    step 3.
-//! 5. Read how many final reads were [given up](Generator::given_up): a key that was not read was not checked.
+//! 5. Check how many final reads were [abandoned](Generator::given_up), because a key that was not read was
+//!    not checked.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -27,25 +28,25 @@ use transactions::Isolation;
 pub struct Now<'a> {
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// The processes without an open op, in ascending order, without those that back off after a refusal and
-    /// those that were retired.
+    /// The idle processes, in ascending order. Excludes processes that are backing off after a failure or
+    /// have been retired.
     pub free: &'a [Process],
 }
 
-/// What the driver does next.
+/// The driver's next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next<Op> {
     /// Invoke this op now.
     Invoke {
         /// One of the free processes.
         process: Process,
-        /// The key or object that the op is about.
+        /// The key or object that the op acts on.
         key: Option<Key>,
         /// The op.
         op: Op,
     },
-    /// Nothing yet. Call again at that time, when something was observed or when a process became free,
-    /// whichever comes first; without a time, only then.
+    /// No op is ready. Call again after an observation, when a process becomes free, or at `until` if it is
+    /// set, whichever comes first.
     Wait {
         /// Nanoseconds since the start of the run.
         until: Option<u64>,
@@ -56,46 +57,48 @@ pub enum Next<Op> {
 
 /// Decides the next op.
 pub trait Generator: Send {
-    /// The ops.
+    /// The type of the ops.
     type Op;
-    /// Their results.
+    /// The type of an op's result.
     type Ret;
 
-    /// What the driver does next.
+    /// Returns the driver's next action.
     fn next(&mut self, now: Now<'_>) -> Next<Self::Op>;
 
-    /// A line of the history, in order: an invocation that this generator returned, or how one ended.
+    /// Receives the invocations and completions of this generator's ops, in history order.
     fn observe(&mut self, _seen: &Observation<Self::Op, Self::Ret>) {}
 
-    /// The faults are healed and no op is open: from now on, return only the final reads. Called again, return
-    /// all of them again.
+    /// Switches to the final reads. Called once all faults are healed and no op is open. Calling it again
+    /// restarts the final reads.
     fn conclude(&mut self);
 
-    /// As `conclude`, with the nodes that clients talk to from now on: process p talks to node p mod n of
-    /// these.
+    /// Like `conclude`, but also passes the nodes that clients now connect to. Process `p` uses `nodes[p %
+    /// nodes.len()]`.
     fn conclude_at(&mut self, _nodes: &[NodeId]) {
         self.conclude();
     }
 
-    /// How many final reads were never answered, in all of their attempts.
+    /// The number of final reads for which no attempt succeeded.
     fn given_up(&self) -> usize {
         0
     }
 
-    /// When the next op is due that must not wait for a [rate](crate::stagger), in nanoseconds.
+    /// Returns the due time, in nanoseconds, of the next op that must bypass the [rate
+    /// limit](crate::stagger).
     fn urgent(&self) -> Option<u64> {
         None
     }
 
-    /// Whether this client stands still until its next op, as in a long garbage collection.
+    /// True if this client should be paused until its next op, to simulate a long garbage collection.
     fn stands_still(&self, _process: Process) -> bool {
         false
     }
 
-    /// The next op of this process should be a read. A generator whose clients follow a script ignores that.
+    /// Requests that this process's next op be a read. A generator whose clients follow a script ignores the
+    /// request.
     fn read_next(&mut self, _process: Process) {}
 
-    /// The system no longer accepts the login of this process.
+    /// Notifies the generator that this process's login is no longer valid.
     fn end_login(&mut self, _process: Process) {}
 
     /// Asks for ops with these names soon, in place of an earlier request. A run uses it to try rare ops after the last
@@ -148,30 +151,30 @@ impl<G: Generator + ?Sized> Generator for Box<G> {
     }
 }
 
-/// What a workload says about a run.
+/// A workload's comment on a run, for the report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Remark {
-    /// It only informs the reader.
+    /// An informational note that doesn't affect the verdict.
     Note(String),
-    /// Why a history without a violation proves nothing.
+    /// A reason why the run is inconclusive even if no violation was found.
     Doubt(String),
 }
 
-/// What clients do, and which checkers check it.
+/// Defines the ops that clients perform, and the checkers that verify the history.
 pub trait Workload: Send + Sync + 'static {
-    /// The ops.
+    /// The type of the ops.
     type Op: Operation<Ret = Self::Ret> + Debug + Send + Sync + 'static;
-    /// Their results.
+    /// The type of an op's result.
     type Ret: Clone + Debug + Send + 'static;
 
-    /// Decides the ops. The seed fixes all of its choices.
+    /// Creates the generator. The seed determines all of its random choices.
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Self::Op, Ret = Self::Ret>>;
 
-    /// What a careful client takes this outcome for, if the op took so long.
+    /// Reinterprets an outcome as a careful client would, given how long the op took.
     ///
     /// # Errors
-    /// The workload needs an answer that the client program of a user does not give.
+    /// Fails if the user's client program omits a result that the workload needs.
     fn taken(
         &self,
         _op: &Self::Op,
@@ -181,17 +184,18 @@ pub trait Workload: Send + Sync + 'static {
         Ok(outcome)
     }
 
-    /// Whether this op is not sent. Instead, its client ends without warning, and the process gets a new one.
+    /// True if this op simulates a client crash. The op isn't sent. Instead, the client is terminated
+    /// abruptly and the process gets a new client.
     fn ends_client(&self, _op: &Self::Op) -> bool {
         false
     }
 
-    /// How many messages were delivered again. None if the workload has no such thing.
+    /// Returns the number of redelivered messages, or `None` if that doesn't apply to this workload.
     fn redeliveries(&self, _history: &History<Self::Op, Self::Ret>) -> Option<u64> {
         None
     }
 
-    /// The same workload with clients that stand still now and then, if that can show something.
+    /// Makes clients pause occasionally, if that can expose bugs in this workload.
     #[must_use]
     fn with_pauses(self) -> Self
     where
@@ -200,12 +204,13 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// What the report says if clients [were paused](Generator::stands_still) this many times.
+    /// Returns a remark for the report, given the number of times that clients [were
+    /// paused](Generator::stands_still).
     fn remark_on_pauses(&self, _times: usize) -> Option<Remark> {
         None
     }
 
-    /// For programs of earlier releases. A workload declares its [flags](crate::registry::Flag) itself.
+    /// Kept for compatibility. Workloads now declare their own [flags](crate::registry::Flag).
     #[doc(hidden)]
     #[must_use]
     fn with_fencing(self) -> Self
@@ -215,7 +220,7 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// For programs of earlier releases, too.
+    /// Kept for compatibility with earlier releases.
     #[doc(hidden)]
     #[must_use]
     fn without_progress_requests(self) -> Self
@@ -225,8 +230,8 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// The same with transactions that should have this isolation level. Some of them stay open until others have committed,
-    /// at most `stay_open`.
+    /// Sets the isolation level that transactions are expected to have. Some transactions stay open until up
+    /// to `stay_open` others have committed.
     #[must_use]
     fn with_isolation(self, _level: Isolation, _stay_open: u32) -> Self
     where
@@ -235,8 +240,9 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// An acknowledged op that the final reads do not show, if the checkers allow for old reads. The final reads begin at
-    /// the line `from`, when all nodes agreed.
+    /// Finds an acknowledged write that is missing from the final reads, for workloads whose checkers allow
+    /// stale reads. `from` is the history index at which the final reads began, after all nodes had
+    /// converged.
     fn lost(&self, _history: &History<Self::Op, Self::Ret>, _from: u64) -> Option<Witness> {
         None
     }
@@ -247,7 +253,7 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// How many others commit before this transaction ends.
+    /// Returns the number of other transactions that should commit while this one stays open.
     fn stays_open(&self, _op: &Self::Op) -> u32 {
         0
     }

@@ -1,13 +1,13 @@
 //! Chooses keys, and replaces them after a number of ops.
 //!
-//! A checker's work grows with the number of overlapping ops on a key, and a change with an unknown outcome
-//! overlaps with all later ops. So a key is replaced by a new one after a number of ops or of unanswered
-//! changes, whichever is sooner. An unanswered *read* costs nothing and is not counted.
+//! A checker's work grows with the number of concurrent ops on a key, and a write with an unknown outcome is
+//! concurrent with all later ops. A key is therefore replaced once it reaches a limit on either ops or such
+//! writes. A *read* with an unknown outcome costs nothing, so it doesn't count towards the second limit.
 //!
-//! Keys are chosen unevenly. Many bugs show only where ops of different processes meet on one key; others are
-//! hidden there: if writes follow each other without a pause, a lost one looks as if the next had replaced it.
-//! [`Spread::Halves`] gives each case half of the ops. [`Spread::Zipf`] is the distribution of many real
-//! workloads: the second key gets half as many ops as the first, the third a third.
+//! Keys are not chosen uniformly. Many bugs appear only when processes contend for a key. Contention hides
+//! other bugs, because a lost write looks as if the next write had overwritten it. [`Spread::Halves`] gives
+//! each case half of the ops. [`Spread::Zipf`] models many real workloads: the second key gets half as many
+//! ops as the first, the third key a third as many, and so on.
 
 use history::Key;
 use rand::RngExt;
@@ -20,41 +20,41 @@ pub enum Spread {
     Halves {
         /// How many hot keys are in use at a time; at least one.
         hot: usize,
-        /// How many quiet ones. If 0, the hot ones get all ops.
+        /// The number of quiet keys. If it is 0, the hot keys get all ops.
         quiet: usize,
     },
     /// The key at rank r gets a share in proportion to 1/r^s.
     Zipf {
         /// How many keys are in use at a time; at least one.
         live: usize,
-        /// The s. With 0 all keys get the same share; 1 is Zipf's law.
+        /// The exponent `s`. 0 gives a uniform distribution, and 1 gives Zipf's law.
         exponent: f64,
     },
 }
 
-/// After how many ops a key is replaced.
+/// The limits at which a key is replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Share {
-    /// The number of ops.
+    /// The maximum number of ops.
     pub ops: u32,
-    /// The number of unanswered changes.
+    /// The maximum number of writes with an unknown outcome.
     pub unanswered: u32,
 }
 
 /// The keys of a run: those in use, and all that were used.
 ///
-/// Guarantees: no key is drawn more often than its share of ops, and none after its share of unanswered
-/// changes. A new key takes the rank of the one that it replaces.
+/// A key is never chosen again once it reaches either limit in its `Share`. A new key takes the rank of the
+/// key that it replaces.
 #[derive(Clone, Debug)]
 pub struct Keys {
     spread: Spread,
     share: Share,
     live: Vec<Live>,
-    /// The sums of the shares up to each rank, for [`Spread::Zipf`].
+    /// The cumulative weight at each rank, for [`Spread::Zipf`].
     sums: Vec<f64>,
-    /// All keys that had an op, in the order of their first op.
+    /// All keys used so far, in order of first use.
     used: Vec<Key>,
-    /// How many keys were made, used or not.
+    /// The number of keys created, including unused ones.
     made: u64,
 }
 
@@ -68,7 +68,7 @@ struct Live {
 }
 
 impl Keys {
-    /// Keys `k0`, `k1`, …, with this distribution and this share each.
+    /// Creates the keys `k0`, `k1`, …, with this distribution and these limits per key.
     pub fn new(spread: Spread, share: Share) -> Keys {
         let (live, sums) = match spread {
             Spread::Halves { hot, quiet } => (hot.max(1) + quiet, Vec::new()),
@@ -82,7 +82,7 @@ impl Keys {
         keys
     }
 
-    /// A key for an op that counts towards its share.
+    /// Chooses a key, and counts the op towards the key's limit.
     pub fn draw(&mut self, rng: &mut ChaCha8Rng) -> Key {
         let place = self.place(rng);
         self.live[place].drawn += 1;
@@ -91,13 +91,13 @@ impl Keys {
         key
     }
 
-    /// A key for an op that does not count: it costs the checker nothing.
+    /// Chooses a key without counting the op. Use this for ops that cost the checker nothing.
     pub fn look(&mut self, rng: &mut ChaCha8Rng) -> Key {
         let place = self.place(rng);
         self.use_at(place)
     }
 
-    /// The outcome of a change of this key is unknown.
+    /// Records that a write to this key has an unknown outcome.
     pub fn unanswered(&mut self, key: &Key) {
         if let Some(place) = self.live.iter().position(|live| live.key == *key) {
             self.live[place].unanswered += 1;
@@ -105,7 +105,7 @@ impl Keys {
         }
     }
 
-    /// All keys that had an op, in the order of their first op.
+    /// All keys used so far, in order of first use.
     pub fn used(&self) -> &[Key] {
         &self.used
     }
@@ -125,7 +125,7 @@ impl Keys {
         live.key.clone()
     }
 
-    /// Replaces a key that has had its share.
+    /// Replaces the key at this position if it has reached a limit.
     fn rotate(&mut self, place: usize) {
         let Live { drawn, unanswered, .. } = self.live[place];
         if drawn >= self.share.ops || unanswered >= self.share.unanswered {
@@ -146,14 +146,14 @@ impl Keys {
             Spread::Zipf { .. } => {
                 let all = self.sums.last().copied().unwrap_or_default();
                 let drawn = all * rng.random::<f64>();
-                // A rounding error at the upper end belongs to the last key.
+                // Clamp to the last key in case of a rounding error.
                 self.sums.partition_point(|&sum| sum <= drawn).min(self.live.len() - 1)
             }
         }
     }
 }
 
-/// The sums of 1/r^s up to each rank.
+/// Returns the cumulative sum of 1/r^s at each rank r.
 fn sums(live: usize, exponent: f64) -> Vec<f64> {
     let ranks = (1_u32..).map(f64::from).take(live);
     let shares = ranks.map(|rank| rank.powf(-exponent));

@@ -74,11 +74,11 @@ pub use transfers::Transfers;
 pub use unique_ids::UniqueIds;
 pub use watch::Watches;
 
-/// The name of earlier releases.
+/// The old name, kept for compatibility.
 #[doc(hidden)]
 pub use slots::ClientSlots as Seats;
 
-/// How many seeds a sweep has: this many in `.ci/nightly`, and a tenth in the gate.
+/// Returns the number of seeds to test: `at_night` in nightly CI, and a tenth of that otherwise.
 #[cfg(test)]
 fn seeds(at_night: u64) -> u64 {
     if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 10 }

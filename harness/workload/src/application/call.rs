@@ -1,4 +1,4 @@
-//! An op of any name, whose argument and answer are any JSON.
+//! An op with a user-defined name, whose argument and result are arbitrary JSON.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,14 @@ use super::retries::merge_retries;
 /// name for an argument.
 pub const RETRY_OF: &str = "@retry-of";
 
-/// An op of the user.
+/// A user-defined op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Call {
     pub(super) f: String,
     pub(super) value: Value,
     pub(super) is_write: bool,
-    /// Whether its answer is taken to be null, although it may also be equal to its argument.
+    /// True if the recorded result is ambiguous. It is treated as null, but could also be equal to the
+    /// argument.
     pub(super) is_answer_unclear: bool,
     pub(super) retry_of: Option<u64>,
 }
@@ -34,16 +35,19 @@ impl Call {
     }
 }
 
-/// The fields in which a file has the answers to one kind of op.
+/// The fields that a history file uses for the results of one kind of op.
 #[derive(Clone, Copy, Default)]
 struct AnswerFields {
     value: bool,
     result: bool,
 }
 
-/// The ops of a file. A line that ends an op with its own argument, and without a `result`, means what the other lines
-/// of that kind of op mean: Jepsen's clients put the answer in `value`, and others repeat the argument there. It is unclear
-/// if those lines have answers in neither field, or in both. Retries are [merged](merge_retries).
+/// Converts a history file's ops to calls, and [merges](merge_retries) retries.
+///
+/// A completion is ambiguous if its `value` equals the argument and it has no `result`. Jepsen's clients put
+/// the result in `value`, while other clients echo the argument there. The other completions of the same kind
+/// of op show which convention applies. If they have results in both fields or in neither, the result is
+/// marked as unclear.
 pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
     let mut fields: BTreeMap<String, AnswerFields> = BTreeMap::new();
     for attempt in &history.attempts {
@@ -79,7 +83,7 @@ pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
     History { attempts: merge_retries(attempts.collect()), nemesis, lines, torn }
 }
 
-/// A text as it is, and any other value as JSON.
+/// Returns a string's contents without quotes, or any other value as JSON.
 pub fn text_of(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
@@ -98,7 +102,7 @@ impl Operation for Call {
     }
 
     fn read_ask(Asked { f, value }: &Asked) -> Result<Call, Unreadable> {
-        // A history does not say which ops only read.
+        // A history doesn't record which ops are read-only, so guess from the name.
         let is_write = !matches!(f.as_str(), "read" | "get");
         let mut value = value.clone();
         let marker = value.as_object_mut().and_then(|arguments| arguments.shift_remove(RETRY_OF));
@@ -125,7 +129,7 @@ impl Operation for Call {
         self.is_write
     }
 
-    /// Only the user knows what an answer means.
+    /// Always false, because only the user knows what a result means.
     fn is_refused(&self, _: &Value) -> bool {
         false
     }

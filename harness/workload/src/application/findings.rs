@@ -1,7 +1,7 @@
-//! The results of a user's invariants, as lines of a history, and the verdict that follows from them.
+//! Records the results of user-defined invariants in the history, and derives the verdict from them.
 //!
-//! A violation during the run has a line at once. One last line has the results of all other invariants, so a history
-//! that was cut short cannot be *valid*.
+//! A violation found during the run is recorded immediately. The results of all other invariants go in one
+//! final line, so a truncated history can't be *valid*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::call::{Call, text_of};
 use super::retries::merge_retries;
 
-/// How many ops the evidence shows.
+/// The maximum number of ops in a witness.
 const MAX_SHOWN: usize = 24;
 
 /// Whether an invariant holds.
@@ -23,11 +23,11 @@ const MAX_SHOWN: usize = 24;
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Ruling {
-    /// It holds.
+    /// The invariant holds.
     Valid,
-    /// It is violated.
+    /// The invariant is violated.
     Invalid,
-    /// It could not be evaluated.
+    /// The invariant couldn't be evaluated.
     Unknown,
 }
 
@@ -54,7 +54,7 @@ impl fmt::Display for Anomaly {
     }
 }
 
-/// The fate of the writes that a durability rule has checked.
+/// Counts how many of the writes that a durability rule checked were kept or lost.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Survival {
@@ -72,22 +72,22 @@ pub struct Survival {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The name that the user gave it.
+    /// The invariant's name.
     pub name: String,
-    /// Whether it holds.
+    /// Whether the invariant holds.
     pub verdict: Ruling,
-    /// What is wrong, or how it was evaluated.
+    /// A description of the violation, or of how the invariant was evaluated.
     pub reason: String,
-    /// The ops that show a violation, each by the index of one of its lines.
+    /// The ops involved in a violation, each identified by the index of its invocation or completion.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ops: Vec<u64>,
-    /// So do all earlier ops with one of these arguments, each a name and a value.
+    /// Pairs of an argument's name and value. Earlier ops with any of these arguments are also involved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<(String, String)>,
     /// The kind of violation, if a durability rule is violated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anomaly: Option<Anomaly>,
-    /// The fate of the writes, if a durability rule was evaluated.
+    /// The kept and lost writes, if a durability rule was evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Survival>,
     /// The offending rows, as pairs of a column and a value. They aren't stored, because they may hold secrets.
@@ -96,7 +96,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A result that names no ops.
+    /// Creates a finding that refers to no ops.
     pub fn new(name: &str, verdict: Ruling, reason: String) -> Finding {
         Finding {
             name: name.to_owned(),
@@ -115,7 +115,7 @@ impl Finding {
         findings_on(line).unwrap_or_default()
     }
 
-    /// Whether it names this op. `line` is its own index in the history.
+    /// True if the finding refers to this op. `line` is the finding's index in the history.
     fn names(&self, attempt: &Attempt<Call, Value>, line: u64) -> bool {
         let lines = [Some(attempt.invoked), attempt.completed];
         let has_argument = |(name, text): &(String, String)| {
@@ -127,7 +127,7 @@ impl Finding {
 
     fn witness(&self, history: &History<Call, Value>, line: u64) -> Witness {
         let mut ops: Vec<_> = history.attempts.iter().filter(|attempt| self.names(attempt, line)).collect();
-        // Ops that failed explain the least.
+        // Failed ops are the least informative, so drop them first.
         ops.sort_by_key(|attempt| matches!(attempt.outcome, history::Outcome::Fail(_)));
         ops.truncate(MAX_SHOWN);
         let by = By { engine: By::INVARIANT.into(), since: "the system file defines it".into() };
@@ -136,7 +136,8 @@ impl Finding {
     }
 }
 
-/// The findings on a line; none if it is another line, and an error if it is damaged.
+/// Parses the findings on a history line. Returns an empty list for an unrelated line, and an error for a
+/// malformed one.
 fn findings_on(line: &NemesisOp) -> Result<Vec<Finding>, serde_json::Error> {
     if line.f == INVARIANTS { Vec::deserialize(&line.value) } else { Ok(Vec::new()) }
 }
@@ -193,7 +194,7 @@ impl Checker<Call, Value> for Recorded {
         assessment
     }
 
-    /// Ends at the first violation that is recorded.
+    /// Stops at the first recorded violation.
     fn watch(
         &self,
         lines: &mut dyn Iterator<Item = Line<Call, Value>>,
@@ -251,8 +252,9 @@ fn fates(survivals: &[Survival], history: &History<Call, Value>) -> Option<Fates
     Some(fates)
 }
 
-/// Most invariants hold if nothing was written, and a service may answer an error with status 200. An op that always returns
-/// an empty list is a sign of that. It is no proof: the op may list what must not exist.
+/// Warns about a read that always returned an empty list. That suggests that no write took effect, in which
+/// case most invariants hold trivially. For example, the service may report errors with status 200. It is
+/// only a hint, because the read may list things that must not exist.
 fn remark_on_empty_lists(history: &History<Call, Value>) -> Option<String> {
     let mut is_always_empty = BTreeMap::new();
     for attempt in &history.attempts {
@@ -261,7 +263,7 @@ fn remark_on_empty_lists(history: &History<Call, Value>) -> Option<String> {
                 answer.as_array().is_some_and(Vec::is_empty);
         }
     }
-    // A statement in SQL that returns no rows has such an answer, too.
+    // Skip writes, because a SQL statement that returns no rows also yields an empty list.
     let is_read =
         |f: &&String| history.attempts.iter().any(|attempt| attempt.op.f == **f && !attempt.op.is_write);
     let (f, _) = is_always_empty.into_iter().find(|(f, is_empty)| *is_empty && is_read(f))?;

@@ -1,6 +1,6 @@
-//! Chooses the ops of an application by their weights, and draws their arguments.
+//! Chooses an application's ops by weight, and generates their arguments.
 //!
-//! A process is one user: it logs in first, and remembers its own last answers.
+//! Each process acts as one user. It logs in first, and remembers its own latest results.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,9 +17,10 @@ use super::retries::{Retries, Sender};
 use crate::final_reads::{FinalReads, in_turn};
 use crate::generator::{Generator, Next, Now};
 
-/// An argument comes from one of this many latest answers. Old ones mostly name things that are gone.
+/// The number of recent results to take arguments from. Older results mostly refer to things that no longer
+/// exist.
 const RECENT: usize = 100;
-/// How often clients try to log in for the final ops.
+/// The maximum number of login attempts for the final ops.
 const FINAL_LOGINS: u32 = 10;
 
 type Arguments = Map<String, Value>;
@@ -28,13 +29,13 @@ pub(super) struct Clients {
     ops: Arc<Ops>,
     rng: ChaCha8Rng,
     last_unique: u64,
-    /// For each op and each earlier op that it depends on: the arguments that recent answers offer. Those of one answer
-    /// stay together.
+    /// Candidate arguments from recent results, keyed by the op that needs them and then by the op that
+    /// produced them. Arguments from the same result stay together.
     offers: BTreeMap<String, BTreeMap<String, VecDeque<Arguments>>>,
     open: BTreeMap<Process, Call>,
     sessions: BTreeMap<Process, Session>,
     retries: Retries,
-    /// The processes whose next op is a read, if there is one.
+    /// The processes whose next op should be a read, if one is available.
     readers: BTreeSet<Process>,
     /// The ops to invoke soon, whatever their weights.
     preferred: Vec<String>,
@@ -44,11 +45,11 @@ pub(super) struct Clients {
     last_final_login: Option<Process>,
 }
 
-/// What a process has learned since it logged in.
+/// The state that a process has collected since it logged in.
 #[derive(Default)]
 struct Session {
     login: Option<Login>,
-    /// For each op: the arguments that the last answers to this process offer.
+    /// The arguments taken from this process's latest results, keyed by the op that needs them.
     offers: BTreeMap<String, Arguments>,
 }
 
@@ -80,19 +81,19 @@ impl Clients {
         }
     }
 
-    /// The op that this process must invoke before any other.
+    /// Returns the name of the login op, if this process still has to log in.
     fn due_login(&self, process: Process) -> Option<String> {
         let (f, _) = self.ops.iter().find(|(_, spec)| spec.is_login)?;
         let is_logged_in = self.sessions.get(&process).is_some_and(|session| session.login.is_some());
         (!is_logged_in).then(|| f.clone())
     }
 
-    /// The arguments of this op that the process has from its own last answers.
+    /// Returns the arguments for this op that come from the process's own latest results.
     fn own_offer(&self, f: &str, process: Option<Process>) -> Option<&Arguments> {
         self.sessions.get(&process?)?.offers.get(f)
     }
 
-    /// Whether there are answers for all arguments of this op.
+    /// True if every result that this op's arguments depend on is available.
     fn is_possible(&self, f: &str, process: Option<Process>) -> bool {
         let needed =
             self.ops[f].arguments.values().filter(|argument| matches!(argument, Argument::Last { .. }));
@@ -191,7 +192,7 @@ impl Clients {
                 if *op != call.f {
                     continue;
                 }
-                // A part of an older answer must not be combined with those of this one.
+                // Remove the old value first, so that arguments from different results are never mixed.
                 let offer = session.offers.entry(f.clone()).or_default();
                 offer.shift_remove(name);
                 offer.extend(captured(call, answer, path).map(|value| (name.clone(), value)));
@@ -199,9 +200,9 @@ impl Clients {
         }
     }
 
-    /// Gives a final op to a process that is logged in, or else lets one log in.
+    /// Assigns a final op to a logged-in process. If there is none, starts a login.
     fn next_final(&mut self, now: Now<'_>) -> Next<Call> {
-        // Without a login, the ops fail and are counted as given up.
+        // If every login fails, send the ops anyway, so that they fail and are counted in `given_up`.
         let has_given_up = self.final_logins == FINAL_LOGINS && self.open.is_empty();
         let is_ready = |process: &Process| has_given_up || self.due_login(*process).is_none();
         let ready: Vec<Process> = now.free.iter().copied().filter(is_ready).collect();
@@ -224,7 +225,7 @@ impl Clients {
     }
 }
 
-/// Returns a part of the result, or else of the arguments.
+/// Looks up `path` in the result, falling back to the call's arguments.
 fn captured(call: &Call, answer: &Value, path: &[String]) -> Option<Value> {
     part_of(answer, path).or_else(|| part_of(&call.value, path)).cloned()
 }
@@ -239,7 +240,7 @@ fn sender(spec: &OpSpec, process: Process, sessions: &BTreeMap<Process, Session>
     }
 }
 
-/// A UUID of version 4 with these bits.
+/// Formats these random bits as a version 4 UUID.
 fn uuid(bits: u128) -> String {
     const VERSION: u128 = 0xf << 76;
     const VARIANT: u128 = 0b11 << 62;
@@ -248,7 +249,7 @@ fn uuid(bits: u128) -> String {
     [&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-")
 }
 
-/// The text with each `{name}` of an argument replaced by its value.
+/// Replaces each `{name}` in the template with the value of that argument.
 fn filled(text: &str, arguments: &Arguments) -> String {
     let fill = |piece: &str| {
         let (before, name) = piece.strip_suffix('}')?.rsplit_once('{')?;

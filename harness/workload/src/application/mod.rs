@@ -1,8 +1,9 @@
-//! A user's own application: the system file names its ops and its invariants.
+//! The workload for a user's own application, whose ops and invariants are defined in the system file.
 //!
-//! The [`Ops`] say what clients invoke. The runner evaluates the invariants, since they are queries and programs, and
-//! records each [`Finding`] in the history. The checker reads only those lines, so a history keeps its verdict and its
-//! evidence after the cluster is gone. A [`UserModel`] gets the search for linearizability.
+//! [`Ops`] describes the ops that clients invoke. Invariants are queries and programs, so the runner
+//! evaluates them and records each [`Finding`] in the history. The checker reads only those lines, so the
+//! verdict and its evidence can be reproduced after the cluster is gone. [`UserModel`] checks linearizability
+//! against a model that the user supplies.
 
 mod call;
 mod findings;

@@ -1,13 +1,14 @@
-//! Checks linearizability against a model that a program of the user implements.
+//! Checks linearizability against a model that the user implements as an external program.
 //!
-//! The program gives the first state and decides single steps; the search, and the reduction of a contradiction to a few
-//! ops, are those of the built-in models. A search tries the same step many times, so each answer is remembered.
+//! The program supplies the initial state and evaluates single steps. The search, and the reduction of a
+//! violation to a few ops, are shared with the built-in models. The search tries the same step many times, so
+//! responses are cached.
 //!
-//! A state is never parsed: the program gets back the text that it has printed.
+//! States are opaque. The program gets back exactly the string that it printed.
 //!
-//! If the program fails, each step that it has not answered leads to a state that allows everything. That only adds
-//! orders, so *invalid* still holds, and *valid* does not. It matters because the reduction ignores answers, and so tries
-//! ops in states that no order of the history reaches.
+//! If the program fails, every uncached step leads to a state that allows all ops. That can only add
+//! linearizations, so an *invalid* verdict is still sound, but a *valid* one is not. This matters because
+//! reduction ignores results, and so tries ops in states that no linearization of the history reaches.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -20,8 +21,8 @@ use serde_json::value::RawValue;
 use super::call::Call;
 use crate::messages::named;
 
-/// Remembered steps are dropped when their texts have this many bytes.
-const MAX_REMEMBERED: usize = 128 << 20;
+/// The size in bytes above which the cache of steps is cleared.
+const MAX_CACHE_BYTES: usize = 128 << 20;
 
 const NAME: &str = "user's model";
 
@@ -31,11 +32,11 @@ const TOO_MANY_STATES: &str = "the search is faster if each key is checked separ
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum State {
     Printed(Arc<str>),
-    /// After a step that the program has not answered.
+    /// The state after a step that the program failed to evaluate.
     Unknown,
 }
 
-/// The lines to and from a model's program. Errors are sentences.
+/// A line-based connection to a model program. Errors are messages for the user.
 pub trait Steps: Send {
     /// Reads a line of JSON.
     fn receive(&mut self) -> Result<String, String>;
@@ -44,27 +45,28 @@ pub trait Steps: Send {
     fn send(&mut self, line: String) -> Result<(), String>;
 }
 
-/// A checker with the model of a user.
+/// A linearizability checker for a user-defined model.
 pub struct UserModel(Program);
 
 impl UserModel {
-    /// Reads the first state from the program.
+    /// Creates the checker, reading the initial state from the program.
     pub fn new(mut steps: Box<dyn Steps>) -> Result<UserModel, String> {
-        let Some(first) = state_in(&steps.receive()?)? else {
+        let Some(first) = parse_state(&steps.receive()?)? else {
             return Err("its first line must contain the initial state".to_owned());
         };
         let memory = Memory { steps, known: FxHashMap::default(), bytes: 0, failure: None };
         Ok(UserModel(Program { first, memory: Arc::new(Mutex::new(memory)), ignores_unclear_answers: false }))
     }
 
-    /// The verdict, or why the history is refused: its contradiction may come only from taking answers for null.
+    /// Returns the verdict, or an error if the violation might only be due to treating ambiguous results as
+    /// null.
     fn search(&self, history: &History<Call, Value>, budget: &Budget) -> Result<Verdict, String> {
         let with_evidence = || Linearizable::new(NAME, self.0.clone()).check(history, budget);
         if !history.attempts.iter().any(|attempt| attempt.op.is_answer_unclear) {
             return Ok(with_evidence());
         }
 
-        // The evidence comes last, since the program may not survive the search for it.
+        // Get the verdict before reducing the witness, because reduction may crash the program.
         let without_evidence = |program| {
             let mut setup = Setup::default();
             setup.bare = true;
@@ -127,7 +129,7 @@ impl Checker<Call, Value> for UserModel {
     }
 }
 
-/// Clones share the running program.
+/// A handle to the model program. Clones share the same process.
 #[derive(Clone)]
 struct Program {
     first: State,
@@ -137,7 +139,7 @@ struct Program {
 
 struct Memory {
     steps: Box<dyn Steps>,
-    /// The state after each step that was asked; none if the step is impossible.
+    /// Maps each step sent so far to the next state, or to `None` if the step is impossible.
     known: FxHashMap<String, Option<State>>,
     bytes: usize,
     failure: Option<String>,
@@ -150,7 +152,7 @@ impl Program {
 }
 
 impl Memory {
-    /// The state after a step; none if the step is impossible.
+    /// Returns the state after a step, or `None` if the step is impossible.
     fn step(&mut self, line: String) -> Option<State> {
         if let Some(next) = self.known.get(&line) {
             return next.clone();
@@ -166,11 +168,11 @@ impl Memory {
 
     fn ask(&mut self, line: String) -> Result<Option<State>, String> {
         self.steps.send(line.clone())?;
-        let answer = self.steps.receive().and_then(|answer| state_in(&answer));
+        let answer = self.steps.receive().and_then(|answer| parse_state(&answer));
         let next = answer.map_err(|why| format!("when sent {line:.200}, {why}"))?;
 
         self.bytes += line.len() + next.as_ref().map_or(0, State::bytes);
-        if self.bytes > MAX_REMEMBERED {
+        if self.bytes > MAX_CACHE_BYTES {
             self.known.clear();
             self.bytes = 0;
         }
@@ -188,8 +190,8 @@ impl State {
     }
 }
 
-/// The state in a line of the program; none if the line says that the step is impossible.
-fn state_in(line: &str) -> Result<Option<State>, String> {
+/// Parses a line of the program's output into a state, or `None` if the step is impossible.
+fn parse_state(line: &str) -> Result<Option<State>, String> {
     let fields: FxHashMap<String, &RawValue> = serde_json::from_str(line).unwrap_or_default();
     let impossible = fields.get("impossible").map(|flag| flag.get()).filter(|flag| *flag != "null");
     match (fields.get("state"), impossible) {
@@ -225,12 +227,12 @@ impl Model for Program {
 
     fn show(&self, state: &State) -> String {
         let State::Printed(json) = state else { return "not known".to_owned() };
-        // A program whose states are no JSON describes them in a string.
+        // A program can describe a non-JSON state in a string. Show that string without quotes.
         let text = serde_json::from_str::<String>(json).ok().filter(|text| !text.is_empty());
         format!("{:.200}", history::printable(text.as_deref().unwrap_or(json)))
     }
 
-    /// The line of an answer of null only repeats the argument.
+    /// Shows the result itself, because the history line for a null result only echoes the argument.
     fn show_answer(&self, _: &Call, ret: &Value) -> String {
         ret.to_string()
     }

@@ -1,4 +1,4 @@
-//! What a system file says about its ops.
+//! The op definitions from a system file.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -12,17 +12,18 @@ pub type Ops = BTreeMap<String, OpSpec>;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct OpSpec {
-    /// How often clients choose it, compared with the others. With 0, they never do.
+    /// The op's relative frequency. An op with weight 0 is never chosen at random.
     pub weight: u32,
-    /// Whether it is invoked once more after all faults are healed.
+    /// True if the op is invoked once more after all faults are healed.
     pub is_final: bool,
-    /// Whether each client invokes it first, and again when its login has ended.
+    /// True if each client invokes the op first, and again whenever its session ends.
     pub is_login: bool,
-    /// Whether it changes nothing.
+    /// True if the op is read-only.
     pub only_reads: bool,
-    /// Its arguments, by name.
+    /// The op's arguments, by name.
     pub arguments: BTreeMap<String, Argument>,
-    /// What is added to its unique arguments, which otherwise count from 1. All ops of a run have the same.
+    /// The offset added to unique arguments, which otherwise count from 1. It is the same for all ops in a
+    /// run.
     pub unique_offset: u64,
     /// Set if clients may repeat the op, because all attempts together take effect at most once.
     pub idempotency: Option<Idempotency>,
@@ -42,34 +43,35 @@ pub enum Idempotency {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Argument {
-    /// A number that no other unique argument of the run has.
+    /// A number that is unique within the run.
     Unique,
     /// A random UUID.
     Uuid,
-    /// A text in which `{name}` stands for another argument, which is no such text.
+    /// A template in which `{name}` is replaced by another argument. That argument can't be a template
+    /// itself.
     Text(String),
-    /// A random number of a range that is not empty.
+    /// A random number from a non-empty range.
     Range(RangeInclusive<i64>),
-    /// A random one of at least one value.
+    /// A random element of a non-empty list.
     OneOf(Vec<Value>),
-    /// A part of the answer to an earlier op that succeeded, or else of its arguments.
+    /// A value from the result of an earlier successful op, falling back to that op's arguments.
     Earlier {
         /// The name of that op.
         op: String,
-        /// The fields and list indexes that lead to the part.
+        /// The path to the value, as field names and list indexes.
         path: Vec<String>,
     },
-    /// The same for the last such op of the client itself.
+    /// Like `Earlier`, but uses the same client's latest successful call of the op.
     Last {
         /// The name of that op.
         op: String,
-        /// The fields and list indexes that lead to the part.
+        /// The path to the value, as field names and list indexes.
         path: Vec<String>,
     },
 }
 
 impl Argument {
-    /// The op and the path, if it comes from another op.
+    /// Returns the source op and path, if the argument comes from another op.
     pub fn source(&self) -> Option<(&str, &[String])> {
         match self {
             Argument::Earlier { op, path } | Argument::Last { op, path } => Some((op, path)),
@@ -78,7 +80,7 @@ impl Argument {
     }
 }
 
-/// The part of a value to which these fields and list indexes lead.
+/// Looks up a nested value by a path of field names and list indexes.
 pub fn part_of(whole: &Value, path: impl IntoIterator<Item: AsRef<str>>) -> Option<&Value> {
     path.into_iter().try_fold(whole, |value, step| match value {
         Value::Array(elements) => elements.get(step.as_ref().parse::<usize>().ok()?),
@@ -87,12 +89,12 @@ pub fn part_of(whole: &Value, path: impl IntoIterator<Item: AsRef<str>>) -> Opti
 }
 
 impl OpSpec {
-    /// The op and the path of each argument that comes from another op, of this client or of any.
+    /// Returns the source op and path of each `Earlier` or `Last` argument.
     pub fn sources(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.arguments.values().filter_map(Argument::source)
     }
 
-    /// Its arguments that come from earlier ops of any client: the name of each, that op, and the path.
+    /// Returns the name, source op and path of each `Earlier` argument.
     pub fn earlier(&self) -> impl Iterator<Item = (&str, &str, &[String])> {
         self.arguments.iter().filter_map(|(name, argument)| match argument {
             Argument::Earlier { op, path } => Some((name.as_str(), op.as_str(), path.as_slice())),

@@ -1,4 +1,4 @@
-//! The generator against a small service, and a user's model against the built-in one.
+//! Tests the generator against a fake service, and compares a user-defined model with the built-in one.
 
 use std::collections::BTreeSet;
 
@@ -109,7 +109,7 @@ fn preferred_op_comes_soon_after_the_op_that_it_needs() {
     assert_eq!(names[..2], ["draft", "share"]);
 }
 
-/// A history in which two users pay, which may be repeated, and send mail, which may not.
+/// Generates a history in which two users invoke an idempotent `pay` and a non-idempotent `mail`.
 fn history_with_retries(scope: Idempotency) -> History<Call, Value> {
     let user = [("user", Argument::Range(1..=2))];
     let ops = Ops::from([
@@ -120,7 +120,7 @@ fn history_with_retries(scope: Idempotency) -> History<Call, Value> {
     run(&Application(Arc::new(ops)), 1, 2000, |_, _| Outcome::Ok(Value::Null))
 }
 
-/// Returns each retry after its first attempt.
+/// Returns a `[first attempt, retry]` pair for each retry.
 fn retry_pairs(history: &History<Call, Value>) -> Vec<[&Attempt<Call, Value>; 2]> {
     let at = |index: u64| history.attempts.iter().find(|first| first.invoked.index == index).unwrap();
     history.attempts.iter().filter_map(|retry| Some([at(retry.op.retry_of?), retry])).collect()
@@ -187,7 +187,7 @@ fn merged_op_succeeds_if_any_attempt_does_and_fails_only_if_all_do() {
     }
 }
 
-/// A model's program that is a function.
+/// A fake model program that calls a function.
 struct Function(fn(&Value) -> Value, Value);
 
 impl Steps for Function {
@@ -211,7 +211,7 @@ fn string_step(step: &Value) -> Value {
     }
 }
 
-/// A history of one string, which now and then loses a write.
+/// Generates a history for a string register that occasionally loses a write.
 fn string_history(seed: u64) -> History<Call, Value> {
     let text = [("text", Argument::OneOf(vec![json!("a"), json!("b"), json!("c")]))];
     let ops = [("put", op(1, &text)), ("append", op(1, &text)), ("get", op(2, &[]))];
@@ -269,7 +269,7 @@ fn broken_model_decides_nothing() {
     assert!(assessment.caveat.unwrap().to_string().contains("it printed `false` instead of"));
 }
 
-/// A list whose program fails when it is asked for the position of an item that it lacks.
+/// A list model that fails when asked for the position of a missing item.
 fn list_step(step: &Value) -> Value {
     let mut items = step["state"].as_array().unwrap().clone();
     if step["f"] == "join" {
@@ -301,14 +301,14 @@ fn failure_of_the_model_during_the_reduction_keeps_the_verdict() {
 }
 
 #[test]
-fn answer_of_null_is_not_shown_as_the_argument() {
+fn null_result_is_not_shown_as_the_argument() {
     let found = assess_list(&["0 join 7 -> ok 7", r#"0 position 7 -> ok 7 "result":null"#]);
     let Verdict::Invalid { witness } = found.verdict else { panic!("{found:?}") };
     assert!(witness.sentence.contains("position 7 (index 3) returned null"), "{}", witness.sentence);
 }
 
 #[test]
-fn op_with_answers_in_both_fields_is_unclear() {
+fn op_with_results_in_both_fields_is_ambiguous() {
     let joins = ["0 join 5 -> ok 5", "0 join 1 -> ok 1"];
     let asks = [r#"0 position 5 -> ok 5 "result":0"#, "0 position 5 -> ok 0", "0 position 1 -> ok 1"];
     let found = assess_list(&[&joins[..], &asks].concat());

@@ -1,7 +1,8 @@
 //! An eventually consistent counter.
 //!
-//! A final read is the sum of the adds that were acknowledged before it began, and of any choice among the others that
-//! may have happened. Any other read need only lie between the least and the greatest sum of the adds so far.
+//! A final read must equal the sum of the adds that were acknowledged before it began, plus some subset of
+//! the other adds that may have happened. Any other read only has to lie between the smallest and largest
+//! possible sums so far.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::messages::{bad, is_before, named};
 use crate::per_key::Subject;
 use crate::registry::Definition;
 
-/// The possible sums are kept as at most so many ranges. Small adds need few; many large ones need exponentially many.
+/// The maximum number of ranges that represent the possible sums. Small adds need few ranges, but large adds
+/// can need exponentially many.
 const MAX_RANGES: usize = 1 << 16;
 
 pub(crate) fn definition() -> Definition<EventualCounters> {
@@ -144,7 +146,7 @@ fn adds<'a>(ops: &Ops<'a, Op>) -> impl Iterator<Item = (&'a Attempt<Op, i64>, i1
     ops.iter().filter_map(|add| if let Op::Add(delta) = add.op { Some((*add, delta.into())) } else { None })
 }
 
-/// The answered reads that are final, or those that are not, each with its sum.
+/// Returns the successful reads that match `is_final`, each with the sum that it read.
 fn reads<'a>(ops: &Ops<'a, Op>, is_final: bool) -> impl Iterator<Item = (&'a Attempt<Op, i64>, i128)> {
     let reads = ops.iter().filter(move |read| read.op == Op::Read { is_final });
     reads.filter_map(|read| Some((*read, (*read.ret()?).into())))
@@ -176,7 +178,7 @@ fn find_wrong_sum(ops: &Ops<'_, Op>, is_undecided: &mut bool) -> Option<Witness>
     None
 }
 
-/// The sums of all choices among these numbers, as ascending ranges with both ends; none if there are too many.
+/// Returns all subset sums as sorted inclusive ranges, or `None` if that takes more than `MAX_RANGES` ranges.
 fn subset_sums(numbers: impl Iterator<Item = i128>) -> Option<Vec<(i128, i128)>> {
     let mut ranges = vec![(0, 0)];
     for number in numbers {

@@ -1,4 +1,5 @@
-//! Adds and reads on rotating keys; at the end a wait, and then a final read of each key at each node.
+//! Generates adds and reads on rotating keys. At the end, waits for the nodes to converge, and then reads
+//! every key on every node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,9 +16,9 @@ pub(super) struct Converging<S: Subject> {
     used: BTreeSet<Option<Key>>,
     final_read: S::Op,
     settle: u64,
-    /// The final reads of each node; empty before the end.
+    /// The final reads for each node. Empty until the final phase.
     reads: Vec<FinalReads<S::Op>>,
-    /// When they begin.
+    /// The time at which the final reads begin.
     settled: Option<u64>,
     /// The nodes that have a client. There may be fewer clients than nodes.
     served: BTreeSet<usize>,

@@ -1,15 +1,16 @@
 //! Sets and counters that are only eventually consistent, such as CRDTs and gossip.
 //!
-//! A read during the run may be arbitrarily stale, but shows nothing that was never added. After the faults are healed,
-//! the nodes get time to settle. Then each node reads each key, and these *final* reads must show every acknowledged add.
+//! A read during the run may be arbitrarily stale, but must not include anything that was never added. After
+//! the faults are healed, the nodes get time to converge. Every key is then read on every node, and these
+//! *final* reads must include every acknowledged add.
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | add | `"f":"add","value":7` | `"value":7` |
 //! | read | `"f":"read","value":null` | `"value":[3,7]` of a set, `"value":10` of a counter |
 //! | final read | `"f":"read","value":"final"`, or Jepsen's `:final? true` | the same |
 //!
-//! Left out: session guarantees, such as that a node never forgets what it has shown.
+//! Session guarantees, such as monotonic reads, are out of scope.
 
 mod counter;
 mod generator;
@@ -28,7 +29,7 @@ pub(crate) use self::set::definition as set;
 use crate::messages::bad;
 use crate::registry::Flag;
 
-/// The final reads of a run must end within a minute.
+/// The time allowed for convergence. It is capped because a run's final reads must finish within a minute.
 const SETTLE: Flag =
     Flag::seconds("settle", "How long the healed nodes may take to converge before the final reads", 10, 40);
 
@@ -51,7 +52,7 @@ fn ask_read(is_final: bool) -> Asked {
 /// The ops on one key, in the order of their invocations.
 type Ops<'a, O> = Vec<&'a Attempt<O, <O as Operation>::Ret>>;
 
-/// Checks each key by itself. `check` returns its first violation.
+/// Checks each key independently. `check` returns the first violation on one key.
 fn assess_keys<O: Operation>(
     attempts: &[Attempt<O, O::Ret>],
     mut check: impl FnMut(&Ops<'_, O>) -> Option<Witness>,

@@ -1,7 +1,8 @@
-//! An eventually consistent set that only grows.
+//! An eventually consistent grow-only set.
 //!
-//! A read shows only elements whose adds had begun and did not fail, each once. A final read also shows every element
-//! that was known before it began: acknowledged, or shown by a read that is not final.
+//! A read may only return elements whose adds had been invoked and didn't fail, and must not return
+//! duplicates. A final read must also include every element that was acknowledged, or returned by a non-final
+//! read, before it began.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ pub(crate) struct EventualSets {
     pub(super) settle: Duration,
 }
 
-/// Any JSON. Most elements are small integers, which are kept without a text.
+/// An arbitrary JSON value. Most elements are integers, which are stored without allocating a string.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Element {
     Integer(i64),
@@ -49,7 +50,7 @@ pub(crate) enum Op {
     },
 }
 
-/// What a read has shown; nothing for an add.
+/// The elements that a read returned. Empty for an add.
 pub(crate) type Ret = Box<[Element]>;
 
 impl Element {
@@ -187,7 +188,7 @@ fn answered_reads<'a>(ops: &Ops<'a, Op>) -> impl Iterator<Item = (&'a Attempt<Op
 
 /// Finds a read with an element that no add explains, or with one element twice.
 fn find_invented(ops: &Ops<'_, Op>) -> Option<Witness> {
-    // For each element, its first add that has not failed, and the last read that has shown it.
+    // Map each element to its first add that didn't fail, and to the latest read that returned it.
     let mut adds: FxHashMap<&Element, (&Attempt<Op, Ret>, Option<u64>)> = FxHashMap::default();
     for (add, element) in ops.iter().filter_map(|add| Some((*add, add.op.added()?))) {
         let (first, _) = adds.entry(element).or_insert((add, None));
@@ -214,7 +215,8 @@ fn find_invented(ops: &Ops<'_, Op>) -> Option<Witness> {
     None
 }
 
-/// Finds a final read that lacks a known element, and counts what became of the acknowledged adds.
+/// Finds a final read that is missing a known element, and counts the acknowledged adds that were kept or
+/// lost.
 fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
     let is_final = |read: &Attempt<Op, Ret>| read.op == Op::Read { is_final: true };
     let final_reads: Vec<(_, FxHashSet<&Element>)> = answered_reads(ops)
@@ -222,7 +224,8 @@ fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
         .map(|(read, all)| (read, all.iter().collect()))
         .collect();
 
-    // Each element is looked up for its adds, and for the first read that has shown it.
+    // Check each element once per acknowledged add. A read only counts if it was the first op to reveal the
+    // element.
     let mut sources: Vec<_> = ops.iter().filter(|op| op.ret().is_some() && !is_final(op)).copied().collect();
     sources.sort_by_key(|source| acknowledged(source));
     let (mut known, mut first) = (FxHashSet::default(), None);

@@ -15,7 +15,7 @@ use crate::messages::is_before;
 
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// A few overlapping ops with any outcomes.
+/// Generates a short history of overlapping ops with random outcomes.
 fn random_history<O: Operation>(
     rng: &mut ChaCha8Rng,
     draw: impl Fn(&mut ChaCha8Rng) -> (O, O::Ret),
@@ -40,7 +40,7 @@ fn random_history<O: Operation>(
     pairing.finish()
 }
 
-/// Every choice of adds that a read may have seen.
+/// Returns every subset of the adds that a read may have seen.
 fn choices<'a, O: Operation>(
     history: &'a History<O, O::Ret>,
     read: &Attempt<O, O::Ret>,

@@ -1,7 +1,8 @@
-//! No lease ends early, and every lease ends.
+//! Checks that no lease expires early, and that every lease eventually expires.
 //!
-//! A holder relies on its lease for half of its time, from when it last asked for the lock: the clock of a node can run
-//! fast. No other client may get the lock until then. At the end nothing is renewed, so every lock must become free.
+//! A node's clock can run fast, so a holder relies on its lease for only half the TTL, measured from its
+//! latest request for the lock. No other client may acquire the lock during that time. In the final phase,
+//! earlier leases aren't renewed, so every lock must become free.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,7 +57,8 @@ impl Checker<Op, Ret> for LeasesEndOnTime {
     }
 }
 
-/// Two refusals of a lock at the end that are too far apart, although no client can have got it in between.
+/// Finds a lock that stayed held for too long in the final phase. The witness is two denied acquires, between
+/// which no client can have taken the lock.
 fn never_freed(history: &History<Op, Ret>, lease: Duration) -> Option<Witness> {
     let mut first_refusals: BTreeMap<Option<&Key>, &Attempt<Op, Ret>> = BTreeMap::new();
     for attempt in history.attempts.iter().filter(|attempt| !attempt.failed()) {
@@ -91,7 +93,8 @@ mod tests {
     const DONE: Kind<Op, Ret> = Kind::Ok(Ret::Done);
     const REFUSED: Kind<Op, Ret> = Kind::Ok(Ret::Refused);
 
-    /// The verdict on acquires: the time in milliseconds, the process, which is also the hold, the purpose and the outcome.
+    /// Checks a history of acquires, each given as (time in milliseconds, process, purpose, outcome). The
+    /// process is also used as the hold ID.
     fn verdict(acquires: &[(u64, u64, Purpose, Kind<Op, Ret>)]) -> String {
         let mut pairing = Pairing::default();
         for (place, (millis, hold, purpose, end)) in (0..).zip(acquires.iter().cloned()) {

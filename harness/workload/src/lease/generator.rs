@@ -1,4 +1,4 @@
-//! What the clients of `lease` do.
+//! Generates the ops of the `lease` workload.
 //!
 //! After each success, a holder chooses its next step: it releases the lock, renews the lease, moves the key, or leaves.
 //! Some renewals are timed to race with the expiry. At the end, each lock is requested until it is free.
@@ -17,7 +17,7 @@ use crate::generator::{Generator, Next, Now};
 
 /// How long a holder waits before an ordinary step. All times are in nanoseconds.
 const USE: Range<u64> = 1_000_000..200_000_000;
-/// How long after its time a leader typically proposes to end a lease.
+/// The typical delay between a lease's deadline and the leader's proposal to revoke it.
 const EXPIRY_LAG: Range<u64> = 0..150_000_000;
 /// How long a client without a lock waits between its ops.
 const REST: Range<u64> = 1_000_000..50_000_000;
@@ -25,9 +25,9 @@ const REST: Range<u64> = 1_000_000..50_000_000;
 /// A client that has a lock.
 struct Holder {
     lock: Key,
-    /// The claim that has granted its present lease.
+    /// The claim that granted the holder's current lease.
     lease: Claim,
-    /// Its next op, and when that is due.
+    /// The holder's next op, to be invoked at `due`.
     op: Op,
     due: u64,
 }
@@ -45,9 +45,10 @@ pub(super) struct Clients {
     open: BTreeMap<Process, Open>,
     holders: BTreeMap<Process, Holder>,
     idle_until: BTreeMap<Process, u64>,
-    /// Leases that no holder uses. Any client revokes them.
+    /// Leases that no holder uses any more. Any client may revoke them.
     unused: Vec<(Key, Claim)>,
-    /// At the end: the locks that have not been free yet, and since when each is refused.
+    /// In the final phase, the locks that haven't been acquired yet, each with the time of its first denied
+    /// acquire.
     awaited: BTreeMap<Key, Option<u64>>,
     concluded: bool,
 }
@@ -78,7 +79,8 @@ impl Clients {
         Some((lock, Op::Acquire(Claim { hold: self.last_hold, purpose }.number())))
     }
 
-    /// The next op of a holder, and how long it waits before that; `None` if it leaves. Its last op `took` so long.
+    /// Chooses a holder's next op and the delay before it, or `None` to abandon the lock. `took` is the
+    /// latency of the holder's previous op.
     fn choose_step(&mut self, lease: Claim, took: u64) -> Option<(Op, u64)> {
         let extend = |purpose| Op::Acquire(Claim { purpose, ..lease }.number());
         let release = Op::Release(lease.number());
@@ -86,7 +88,7 @@ impl Clients {
             return Some((release, 0));
         }
         let moves = if let Purpose::Move(earlier) = lease.purpose { earlier + 1 } else { 0 };
-        // The renewal must leave earlier if the way to the leader is long.
+        // To race with the expiry, the renewal must be sent earlier when latency is high.
         let expiry = TTL + self.rng.random_range(EXPIRY_LAG);
         let last_moment = expiry.saturating_sub(self.rng.random_range(0..=took));
         let soon = self.rng.random_range(USE);
@@ -100,13 +102,13 @@ impl Clients {
         }
     }
 
-    /// Handles the end of an `acquire`.
+    /// Handles the completion of an `acquire`.
     fn acquired(&mut self, open: Open, claim: Claim, seen: &Observation<Op, Ret>) {
         let Open { lock, invoked, .. } = open;
         let before = self.holders.remove(&seen.process).map(|holder| holder.lease);
         match &seen.kind {
             Kind::Ok(Ret::Refused) if self.concluded => {
-                // The checker reports a lock that is refused for so long.
+                // Stop trying once the lock has been held long enough for the checker to report it.
                 let since = *self.awaited.entry(lock.clone()).or_default().get_or_insert(invoked);
                 if invoked - since >= LONGEST_EXPIRY {
                     self.awaited.remove(&lock);
@@ -116,7 +118,7 @@ impl Clients {
             Kind::Ok(_) => {
                 self.awaited.remove(&lock);
                 let lease = before.filter(|_| claim.purpose == Purpose::Renew).unwrap_or(claim);
-                // The key must survive the end of the lease from which it has moved.
+                // After a move, revoke the old lease to test that the key survives.
                 self.unused.extend(before.filter(|before| *before != lease).map(|old| (lock.clone(), old)));
                 if let Some((op, wait)) = self.choose_step(lease, seen.time - invoked) {
                     self.holders.insert(seen.process, Holder { lock, lease, op, due: seen.time + wait });
@@ -136,7 +138,7 @@ impl Clients {
         }
     }
 
-    /// The holder without an open op that is due first, and when.
+    /// Returns the earliest due time among the ready holders, and that holder's process.
     fn first_due(&self, is_ready: impl Fn(&Process) -> bool) -> Option<(u64, Process)> {
         let ready = self.holders.iter().filter(|(process, _)| is_ready(process));
         ready.map(|(process, holder)| (holder.due, *process)).min()
@@ -188,7 +190,7 @@ impl Generator for Clients {
         self.idle_until.insert(seen.process, seen.time + self.rng.random_range(REST));
     }
 
-    /// All holders leave.
+    /// Makes all holders abandon their locks, so that the leases have to expire.
     fn conclude(&mut self) {
         self.concluded = true;
         self.holders.clear();

@@ -1,8 +1,8 @@
 //! Leases: locks whose holders renew their leases, move their keys to other leases, or leave without a release.
 //!
-//! The ops are those of a [lock](checker::lock), where a holder may acquire its lock again. That is how it extends its
-//! hold, and the number of the op says in which way ([`Claim`]). The checker requires that no lease ends early, and that
-//! every lease ends (`check`).
+//! The ops are the same as for a [lock](checker::lock), but a holder may acquire its lock again to extend its
+//! hold. The op's value encodes how the hold is extended ([`Claim`]). The `check` module verifies that no
+//! lease expires early, and that every lease eventually expires.
 
 mod check;
 mod generator;
@@ -22,7 +22,8 @@ use crate::registry::{Choice, Definition, Flag};
 const TTL_SECONDS: u64 = 3;
 const TTL: u64 = TTL_SECONDS * 1_000_000_000;
 
-/// A healed store may take this many times as long to end a lease. Each election can restart its time.
+/// The number of TTLs that a healed store may take to expire a lease. Each election can restart the lease's
+/// timer.
 const EXPIRY_FACTOR: u32 = 5;
 const LONGEST_EXPIRY: u64 = EXPIRY_FACTOR as u64 * TTL;
 
@@ -32,7 +33,7 @@ const LEASE_TIME: Flag =
         .above_zero()
         .only_for_histories();
 
-/// How a lock is acquired and released.
+/// The `lock` workload that acquires and releases are delegated to.
 const LOCKS: Locks = Locks { locks: 3, expiry_ms: TTL_SECONDS * 1000, clients_pause: false, fencing: false };
 
 pub(crate) fn definition() -> Definition<Leases> {
@@ -42,7 +43,7 @@ pub(crate) fn definition() -> Definition<Leases> {
         let is_given = !choice.flags().is_empty();
         is_given.then(|| Box::new(check::LeasesEndOnTime(choice.duration(LEASE_TIME))) as _)
     };
-    // A history with these ops and no name is taken for one of `lock`.
+    // A history that has these ops but names no workload is treated as a `lock` history.
     Definition::new("lease", description, |_| Leases)
         .with_flags(&[LEASE_TIME])
         .with_other_checker(checker)
@@ -72,21 +73,21 @@ impl Workload for Leases {
     }
 }
 
-/// What an `acquire` asks for.
+/// The purpose of an `acquire`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Purpose {
-    /// The lock, if it is free.
+    /// Take the lock if it is free.
     Take,
-    /// The same after all faults were healed, when every earlier lease has to end.
+    /// Take the lock after all faults are healed, when every earlier lease must expire.
     TakeAtEnd,
-    /// A renewal of the lease of the hold.
+    /// Renew the holder's lease.
     Renew,
-    /// A new lease for the key of the hold, which has had so many moves before.
+    /// Move the key to a new lease. The value is the number of earlier moves during this hold.
     Move(u64),
 }
 
-/// The number of an `acquire`: the hold in the last nine digits, and the purpose before them. If the op grants a lease,
-/// this number is its id and the value of the key.
+/// The decoded value of an `acquire`. The last nine digits identify the hold, and the leading digits encode
+/// the purpose. If the op grants a lease, the whole number is both the lease ID and the key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Claim {
     hold: u64,

@@ -1,5 +1,7 @@
-//! A lock is taken and released as in the workload `lock`. A holder that extends its hold first reads which lease it has.
-//! Then it renews that lease, or grants another and puts the key with it.
+//! Translates lease ops into store requests.
+//!
+//! Locks are taken and released as in the `lock` workload. To extend its hold, a holder first reads its
+//! current lease ID. It then either renews that lease, or grants a new lease and attaches the key to it.
 
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -15,18 +17,18 @@ use crate::store::{
     Revision, Step, Txn,
 };
 
-/// What the call in flight is for.
+/// The step of an op whose request is in flight.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// Taking or releasing the lock.
     Lock(<Locks as Asking>::Open),
-    /// Reading the lease of the hold.
+    /// Reading the holder's current lease ID.
     Reading,
-    /// Renewing it.
+    /// Renewing the lease.
     Renewing,
     /// Granting the next lease. The key was last changed at this revision.
     Granting(Revision),
-    /// Putting the key with that lease.
+    /// Attaching the key to the new lease.
     Moving,
 }
 
@@ -88,7 +90,7 @@ impl Asking for Leases {
     }
 }
 
-/// What a holder does when it has read its lock.
+/// Starts the renewal or move, if the read shows that the client still holds the lock.
 fn extend(claim: Claim, name: &str, reply: Reply) -> Result<Advance<Leases>, InvalidResponse> {
     let lost = Break(Outcome::Ok(Ret::Refused));
     let Some(found) = only(reply.range()?, name)? else { return Ok(lost) };
