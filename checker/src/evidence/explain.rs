@@ -1,8 +1,8 @@
 //! Describes a contradiction in one sentence that a person can check by eye.
 //!
-//! The search leaves the shortest prefix without an order, and the op whose answer ends it, the *culprit*:
-//! without that answer there would be an order. [`Model::explain`] says what contradicts it. Here are the
-//! explanation for data types that have none of their own, and the phrases that all share.
+//! The search finds the shortest prefix that is not linearizable. The op whose response ends that prefix is
+//! the *culprit*, and [`Model::explain`] describes what contradicts it. This module has the default
+//! explanation and the formatting helpers that all data types share.
 
 use history::{Attempt, Operation};
 
@@ -12,21 +12,21 @@ use crate::shared_sort::SharedSort as _;
 use crate::span::{Span, all_spans};
 use crate::verdict::{Standing, WitnessOp};
 
-/// A prefix of one key's ops that no order explains.
+/// A prefix of one key's ops that is not linearizable.
 pub struct Refuted<'a, M: Model> {
     /// The model.
     pub model: &'a M,
-    /// What the key held before the first op.
+    /// The key's state before the first op.
     pub initial: M::State,
-    /// The ops invoked in the prefix, as seen from its end, in the order of their invocations; including
-    /// failed ones.
+    /// The ops invoked in the prefix, including failed ops, in invocation order. Ops that are acknowledged
+    /// after the prefix count as open.
     pub spans: Vec<Span<'a, M::Op>>,
     /// The op whose acknowledgement ends the prefix, as an index into `spans`.
     pub culprit: usize,
     /// States that were possible where the search got stuck.
     pub states: Vec<M::State>,
-    /// The few ops that contradict each other by themselves. `None` while they are still being searched for:
-    /// then the explanation serves as a hint which ones to try first.
+    /// The reduced set of ops that contradict each other. `None` before the reduction, which uses a
+    /// preliminary explanation to choose the ops to try first.
     pub contradiction: Option<Contradiction>,
 }
 
@@ -58,8 +58,8 @@ impl<'a, M: Model> Refuted<'a, M> {
         &self.spans[self.culprit]
     }
 
-    /// Of the acknowledged ops that are `wanted`: the last one that ended before the culprit began; if there
-    /// is none, the last one that ended at all.
+    /// Finds the last acknowledged op that matches `wanted` and completed before the culprit was invoked.
+    /// Falls back to the matching op that completed last. Never returns the culprit.
     pub fn last_before(&self, mut wanted: impl FnMut(&Span<'a, M::Op>) -> bool) -> Option<usize> {
         self.last_wanted(&mut wanted)
     }
@@ -82,7 +82,7 @@ impl<'a, M: Model> Refuted<'a, M> {
     }
 }
 
-/// An explanation from only the last answer and the states that were possible before it.
+/// Explains a contradiction using only the culprit's result and the states that were possible before it.
 pub(crate) fn by_states<O: Operation>(culprit: &Span<'_, O>, states: &[String]) -> String {
     let states = if states.is_empty() { "one that is not known".to_owned() } else { states.join(" or ") };
     let answered = answered_op(culprit, written_answer);
@@ -109,8 +109,8 @@ pub(crate) fn in_general<M: Model>(refuted: &Refuted<'_, M>) -> Explanation {
 /// A sentence describes at most this many other ops.
 const MAX_LISTED: usize = 8;
 
-/// Lists the needed ops one after the other. This works for every data type, once it is known which ops are
-/// needed; a sentence made for two or three particular ops is better.
+/// Explains a contradiction by listing the needed ops. Returns `None` if they aren't known yet. This works
+/// for every data type, but a sentence written for a specific anomaly is clearer.
 pub(crate) fn among_themselves<M: Model>(
     refuted: &Refuted<'_, M>,
     statement: impl Fn(&Span<'_, M::Op>) -> String,
@@ -153,31 +153,31 @@ fn list(
     Some(Explanation { sentence, named: others })
 }
 
-/// Such as "process 1's write 9 on n2 (index 37) was answered 9".
+/// Describes an op and its result, such as "process 1's write 9 on n2 (index 37) returned 9".
 fn answered_op<O: Operation>(span: &Span<'_, O>, show: impl Fn(&O, &O::Ret) -> String) -> String {
     let answer = span.ret().map_or_else(String::new, |ret| show(&span.attempt.op, ret));
     format!("{} returned {answer}", op_name(span))
 }
 
-/// Such as "process 1's write 9 on n2 (index 37)".
+/// Describes an op, such as "process 1's write 9 on n2 (index 37)".
 fn op_name<O: Operation>(span: &Span<'_, O>) -> String {
     let asked = span.attempt.op.ask();
     let value = if asked.value.is_null() { String::new() } else { format!(" {}", asked.value) };
     format!("process {}'s {}{value}{} {}", span.attempt.process, asked.f, place("on", span), index(span))
 }
 
-/// The `result` of the line with this answer, or else its `value`.
+/// Formats a response as the history records it: its `result` field if present, or else its `value`.
 pub(crate) fn written_answer<O: Operation>(op: &O, ret: &O::Ret) -> String {
     let answered = op.answer(ret);
     answered.result.unwrap_or(answered.value).to_string()
 }
 
-/// Such as " on n2", if the node is known.
+/// Formats the op's node, such as " on n2". Empty if the node is unknown.
 pub(crate) fn place<O: Operation>(preposition: &str, span: &Span<'_, O>) -> String {
     span.attempt.node.map_or_else(String::new, |node| format!(" {preposition} {node}"))
 }
 
-/// Where to find an op in the history: the line of its acknowledgement, or else of its invocation.
+/// Formats an op's position in the history: its acknowledgement line, or else its invocation line.
 pub(crate) fn index<O: Operation>(span: &Span<'_, O>) -> String {
     match span.to() {
         Some(to) => format!("(index {to})"),
@@ -186,7 +186,7 @@ pub(crate) fn index<O: Operation>(span: &Span<'_, O>) -> String {
     }
 }
 
-/// An op as a part of the evidence.
+/// Converts a span to a [`WitnessOp`].
 pub(crate) fn witness_op<O: Operation>(span: &Span<'_, O>, needed: bool, named: bool) -> WitnessOp {
     let Attempt { process, node, op, .. } = span.attempt;
     let asked = op.ask();

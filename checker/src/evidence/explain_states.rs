@@ -1,8 +1,7 @@
-//! Explains a contradiction between many ops by the states that were possible.
+//! Explains a contradiction that involves many ops by listing the possible states.
 //!
-//! An old balance is wrong only because of all the transfers before it, and a list of forty ops is
-//! unreadable. But the search knows which states were possible where it got stuck, and these are quickly
-//! named.
+//! For example, a stale balance is wrong only because of all the transfers before it, and a list of forty ops
+//! is unreadable. It is shorter to list the states that were possible where the search got stuck.
 
 use crate::evidence::explain::{Explanation, Refuted, among_themselves};
 use crate::interface::Model;
@@ -13,7 +12,7 @@ const FEW_OPS: usize = 5;
 /// Up to this many states are named.
 const FEW_STATES: usize = 4;
 
-/// Lists the ops that contradict each other if they are few, or else the possible states if these are few.
+/// Lists the contradicting ops, unless there are many ops and only a few possible states to list instead.
 pub(crate) fn few_ops_or_states<M: Model>(
     refuted: &Refuted<'_, M>,
     statement: impl Fn(&Span<'_, M::Op>) -> String,

@@ -1,4 +1,4 @@
-//! What a verdict rests on: orders that can be verified, and the few ops that contradict each other.
+//! The evidence for a verdict: a verifiable linearization, or a small set of ops that contradict each other.
 
 pub(crate) mod certificate;
 pub(crate) mod diagnosis;

@@ -1,16 +1,17 @@
-//! Whether a history could have shown a violation at all.
+//! Checks that a history has enough successful ops to make a *valid* verdict meaningful.
 //!
-//! A history in which nothing was acknowledged contradicts nothing, and says nothing about the system. So the
-//! verdict on it is *unknown*, never *valid*. The same rule holds for real runs, simulated ones and recorded
-//! histories. It requires:
+//! A history with no acknowledged ops has no contradiction, but says nothing about the system. Its verdict is
+//! therefore *unknown*. Real runs, simulated runs and recorded histories must all meet these conditions:
 //!
-//! * An acknowledged op. If clients asked for writes, an acknowledged write; the same for reads. An op that was
-//!   answered with a refusal is neither, and a transaction is what its steps are: see [`Operation::is_write`].
-//! * If clients have hidden events of an event store, an answered read of all events, which shows them.
-//! * If faults lasted while clients were active, an op that was invoked and acknowledged during one. All service
-//!   may stop during faults that together take away a quorum or a [dependency](CallGraph), that last no longer
-//!   than an election may take, that replace a member, or that a user's command causes. Then instead a write
-//!   acknowledged before such a fault, and another one after it.
+//! * Some op was acknowledged. If clients invoked writes, a write succeeded, and likewise for reads. Rejected
+//!   ops don't count, and a transaction is classified by its steps: see [`Operation::is_write`].
+//! * If clients hid events in an event store, a read of all events returned, because it includes hidden
+//!   events.
+//! * If faults overlapped client activity, some op was invoked and acknowledged during a fault.
+//!
+//! Some faults are allowed to stop all service: faults that together remove a quorum or a
+//! [dependency](CallGraph), faults no longer than an election, membership changes, and user-defined commands.
+//! For these, it is enough that one write was acknowledged before the fault and another after it.
 //!
 //! The times of faults are read from the nemesis lines that our runs write. For other histories only the
 //! first two conditions apply.
@@ -27,7 +28,8 @@ use serde_json::Value;
 use crate::events::ALL;
 pub use excerpt::Excerpt;
 
-/// Why a history without a contradiction proves nothing; `None` if it could have shown one.
+/// Returns the reason why a history is too weak to count as valid, or `None` if it could have shown a
+/// violation.
 pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     missing_successes(history).or_else(|| hidden_events(history)).or_else(|| idle_under_faults(history))
 }
@@ -51,7 +53,7 @@ fn missing_successes<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     tally.missing()
 }
 
-/// Whether clients have hidden events, and no read of all events shows which.
+/// Returns a reason if clients may have hidden events and no read of `$all` returned.
 fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     for attempt in &history.attempts {
         let is_of_all = matches!(&attempt.key, Some(key) if key.as_str() == ALL);
@@ -74,7 +76,7 @@ fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     None
 }
 
-/// Which sorts of ops there are.
+/// The kinds of op seen so far.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Sorts {
     any: bool,
@@ -90,18 +92,18 @@ impl Sorts {
     }
 }
 
-/// Which kinds of ops clients asked for, and which were acknowledged. This part of the rule can be applied
-/// line by line; for the whole rule, see [`Excerpt`].
+/// Tracks which kinds of op were invoked and which were acknowledged. This checks the module's first
+/// condition incrementally. See [`Excerpt`] for checking all conditions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     asked: Sorts,
     acknowledged: Sorts,
-    /// Answered, but with a refusal.
+    /// The kinds of op that returned a rejection.
     refused: Sorts,
 }
 
 impl Tally {
-    /// Counts an op that a client asks for.
+    /// Records an invoked op.
     pub fn asked<O: Operation>(&mut self, op: &O) {
         self.asked.add(op);
     }
@@ -115,7 +117,7 @@ impl Tally {
         if op.is_refused(ret) { self.refused.add(op) } else { self.acknowledged(op) }
     }
 
-    /// Whether more ops make no difference.
+    /// True if a read and a write have succeeded, so further ops can't change the result.
     fn is_complete(self) -> bool {
         self.acknowledged.read && self.acknowledged.write
     }
@@ -177,7 +179,7 @@ pub(crate) struct Window {
     /// The times of these lines, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: u64,
-    /// The last line of its heal. Restarted nodes are down until then.
+    /// The last line of the fault's heal. Restarted nodes count as down until then.
     healed: u64,
 }
 
@@ -185,7 +187,7 @@ pub(crate) struct Window {
 #[derive(PartialEq)]
 enum Cause {
     BuiltIn(Fault),
-    /// A fault of the user, with its nodes. What it does to them is not known.
+    /// The name and target nodes of a user-defined fault, whose effect is unknown.
     Command(String, Nodes),
 }
 
@@ -199,7 +201,7 @@ impl Cause {
         Some(Cause::Command(name.to_owned(), nodes))
     }
 
-    /// The fault, unless it may stop all service whatever quorum it leaves.
+    /// Returns the fault, or `None` if it may stop all service even when a quorum remains.
     fn predictable(&self) -> Option<&Fault> {
         match self {
             Cause::BuiltIn(Fault::Membership { .. }) | Cause::Command(..) => None,
@@ -220,7 +222,7 @@ impl fmt::Display for Cause {
     }
 }
 
-/// The value of the field `by` in the lines about a fault of the user.
+/// The value of the `by` field in the nemesis lines of a user-defined fault.
 pub const BY_COMMAND: &str = "command";
 
 /// How long a cluster may need to notice that its leader is gone and to elect another one, in nanoseconds.
@@ -304,7 +306,7 @@ fn calls(nemesis: &[NemesisOp]) -> Option<Vec<Link>> {
     serde_json::from_value(line.value.clone()).ok()
 }
 
-/// Every node that clients asked or that a fault names.
+/// Returns every node that received an op or that a fault names.
 fn nodes(ops: &[Timing], nemesis: &[NemesisOp]) -> Nodes {
     let asked: BTreeSet<_> = ops.iter().filter_map(|op| op.node).collect();
     let asked = asked.iter().filter_map(|node| node.to_string().parse::<NodeId>().ok());
@@ -312,8 +314,8 @@ fn nodes(ops: &[Timing], nemesis: &[NemesisOp]) -> Nodes {
     asked.chain(named).collect()
 }
 
-/// The faults of a history: each has a line when it is asked for, one with the evidence when it has taken effect, and
-/// the same two for its end.
+/// Pairs nemesis lines into fault windows. A fault logs one line when it is requested, and another with the
+/// evidence once it has taken effect. Its heal logs two lines in the same way.
 pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
     let mut windows: Vec<Window> = Vec::new();
     for line in nemesis {
@@ -340,10 +342,10 @@ pub(crate) fn windows(nemesis: &[NemesisOp], lines: u64) -> Vec<Window> {
     windows
 }
 
-/// How the names of lines begin that end a fault.
+/// The name prefix of nemesis lines that heal a fault.
 pub(crate) const HEAL: &str = "heal-";
 
-/// The fault that a nemesis line is about, if it is one of ours.
+/// Parses the built-in fault that a nemesis line injects or heals.
 pub(crate) fn fault(line: &NemesisOp) -> Option<Fault> {
     let mut fields = line.value.as_object()?.clone();
     fields.remove("evidence");
@@ -362,7 +364,7 @@ mod tests {
     use crate::register::{Op, Ret};
     use crate::testing::random::history;
 
-    /// Ops and faults one after the other.
+    /// A step in a sequential test history.
     #[derive(Clone, Copy)]
     enum Event {
         Wrote(bool),
@@ -376,7 +378,7 @@ mod tests {
         reason_for_events_apart(events, 2 * ELECTION_TIME)
     }
 
-    /// The reason for events that are `apart` nanoseconds from each other.
+    /// Runs `unproven` on events that are `apart` nanoseconds apart.
     fn reason_for_events_apart(events: &[Event], apart: u64) -> String {
         reason_with(events, apart, |event| match event {
             Wrote(_) => (Op::Write(1), Ret::Written),
@@ -384,7 +386,7 @@ mod tests {
         })
     }
 
-    /// The same, where `op_of` says which op and answer stand for a write and for a read.
+    /// Runs `unproven` on the events, using `op_of` to create the op and result for each write and read.
     fn reason_with<O: Operation>(
         events: &[Event],
         apart: u64,
@@ -463,7 +465,7 @@ mod tests {
         assert!(reasons.len() > 10 && left_out > 1000, "{left_out} ops were left out; {reasons:?}");
     }
 
-    /// Ops of three clients that overlap each other and the faults. Few of them are answered.
+    /// Generates ops of three clients that overlap each other and the faults. Most ops fail.
     fn random_lines(rng: &mut rand_chacha::ChaCha8Rng) -> Vec<Line<Op, Ret>> {
         let (mut writer, mut lines) = (Writer::new(std::io::sink()), Vec::new());
         let (mut open, mut is_down) = ([None; 3], [false; 3]);
@@ -523,7 +525,8 @@ mod tests {
         assert_eq!(reason_for(&[Wrote(true), Begin(&["n3"]), End(&["n3"]), begin, Read(true), end]), "");
     }
 
-    /// A write, a kill of n3 for 5 s with a read that is invoked before or during it, and another write.
+    /// Runs `unproven` on a write, a 5 s kill of n3, and another write. A read completes during the kill, and
+    /// is invoked either before or during it.
     fn reason_for_kill(layout: &[(&str, Value)], read_begins_during: bool) -> Option<String> {
         let (mut writer, mut pairing) = (Writer::new(std::io::sink()), Pairing::<Op, Ret>::default());
         let kill = json!({ "nodes": ["n3"] });

@@ -1,35 +1,34 @@
-//! Reduces a prefix that no order explains to the few ops that contradict each other.
+//! Reduces a non-linearizable prefix to a few ops that contradict each other.
 //!
-//! A prefix of a thousand ops without an order is evidence, but not readable, and most of its ops are
-//! irrelevant. They cannot just be removed: without a write that took effect, a correct history may look
-//! broken. Instead the prefix is *weakened*, so that every order which explains the original also explains
-//! what is left:
+//! A prefix of a thousand ops is unreadable, and most of its ops are irrelevant. They can't simply be
+//! removed, because a correct history may look invalid without one of its writes. Instead, the prefix is
+//! *weakened* in two ways that never rule out a linearization:
 //!
-//! - An answer may be ignored: then the op may have taken effect at any time after its invocation, or never.
-//!   The ops whose answers are kept are the *needed* ones. If there still is no order, they contradict each
-//!   other *whatever the other ops did*.
-//! - The past may be ignored: ops that ended before some line are removed, those in flight there may have
-//!   taken effect or not, and the key may hold whatever any op could have left.
+//! - Ignoring an op's result. The op may then take effect at any time after its invocation, or never. The ops
+//!   whose results are kept are called *needed*. If there is still no linearization, they contradict each
+//!   other regardless of the other results.
+//! - Ignoring the history before some line. Ops that completed earlier are removed, ops in flight may or may
+//!   not take effect, and the key may start in any state that the earlier ops could have produced.
 //!
-//! Ignoring more answers can only make it easier to find an order. So few tests are enough to find a minimal
-//! set of answers (`QuickXplain`, Junker 2004): if one half of the answers is contradictory by itself, drop
-//! the other half; otherwise find what is needed of one half given the other, and then the reverse. For `k`
-//! needed ops among `n` this takes about `k · log n` tests, and in the end every remaining answer is needed.
-//! Which minimal set is found depends on which half is preferred: first the ops that the data type's own
-//! explanation names, so that the sentence and the picture show the same ops, then those that ended last.
+//! Ignoring more results can only make a linearization easier to find, so divide and conquer finds a minimal
+//! set (`QuickXplain`, Junker 2004). If one half of the results is contradictory by itself, drop the other
+//! half. Otherwise, minimize each half in turn while keeping the other. For `k` needed ops among `n`, this
+//! takes about `k · log n` tests.
+//!
+//! There may be several minimal sets. We prefer the ops that the data type's explanation names, so that the
+//! sentence and the diagram agree, and then the ops that completed last.
 //!
 //! Five starting points are tried, the cheapest first:
 //!
 //! 1. the ops that the explanation names, in the whole prefix;
 //! 2. the same ops, ignoring what came before one of them began;
 //! 3. the contradiction that a rule or a precheck has found, which needs no test; if it is long, 4 comes first;
-//! 4. the latest line after which there is any contradiction, and what is needed after it; it is searched
-//!    from the end backwards, so that the cost depends on its distance from the end and not on the length of
-//!    the history;
-//! 5. what is needed of the whole prefix.
+//! 4. the shortest contradictory suffix, which is found by searching backwards, so that the cost depends on
+//!    its length and not on the length of the history;
+//! 5. all ops of the prefix.
 //!
-//! When the budget ends, every remaining test counts as "there may be an order". What is left then is still a
-//! contradiction, but perhaps not a minimal one.
+//! Once the budget runs out, every remaining test assumes that a linearization may exist. The result is still
+//! a contradiction, but may not be minimal.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -44,27 +43,27 @@ use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::testing::Mutant;
 
-/// Ops that no order explains, whatever the other ops of their prefix did.
+/// Ops whose results contradict each other, regardless of the other results in their prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Contradiction {
-    /// Indexes into [`Refuted::spans`], rising. The answers of these ops are needed; no others are.
+    /// The ops whose results form the contradiction, as ascending indexes into [`Refuted::spans`].
     pub needed: Vec<usize>,
-    /// The line before which nothing is needed, if there is one.
+    /// If set, the contradiction doesn't depend on the history before this line.
     pub since: Option<u64>,
-    /// Whether every one of the answers is needed.
+    /// True if ignoring any one of the results is known to remove the contradiction.
     pub minimal: bool,
 }
 
-/// The least time for shrinking, however fast the check was and however little of its time limit is left.
+/// The minimum time limit for the reduction, even if the check was fast or has used up its own limit.
 const LEAST_TIME: Duration = Duration::from_secs(1);
 
-/// One test may take this fraction of the remaining time, so that a hard one leaves time for others.
+/// One test may take `1 / TEST_SHARE` of the remaining time, so that a hard test leaves time for others.
 const TEST_SHARE: u32 = 4;
 
-/// A contradiction between more ops than this is not readable, so the search for it ends.
+/// The reduction gives up once more ops than this are needed, because the result would be unreadable.
 pub(crate) const MOST_NEEDED: usize = 64;
 
-/// The reduction of one prefix. It knows only when ops began and ended.
+/// The state of one reduction. It holds only the ops' intervals, and reaches the model through `tests`.
 pub(crate) struct Shrink<'s> {
     lines: Vec<Lines>,
     /// The op whose acknowledgement ends the prefix.
@@ -72,13 +71,13 @@ pub(crate) struct Shrink<'s> {
     tests: &'s dyn Tests,
     setup: Setup,
     meter: Meter,
-    /// Whether a test was given up since the last call of [`Shrink::reduced`].
+    /// True if a test was abandoned since the last call to [`Shrink::reduced`].
     gave_up: Cell<bool>,
     /// How many ops are known to be needed.
     known_needed: Cell<usize>,
 }
 
-/// When an op began and ended.
+/// The invocation and completion lines of an op.
 #[derive(Clone, Copy)]
 struct Lines {
     from: u64,
@@ -86,40 +85,40 @@ struct Lines {
     failed: bool,
 }
 
-/// The ops that a test is about.
+/// The ops that a test includes.
 #[derive(Clone)]
 struct Scope {
-    /// Indexes into [`Refuted::spans`], rising.
+    /// Ascending indexes into [`Refuted::spans`].
     ops: Vec<usize>,
     since: Option<u64>,
 }
 
-/// An op of a test, and whether its answer counts.
+/// An op's index, and whether the test keeps its result.
 type Weakened = (usize, bool);
 
-/// What the data type must say for the reduction.
+/// The model-specific operations that the reduction needs.
 trait Tests {
-    /// Whether it is known what the ops before this line can have left.
+    /// True if the model can list the possible states at line `since`.
     fn can_begin(&self, since: u64) -> bool;
 
-    /// The ops that can make a difference.
+    /// Returns the ops that can affect the outcome of a test.
     fn thinned(&self, ops: &[Weakened]) -> Vec<usize>;
 
-    /// Whether these ops have no order; `None` if the budget ran out.
+    /// Tests whether these ops have no linearization. Returns `None` if the budget runs out.
     fn has_no_order(&self, ops: &[Weakened], since: Option<u64>, meter: &Meter) -> Option<bool>;
 }
 
-/// The methods with which a checker decides.
+/// The rules, precheck and search settings that a checker uses.
 pub(crate) struct Methods<M: Model + 'static> {
     pub rules: &'static [Rule<M>],
     pub precheck: Option<&'static Precheck<M>>,
     pub setup: Setup,
 }
 
-/// The smallest contradiction in a prefix that can be found. The ops in `named` are tried first, and then the
-/// contradiction that is `known` already.
+/// Reduces a prefix to as small a contradiction as it can find. Tries the ops in `named` first, and then the
+/// `known` contradiction.
 ///
-/// May take twice the time of the check so far, out of the remaining budget, but always at least a second.
+/// The time limit is twice the check's elapsed time, capped by the remaining budget, but at least a second.
 pub(crate) fn smallest<M: Model>(
     refuted: &Refuted<'_, M>,
     methods: Methods<M>,

@@ -171,7 +171,8 @@ impl<O: Operation> Evidence<'_, O> {
         let mut anomalies = Vec::new();
         for (rank, objection) in self.objections.iter().enumerate() {
             let Some(isolation) = &objection.isolation else { continue };
-            // A lost write causes almost every kind of cycle. Only the worst anomaly gets the benefit of the doubt.
+            // A lost write causes almost every kind of cycle. So an anomaly that reads a damaged key counts
+            // as a symptom, unless it is the worst one.
             let follows_loss = rank > 0
                 && isolation.can_follow_from_missed_write
                 && objection.ops.iter().any(reads_damaged_key);
@@ -196,7 +197,8 @@ impl<O: Operation> Evidence<'_, O> {
         self.flaw_of(objection).is_none() && (involved.next().is_some() || (blames_read && has_assignment))
     }
 
-    /// True if a miss is an anomaly. Some models allow stale reads, so in doubt the checker must have objected to one.
+    /// True if missed writes count as anomalies. Some models allow stale reads, so unless this model is known
+    /// to forbid them, the checker must have objected to a miss.
     fn are_misses_anomalies(&self) -> bool {
         let isolation = self.assessment.isolation_anomaly.as_ref();
         self.assessment.has_standard_model
@@ -222,7 +224,7 @@ impl<O: Operation> Evidence<'_, O> {
         figure.map(Anomaly::from)
     }
 
-    /// Returns a stale read and a miss with an unknown fate, as far as the history has them.
+    /// Returns up to one stale read and one miss with an unknown fate.
     fn other_misses(&self, has_loss: bool) -> Vec<Anomaly<'_>> {
         let isolation = self.assessment.isolation_anomaly.as_ref();
         if !self.are_misses_anomalies() || isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {

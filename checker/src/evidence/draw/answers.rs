@@ -21,10 +21,10 @@ use crate::evidence::draw::words::{counted, duration, escaped, grouped};
 use crate::evidence::names::Names;
 use crate::verdict::Witness;
 
-/// An outage is highlighted from this length on, in nanoseconds.
+/// The minimum length of a highlighted outage, in nanoseconds.
 const LONG_OUTAGE: u64 = 1_000_000_000;
 
-/// An answer names this many faults, and otherwise counts them.
+/// The maximum number of faults that an answer lists by name. With more faults, it gives only their count.
 const MAX_NAMED: usize = 2;
 
 /// The measurements of a run. All times are on the clock of its history.
@@ -53,14 +53,14 @@ pub(super) struct NewLeader {
 /// One question with its answer.
 struct Answer {
     question: &'static str,
-    /// `bad`, `warning`, `good` or `plain`: a class of the style sheet.
+    /// The CSS class: `bad`, `warning`, `good` or `plain`.
     tone: &'static str,
     short: String,
     detail: String,
 }
 
 impl<'a> Answers<'a> {
-    /// `word` is the verdict of the run.
+    /// Measures a history. `word` is the run's verdict, such as `valid`.
     pub(super) fn of<O: Operation>(
         history: &History<O, O::Ret>,
         word: &str,
@@ -133,7 +133,7 @@ impl<'a> Answers<'a> {
             let detail = "A read missed a write. The history doesn't show whether the write was lost or the read was stale.";
             ("warning", "Possibly".to_owned(), detail.to_owned())
         } else if !self.is_valid || kept == 0 {
-            // A finding may prove a loss that the reads don't show, as an invariant of the user can.
+            // A finding, such as a violated user invariant, may prove a loss that the reads don't show.
             return None;
         } else if kept == acknowledged {
             ("good", "No".to_owned(), format!("The last reads confirm {} of {all}.", grouped(kept as u64)))

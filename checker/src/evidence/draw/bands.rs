@@ -1,4 +1,5 @@
-//! Faults as bands of a picture, from the first line of a fault to the last line of its end.
+//! Pairs nemesis lines into the fault intervals that figures draw as bands, from injection to the end of the
+//! heal.
 
 use history::NemesisOp;
 use serde::Serialize;
@@ -8,12 +9,12 @@ use crate::evidence::draw::imported_faults;
 use crate::evidence::draw::text::shortened;
 use crate::evidence::proof::{CALLS, HEAL, INTERRUPTED, INVARIANTS, ROLES, fault};
 
-/// A fault, or a wait of the nemesis.
+/// A fault, or a period in which the nemesis waited.
 #[derive(Serialize)]
 pub(crate) struct Fault {
-    /// Such as `partition n1 | n2 n3 (hold)`.
+    /// The full description, such as `partition n1 | n2 n3 (hold)`.
     pub(crate) name: String,
-    /// The name without how the fault is done.
+    /// The description without the fault's parameters.
     pub(crate) label: String,
     tip: String,
     /// The lines at which it begins and ends.
@@ -29,7 +30,8 @@ pub(crate) struct Fault {
     pub(crate) kind: String,
     #[serde(skip)]
     pub(crate) on: Value,
-    /// When it was in effect. A power failure lets syncs hang for a while before it kills the node.
+    /// The time at which the fault took effect. For example, a power failure stalls syncs before it kills the
+    /// node.
     #[serde(skip)]
     pub(crate) confirmed: u64,
     /// When its heal began. A killed node is restarted then, but the fault only ends when the node responds.
@@ -78,7 +80,7 @@ impl<'a> Band<'a> {
     }
 }
 
-/// True if only our own runs write such lines.
+/// True if the lines were written by this harness rather than imported.
 fn are_ours(lines: &[&NemesisOp]) -> bool {
     let has_heals = lines.iter().any(|line| line.f.starts_with(HEAL));
     lines.iter().any(|line| line.f == "await-health" || line.value.get("evidence").is_some())
@@ -97,7 +99,7 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
         if let Value::Object(fields) = &mut on {
             fields.remove("evidence");
         }
-        // These have one line for their beginning and one for their end.
+        // These operations log their start and their end under the same name.
         let waits = f.starts_with("await") || f == "restart-all";
         let known = bands.iter_mut().rfind(|band| band.f == f && (waits || band.on == on));
         match known {
@@ -131,7 +133,7 @@ pub(super) fn are_all_healed(nemesis: &[NemesisOp]) -> bool {
     !bands.is_empty() && bands.iter().all(|band| band.is_healed)
 }
 
-/// All faults of a history, in the order of their beginnings.
+/// Returns all faults of a history, ordered by start.
 pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
     let drawn = bands(nemesis).into_iter().map(|band| {
         let label = format!("{}{}", band.f, nodes_of(&band.on));
@@ -156,7 +158,7 @@ pub(crate) fn faults(nemesis: &[NemesisOp]) -> Vec<Fault> {
     drawn.collect()
 }
 
-/// More links than these would not fit into a label, so they are counted.
+/// The maximum number of links listed in a label. With more links, it shows only their count.
 const MAX_LINKS: usize = 4;
 
 /// The nodes or links of a fault, such as " n4 | n1 n2 n3 n5" or " n2".
@@ -182,7 +184,7 @@ fn nodes_of(on: &Value) -> String {
     named.map_or_else(String::new, |named| format!(" {named}"))
 }
 
-/// How a fault is done, such as " (hold)".
+/// Formats a fault's parameters, such as " (hold)".
 fn details_of(on: &Value) -> String {
     if let Some(request) = on["request"]["name"].as_str() {
         return format!(" ({request})");
@@ -193,7 +195,7 @@ fn details_of(on: &Value) -> String {
     if details.is_empty() { String::new() } else { format!(" ({})", details.join(", ")) }
 }
 
-/// The text, without its end if it is longer than `most`.
+/// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
 fn beginning(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -201,10 +203,10 @@ fn beginning(text: &str, most: usize) -> String {
     }
 }
 
-/// The figures of faults that are percentages.
+/// The fault parameters that are percentages.
 const PERCENTAGES: [&str; 5] = ["drift", "loss", "connections", "duplicate", "reorder"];
 
-/// How a fault is done, such as `drift -50%` or `hold`.
+/// Formats one fault parameter, such as `drift -50%` or `hold`.
 fn detail(name: &str, value: &Value) -> String {
     match value {
         Value::Object(fields) => {

@@ -1,7 +1,7 @@
-//! The data of the charts of a whole run over time: writes, reads, latency and errors.
+//! Computes the time series for a run's charts: writes, reads, latency and errors.
 //!
-//! Every op counts in the column of the time when it ended. The number of columns fits a screen, however long
-//! the run was. A run with few ops has fewer, so that an empty column means something.
+//! Ops are bucketed into columns by completion time. The number of columns is capped to fit a screen. A run
+//! with few ops gets fewer columns, so that they aren't empty just by chance.
 
 use history::{History, Operation};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ pub(super) const MAX_COLUMNS: usize = 240;
 /// The average number of ops in a column, where the limits above allow it.
 const OPS_PER_COLUMN: usize = 16;
 
-/// Lost writes get at most about this many marks; the others would be drawn on top of them.
+/// The approximate limit on markers for lost writes. More markers would overlap.
 const MAX_MARKS: u64 = 1_000;
 
 /// A nemesis line that seems to come more than a day before the first op has no timestamp of its own.
@@ -96,15 +96,15 @@ fn series(mut latencies: Vec<u64>) -> Value {
     json!({ "ok": latencies.len(), "p50": quantile(&latencies, 500), "p99": quantile(&latencies, 990) })
 }
 
-/// The time from the first invocation to the last answer; `None` for a history without times.
+/// Returns the time from the first invocation to the last completion, or `None` if there are no timestamps.
 pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let end = history.attempts.iter().filter_map(|attempt| attempt.completed).map(|at| at.time).max()?;
     let length = end.saturating_sub(start(history));
-    // Readers of formats without times use the numbers of the lines instead.
+    // Parsers for formats without timestamps use line numbers as times.
     (length > history.lines.max(1_000_000)).then_some(length)
 }
 
-/// The time of the first op or fault. The clocks of recorders may have begun long before.
+/// Returns the time of the first op or fault. The recorder's clock may have started much earlier.
 pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     let first_op = history.attempts.iter().map(|attempt| attempt.invoked.time).min().unwrap_or_default();
     let faults =
@@ -112,7 +112,7 @@ pub(crate) fn start<O: Operation>(history: &History<O, O::Ret>) -> u64 {
     faults.filter(|time| first_op.saturating_sub(*time) < MAX_LEAD_TIME).fold(first_op, u64::min)
 }
 
-/// The smallest value that at least `permille` of a thousand values do not exceed.
+/// Returns a nearest-rank quantile. For example, a `permille` of 990 gives the 99th percentile.
 fn quantile(sorted: &[u64], permille: usize) -> Option<u64> {
     let rank = (sorted.len() * permille).div_ceil(1000).max(1);
     sorted.get(rank - 1).copied()

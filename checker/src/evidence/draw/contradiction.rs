@@ -1,4 +1,4 @@
-//! The data of the figure below the headline, which shows the few ops that the explanation is about.
+//! Computes the figure below the headline, which shows the ops that the explanation refers to.
 
 use history::{History, Operation};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub(super) fn figure<O: Operation>(
     names: &Names,
 ) -> Value {
     let witness = anomaly.witness();
-    // Keep the ops that the contradiction needs, and of those the latest.
+    // Prefer the ops that the contradiction needs, and then the most recent ops.
     let culprit = witness.culprit().map(|op| op.invoked);
     let mut ops: Vec<&WitnessOp> = witness.ops.iter().collect();
     ops.shared_sort_by_key(|op| (Some(op.invoked) == culprit, op.needed, op.named, op.invoked));

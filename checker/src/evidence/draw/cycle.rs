@@ -1,4 +1,4 @@
-//! The data of the figure that shows a cycle of transactions as a graph.
+//! Computes the figure that shows a cycle of transactions as a graph.
 //!
 //! The [`Witness`] has the transactions with their steps, and the [`IsolationAnomaly`](crate::IsolationAnomaly) has the
 //! dependencies between them. An anomaly without a cycle has no figure.
@@ -25,7 +25,7 @@ const MAX_TEXT: usize = 24;
 pub(super) struct Figure {
     /// The name of the anomaly, such as `G2-item`.
     kind: String,
-    /// For a proof by cases: what they are about.
+    /// The premise of a proof by cases.
     premise: Option<String>,
     /// Each transaction comes before the next, and the last before the first.
     cycles: Vec<Vec<Node>>,
@@ -46,7 +46,7 @@ struct Node {
     is_assumed: bool,
 }
 
-/// The kind of an arrow, as the script knows it.
+/// The kind of dependency, under the name that `cycle.js` expects.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Why {
@@ -61,7 +61,7 @@ enum Why {
 #[derive(Serialize)]
 struct Step {
     text: String,
-    /// The number of the arrow that this step causes.
+    /// The index of the arrow that starts or ends at this step.
     arrow: Option<usize>,
 }
 
@@ -85,7 +85,7 @@ impl Figure {
     }
 }
 
-/// The transactions of a cycle; `None` if the edges form none.
+/// Returns the transactions of a cycle, or `None` if the edges don't form a cycle.
 fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool, names: &Names) -> Option<Vec<Node>> {
     let count = edges.len();
     let is_closed = (0..count).all(|place| edges[place].to == edges[(place + 1) % count].from);
@@ -120,11 +120,11 @@ fn nodes(witness: &Witness, edges: &[Dependency], is_case: bool, names: &Names) 
 /// A transaction with its name.
 type Named<'a> = (&'a str, &'a WitnessOp);
 
-/// What makes one transaction come before the next.
+/// The reason why one transaction precedes the next.
 struct Cause {
     why: Why,
     text: String,
-    /// The step of each of the two.
+    /// The indexes of the steps involved, in the earlier and the later transaction.
     steps: [Option<usize>; 2],
 }
 
@@ -187,12 +187,12 @@ impl Cause {
     }
 }
 
-/// Whether a read shows what a write wrote.
+/// True if the read's result is or contains the written value.
 fn shows(read: &Value, write: &Value) -> bool {
     read[2] == write[2] || read[2].as_array().is_some_and(|list| list.contains(&write[2]))
 }
 
-/// Such as "appended 7".
+/// Describes a write step, such as "appended 7".
 fn wrote(step: &Value) -> String {
     format!("{} {}", if step[0] == "append" { "appended" } else { "wrote" }, short(&step[2]))
 }
@@ -206,7 +206,8 @@ fn client(op: &WitnessOp, names: &Names) -> String {
     format!("{}, {outcome}", client_at(names, op.process, op.node))
 }
 
-/// The steps of a transaction. Those that are `marked` with the number of an arrow are never left out.
+/// Formats a transaction's steps. In a long transaction, only the `marked` steps, which have arrows, are
+/// shown.
 fn shown_steps(op: &WitnessOp, marked: [(Option<usize>, usize); 2]) -> Vec<Step> {
     let all = steps(op);
     let mut shown = Vec::new();
@@ -224,7 +225,7 @@ fn shown_steps(op: &WitnessOp, marked: [(Option<usize>, usize); 2]) -> Vec<Step>
     shown
 }
 
-/// Such as `append 7 to x` or `read x → [… 5, 6]`.
+/// Describes a step, such as `append 7 to x` or `read x → [… 5, 6]`.
 fn described(step: &Value) -> String {
     let key = shortened(&plain(&step[1]), MAX_TEXT);
     if step[0] != "r" {
@@ -244,7 +245,7 @@ fn steps(op: &WitnessOp) -> &[Value] {
     op.value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A key as sentences name it: without quotes.
+/// Formats a key without JSON quotes.
 fn plain(key: &Value) -> String {
     key.as_str().map_or_else(|| key.to_string(), str::to_owned)
 }

@@ -32,7 +32,7 @@ pub use crate::evidence::draw::totals::Totals;
 const BEGINNING: &str = include_str!("assets/beginning.html");
 const TEMPLATE: &str = include_str!("assets/page.html");
 const STYLE: &str = include_str!("assets/page.css");
-/// The table of requests omits further rows.
+/// The maximum number of rows in the table of requests.
 const MAX_REQUESTS: usize = 1_000;
 
 /// The script that all figures use, and then one for each figure.
@@ -268,7 +268,7 @@ fn section(heading: &str, lines: &[String]) -> String {
     )
 }
 
-/// Escapes characters that are invisible or change the direction of text, in all texts of the data.
+/// Escapes invisible and bidirectional control characters in all string values of `data`.
 fn make_printable(data: &mut Value) {
     match data {
         Value::String(text) => {
@@ -282,7 +282,7 @@ fn make_printable(data: &mut Value) {
     }
 }
 
-/// Replaces each placeholder by its text. Texts that are filled in are not searched for placeholders.
+/// Replaces each placeholder with its value. The inserted values are not scanned for placeholders.
 fn filled(template: &str, parts: &[(&str, String)]) -> String {
     let mut out =
         String::with_capacity(template.len() + parts.iter().map(|(_, text)| text.len()).sum::<usize>());

@@ -1,4 +1,4 @@
-//! The data of the figure that shows who held a lock when.
+//! Computes the figure that shows which clients held a lock over time.
 
 use serde_json::{Value, json};
 
@@ -7,12 +7,12 @@ use crate::evidence::names::Names;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::Witness;
 
-/// How many holds are drawn before the one that the figure is about, and from that one on.
+/// The number of holds drawn before the hold in focus (`BEFORE`), and starting with it (`AFTER`).
 const BEFORE: usize = 4;
 const AFTER: usize = 24;
 
-/// The holds of one lock around the overlap of the witness; without one, around the first overlap or the first
-/// hold. `null` if no client held a lock.
+/// Returns the holds of one lock around the witness's overlap. Falls back to the first overlap, and then to
+/// the first hold. Returns `null` if no client held a lock.
 pub(super) fn figure(holds: &Holds, witness: Option<&Witness>, names: &Names) -> Value {
     let is_named = |hold: &&Hold| witness.is_some_and(|witness| witness.prefix_ends == hold.from.index);
     let overlap = holds.overlapping().find(is_named).or_else(|| holds.overlapping().next());

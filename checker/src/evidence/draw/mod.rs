@@ -1,4 +1,4 @@
-//! Pictures of histories: what happened when, and which ops contradict each other.
+//! Visualizes histories and the ops that contradict each other.
 //!
 //! [`text`] draws the ops of a witness for a terminal. [`html`] renders the HTML report, which also shows the history
 //! around them. The parts of that report:

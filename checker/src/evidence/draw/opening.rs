@@ -1,7 +1,7 @@
 //! The top of a report: the headline, the sentences that explain it, and the figure that proves it.
 //!
-//! A run brings its findings, and the first one opens the report. A bare history has the anomalies of its
-//! diagnosis. Either way, the words are those of the terminal summary.
+//! The report of a run opens with its first finding. The report of a standalone history uses the anomalies
+//! from its diagnosis. In both cases, the wording matches the terminal summary.
 
 use std::fmt::Write as _;
 

@@ -13,7 +13,7 @@ pub struct RunSummary {
     /// `valid`, `invalid` or `unknown`: the verdict on the run, which may be stricter than the one on its
     /// history.
     pub verdict: String,
-    /// Why it is not valid.
+    /// The reason why the run is not valid.
     pub reason: Option<String>,
     /// The program that was tested.
     pub program: Program,
@@ -23,9 +23,9 @@ pub struct RunSummary {
     pub faults: Vec<RunFault>,
     /// Faults that were requested, but had no effect.
     pub untested: Vec<Untested>,
-    /// What the checkers have found besides their verdict.
+    /// The checkers' observations besides the verdict.
     pub remarks: Vec<String>,
-    /// What clients sent for the ops that contradict each other.
+    /// The requests that clients sent for the ops that contradict each other.
     pub sent: Vec<Sent>,
     /// Commands that repeat the run.
     pub commands: Commands,
@@ -39,7 +39,7 @@ pub struct Program {
     pub system: String,
     /// The version that it reports.
     pub version: Option<String>,
-    /// Its path.
+    /// The path of the executable.
     pub path: Option<String>,
 }
 
@@ -49,7 +49,7 @@ pub struct Program {
 pub struct Leader {
     /// Seconds since the start of the run.
     pub seconds: f64,
-    /// The node that leads from then on.
+    /// The new leader.
     pub leader: String,
 }
 
@@ -57,17 +57,17 @@ pub struct Leader {
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RunFault {
-    /// What was done when, and the evidence that it had an effect.
+    /// A description of the fault, its timing, and the evidence that it had an effect.
     pub text: String,
 }
 
-/// What a client sent for an op.
+/// The requests that a client sent for one op.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Sent {
-    /// The op.
+    /// A description of the op.
     pub op: String,
-    /// Each request.
+    /// The text of each request.
     pub requests: Vec<String>,
 }
 
@@ -77,7 +77,7 @@ pub struct Sent {
 pub struct Untested {
     /// The name of the fault.
     pub fault: String,
-    /// The reason.
+    /// The reason why the fault was not tested.
     pub why: String,
 }
 
@@ -95,7 +95,7 @@ pub struct Commands {
 }
 
 impl Program {
-    /// Such as `etcd 3.5.1 (/usr/bin/etcd)`; empty if nothing is known.
+    /// Describes the program, such as `etcd 3.5.1 (/usr/bin/etcd)`. Empty if nothing is known.
     pub(super) fn described(&self) -> String {
         let version = self.version.as_ref().map_or_else(String::new, |version| format!(" {version}"));
         let path = self.path.as_ref().map_or_else(String::new, |path| format!(" ({path})"));
@@ -115,7 +115,7 @@ impl RunSummary {
         }
     }
 
-    /// What clients sent, as HTML.
+    /// Renders the clients' requests as HTML.
     pub(super) fn sent(&self) -> String {
         let mut out = String::new();
         for Sent { op, requests } in &self.sent {

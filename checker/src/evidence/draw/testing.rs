@@ -1,4 +1,4 @@
-//! Histories for the tests of the page.
+//! Builds histories for tests of the HTML report.
 
 use history::{History, Operation, Reader};
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ impl Script {
         self
     }
 
-    /// An op of a new process, which begins and ends at these times.
+    /// Adds an op on a new process, with these invocation and completion times.
     pub(crate) fn op(&mut self, times: [u64; 2], outcome: &str, f: &str, value: &Value) -> &mut Script {
         self.op_of(self.lines.len(), times, outcome, f, value)
     }
@@ -60,13 +60,13 @@ impl Script {
         self
     }
 
-    /// A fault of node n1 between these times.
+    /// Adds a fault on node n1 between these times.
     pub(crate) fn fault(&mut self, [from, to]: [u64; 2], f: &str) -> &mut Script {
         let nodes = json!({ "nodes": ["n1"] });
         self.nemesis(from, f, &nodes).nemesis(to, &format!("heal-{f}"), &nodes)
     }
 
-    /// The line with which a run records that the cluster has recovered. The final reads follow it.
+    /// Records that the cluster has recovered. Later reads are final reads.
     pub(crate) fn recover(&mut self, time: u64) -> &mut Script {
         self.nemesis(time, "await-health", &json!({ "healthy": true }))
     }

@@ -1,7 +1,7 @@
 //! Draws a witness for the terminal.
 //!
-//! Each op has a row, from its invocation to its end. Only lines of the history on which one of them begins
-//! or ends have a column. So the picture shows the order of these lines, and not the time between them.
+//! Each op is a bar from its invocation to its completion. Only those events get a column, so the diagram
+//! shows their order but not the time between them.
 //!
 //! ```text
 //! • process 0 at n1  ├─write 1─┤                           0 to 1
@@ -20,31 +20,32 @@ use crate::evidence::names::Names;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
-/// The greatest width of a picture.
+/// The maximum width of a diagram, in characters.
 const WIDTH: usize = 100;
 
-/// The greatest number of rows. If there are more ops, those that ended last are drawn.
+/// The maximum number of rows. If there are more ops, needed ops are preferred, and then those that ended
+/// last.
 const ROWS: usize = 16;
 
-/// The same limits for a summary, which indents the picture and needs rows for its sentences.
+/// The width and row limits in a summary, which indents the diagram and needs room for text.
 const SUMMARY_WIDTH: usize = 98;
 const SUMMARY_ROWS: usize = 5;
 
-/// How many characters of a value are shown inside a bar, of a transaction, and beside a bar.
+/// The maximum characters for a value inside a bar, for a transaction, and for a value beside a bar.
 const IN_BAR: usize = 24;
 const OF_TRANSACTION: usize = 48;
 const BESIDE: usize = 10;
-/// How many characters of a result are shown in any case.
+/// Results up to this many characters are never shortened.
 const RESULT: usize = 40;
-/// How many characters of the name of a node or an op are shown.
+/// The maximum characters for the name of a node or an op.
 const NAME: usize = 24;
 
-/// How many characters of a sentence are shown from its start, and from its end.
+/// The number of characters kept at the start and at the end of an abridged sentence.
 const SENTENCE_START: usize = 1500;
 const SENTENCE_END: usize = 500;
 
-/// Draws the ops of a witness. Marks the op whose answer cannot be explained (`→`), and the others that are
-/// needed to contradict it (`•`).
+/// Draws the ops of a witness. `→` marks the op with the impossible result, and `•` marks the other ops that
+/// the contradiction needs.
 pub fn draw(witness: &Witness) -> String {
     let style = Style { names: &Names::default(), note: &lines_of, omitted: 0, max_rows: ROWS, width: WIDTH };
     draw_with(witness, &style)
@@ -57,12 +58,12 @@ pub(crate) fn small_timeline(
     names: &Names,
     note: &dyn Fn(&WitnessOp) -> String,
 ) -> String {
-    // The mark for this line would need a caption.
+    // Omit the `since` marker, which would need a caption.
     let witness = Witness { since: None, ..witness.clone() };
     draw_with(&witness, &Style { names, note, omitted, max_rows: SUMMARY_ROWS, width: SUMMARY_WIDTH })
 }
 
-/// The labels and the size of a picture.
+/// The labels and size limits of a diagram.
 struct Style<'a> {
     names: &'a Names,
     note: &'a dyn Fn(&WitnessOp) -> String,
@@ -95,7 +96,7 @@ fn draw_with(witness: &Witness, style: &Style<'_>) -> String {
     out
 }
 
-/// Says what the marks in the picture of a witness mean.
+/// Returns the caption that explains the marks in a witness's diagram.
 pub fn caption(witness: &Witness) -> String {
     let needed = witness.ops.iter().filter(|op| op.needed).count();
     let irrelevant = witness.irrelevant();
@@ -123,19 +124,19 @@ fn ends(op: &WitnessOp) -> u64 {
     }
 }
 
-/// Where the description of each op is.
+/// The position of the ops' labels.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Labels {
     InBars,
-    /// For many ops, or long ones.
+    /// To the left of the bars. Used if labels inside the bars would make the diagram too wide.
     Beside,
 }
 
-/// A column: a line of the history, and whether an op begins or ends there. If not, it marks the line before
-/// which everything is ignored, which comes before the op that begins on the same line.
+/// A column's key: a history line, and whether an op begins or ends there. The flag is false for the `since`
+/// marker, which therefore sorts before an op on the same line.
 type Line = (u64, bool);
 
-/// The layout of the picture.
+/// The layout of the diagram.
 struct Rows {
     labels: Labels,
     /// The width of the text before the bars.
@@ -251,7 +252,7 @@ pub(crate) fn op_name(op: &WitnessOp) -> &str {
     if op.f == UNNAMED { op.value.as_str().unwrap_or_default() } else { &op.f }
 }
 
-/// Such as "write 7", "cas [1,2] → false", "read nothing", "r x [… 5], append y 6".
+/// Formats an op, such as "write 7", "cas [1,2] → false", "read nothing" or "r x [… 5], append y 6".
 pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
     if let (UNNAMED, Some(description)) = (&*op.f, op.value.as_str()) {
         let parts = [Some(description), op.result.as_ref().and_then(Value::as_str)].into_iter().flatten();
@@ -273,7 +274,7 @@ pub(crate) fn label(op: &WitnessOp, most: usize) -> String {
     format!("{}{value}{result}", shortened(&op.f, NAME))
 }
 
-/// A step of a transaction. Of a long list, only the end is shown.
+/// Formats a step of a transaction. A long list is shortened to its last element.
 fn step(step: &Value) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let [f, key, value] = [0, 1, 2].map(|place| &step[place]);
@@ -285,7 +286,7 @@ fn step(step: &Value) -> String {
     format!("{} {}{value}", text(f), text(key))
 }
 
-/// A sentence for people. If it is longer than anyone reads, its middle is replaced by the number of characters.
+/// Shortens a very long sentence by replacing its middle with the number of omitted characters.
 pub fn abridged(sentence: &str) -> Cow<'_, str> {
     let mut places = sentence.char_indices().map(|(place, _)| place);
     let (Some(from), Some(to)) = (places.nth(SENTENCE_START), places.nth_back(SENTENCE_END - 1)) else {
@@ -299,7 +300,7 @@ pub fn abridged(sentence: &str) -> Cow<'_, str> {
     Cow::Owned([&sentence[..from], &note, &sentence[to..]].concat())
 }
 
-/// The text on one line, without its middle if it is longer than `most`.
+/// Escapes `text` to fit on one line, and elides its middle if it is longer than `most` characters.
 pub(crate) fn shortened(text: &str, most: usize) -> String {
     let text = printable(text);
     let length = text.chars().count();

@@ -1,14 +1,15 @@
-//! The data of the timeline, which shows ops one by one, and of the overview above it.
+//! Computes the timeline of individual ops, and the overview above it.
 //!
-//! Its size is bounded, however long the history is. Ops are drawn if they belong to the witness or are near it,
-//! first those of the same key, then others; without a witness, those around the main finding or at the beginning.
-//! All others are only counted, in the overview.
+//! The timeline's size is bounded, however long the history is. It shows the witness, then nearby ops on the
+//! same keys, and then other nearby ops. Without a witness, it shows the ops around the main finding or at
+//! the start of the history. All other ops are only counted in the overview.
 //!
-//! Lines on which no drawn op begins or ends take no space. So ops close to each other stay so even if other
-//! keys have a hundred thousand lines in between. Distances therefore do not show time; the axis does.
+//! History lines on which no drawn op begins or ends take no space. This keeps related ops together even if
+//! other keys have a hundred thousand lines between them. Distances are therefore not proportional to time,
+//! which only the axis shows.
 //!
-//! For a contradiction, arrows join the needed ops of which one had ended before the other began, since they
-//! forbid every order. For a valid history, dots show the moments of the linearization.
+//! For a contradiction, arrows show the real-time order between the needed ops, which is what rules out a
+//! linearization. For a valid history, dots show the linearization points.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -28,10 +29,10 @@ use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 use crate::verdict::{Linearization, Verdict, Witness};
 
-/// How many ops are drawn one by one.
+/// The maximum number of ops in the timeline.
 const MOST_DRAWN: usize = 1_200;
 
-/// How many of them may have other keys than the witness.
+/// The maximum number of drawn ops on keys outside the witness.
 const MOST_OTHERS: usize = 400;
 
 /// Ops up to this many lines away from the witness may be drawn.
@@ -43,13 +44,13 @@ const VALUE: usize = 40;
 /// How many columns the overview has.
 const STRIP: usize = 280;
 
-// --- what is drawn --------------------------------------------------------------------------------
+// --- selecting ops ---------------------------------------------------------------------------------
 
-/// The ops that are drawn, as rising indexes, and the first and last line of the drawn part.
+/// The ascending indexes of the drawn ops, and the range of history lines that the timeline covers.
 pub(super) struct Drawn {
     pub(super) ops: Vec<usize>,
     window: (u64, u64),
-    /// The line at which the main finding showed.
+    /// The line at which the main finding occurred.
     pub(super) focus: Option<u64>,
     /// The keys of the ops of the witness.
     keys: BTreeSet<Option<Key>>,
@@ -96,7 +97,7 @@ pub(super) fn choose<O: Operation>(
     Drawn { ops, window, focus: Some(focus), keys }
 }
 
-// --- the data of the page -------------------------------------------------------------------------
+// --- data for the HTML report ----------------------------------------------------------------------
 
 pub(super) fn figure<O: Operation>(
     history: &History<O, O::Ret>,
@@ -158,7 +159,7 @@ pub(super) fn figure<O: Operation>(
     })
 }
 
-/// Whether the answer is that nothing was done.
+/// True if the op returned `false`, meaning that it was rejected and had no effect.
 fn is_refused<O: Operation>(attempt: &Attempt<O, O::Ret>) -> bool {
     attempt.ret().is_some_and(|ret| attempt.op.answer(ret).result == Some(Value::Bool(false)))
 }
@@ -188,7 +189,7 @@ impl Lanes {
     }
 }
 
-/// For the drawn ops, by the lines that invoke them: their places in the order of their key.
+/// Maps each drawn op's invocation line to its position in its key's linearization.
 fn orders<O: Operation>(
     linearization: &Linearization,
     history: &History<O, O::Ret>,
@@ -199,8 +200,7 @@ fn orders<O: Operation>(
     all.filter(|(_, from)| drawn.contains(from)).map(|(place, &from)| (from, place)).collect()
 }
 
-/// For each part of the history, how many of the ops invoked there ended with ok, fail, and an unknown
-/// outcome.
+/// Returns the `[ok, fail, info]` counts of the ops invoked in each column of the overview.
 fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
     let mut parts = vec![[0; 3]; STRIP];
     let lines = u128::from(history.lines.max(1));
@@ -213,7 +213,7 @@ fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
     parts
 }
 
-/// The text that appears when the mouse is over an op.
+/// Returns the tooltip of an op.
 pub(super) fn tip<O: Operation>(attempt: &Attempt<O, O::Ret>, names: &Names) -> String {
     let shown = witness_op(&span(attempt), false, false);
     let client = client_at(names, attempt.process, attempt.node);

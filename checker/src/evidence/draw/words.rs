@@ -26,7 +26,7 @@ pub(super) fn capitalized(message: &str) -> String {
     message
 }
 
-/// Returns a message as a sentence of its own.
+/// Capitalizes a message and ends it with a period.
 pub(super) fn sentence(message: &str) -> String {
     let period = if message.ends_with('.') { "" } else { "." };
     capitalized(message) + period
@@ -106,10 +106,10 @@ pub(super) fn footer<O: Operation>(
     }
 }
 
-/// The pairs of needed ops of which one had ended before the other began, without those that follow from two
-/// other pairs.
+/// Returns the pairs of needed ops in which the first completed before the second was invoked. Omits pairs
+/// that follow by transitivity.
 pub(super) fn pairs(witness: &Witness) -> Vec<(&WitnessOp, &WitnessOp)> {
-    // The time does not matter for most isolation levels.
+    // Skip transactions, because most isolation levels ignore real-time order.
     let ops: Vec<&WitnessOp> = witness.ops.iter().filter(|op| op.needed && op.f != "txn").collect();
     let before = |one: &WitnessOp, two: &WitnessOp| one.completed.is_some_and(|end| end < two.invoked);
     let mut pairs = Vec::new();
@@ -166,17 +166,17 @@ pub(super) fn details(witness: &Witness, names: &Names) -> String {
     out
 }
 
-/// Such as "read 7 (client 3 at n1)".
+/// Describes an op and its client, such as "read 7 (client 3 at n1)".
 fn named(op: &WitnessOp, names: &Names) -> String {
     format!("{} ({})", label(op, VALUE), client_at(names, op.process, op.node))
 }
 
-/// Such as "1 write" or "1,200 writes".
+/// Formats a count, such as "1 write" or "1,200 writes".
 pub(super) fn counted(count: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count as u64), if count == 1 { "" } else { "s" })
 }
 
-/// A time in nanoseconds, such as "16.2 s" or "40 ms".
+/// Formats a duration, such as "16.2 s" or "40 ms".
 pub(super) fn duration(nanoseconds: u64) -> String {
     let seconds = Duration::from_nanos(nanoseconds).as_secs_f64();
     match nanoseconds {
@@ -199,7 +199,7 @@ pub(super) fn grouped(number: u64) -> String {
     out
 }
 
-/// Text with the special characters of HTML escaped, and characters that are invisible or change the direction of text.
+/// Escapes HTML special characters, invisible characters and bidirectional control characters.
 pub(super) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in printable_lines(text).chars() {

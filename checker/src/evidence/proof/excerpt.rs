@@ -1,8 +1,8 @@
-//! The rule for histories that are checked line by line, and not kept.
+//! Supports `unproven` for histories that are checked as a stream and not kept in memory.
 //!
-//! The rule does not count ops. It asks which sorts there are, at which nodes, and where they begin and end
-//! between the lines of the nemesis. So of all ops that agree in these respects, one is enough, and the rule
-//! gives the same answer for this excerpt as for the history.
+//! `unproven` doesn't count ops. It depends only on their kinds, outcomes and nodes, and on where they begin
+//! and end relative to the nemesis lines. So an excerpt with one op for each such combination gives the same
+//! result as the whole history.
 
 use history::{Attempt, History, Kind, Line, Moment, NodeId, Observation, Operation, Outcome, Process};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -14,24 +14,24 @@ use crate::shared_sort::SharedSort as _;
 pub struct Excerpt<O: Operation> {
     kept: History<O, O::Ret>,
     keeps_all: bool,
-    /// The op of each process, and how many lines of the nemesis came before it.
+    /// Each process's in-flight op, and the number of nemesis lines before its invocation.
     open: FxHashMap<Process, (Attempt<O, O::Ret>, usize)>,
     /// The classes of the ops that have ended since the last line of the nemesis.
     classes: FxHashSet<Class>,
 }
 
-/// All that the rule sees of an op, except for where it ends.
+/// The properties of an op that matter to `unproven`, apart from where the op completes.
 #[derive(PartialEq, Eq, Hash)]
 struct Class {
     nemesis_lines_before: usize,
     node: Option<NodeId>,
     sorts: Sorts,
-    /// `None` without an answer.
+    /// Whether the op was rejected. `None` if it ended with `fail` or `info`.
     is_refused: Option<bool>,
 }
 
 impl<O: Operation> Excerpt<O> {
-    /// Keeps a few ops for each line of the nemesis. That is enough for all models but that of events.
+    /// Keeps a few ops per nemesis line. This is enough for every model except the event store.
     pub fn small() -> Excerpt<O> {
         let (open, classes) = Default::default();
         Excerpt { kept: History::default(), keeps_all: false, open, classes }

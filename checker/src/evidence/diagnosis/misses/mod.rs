@@ -1,4 +1,4 @@
-//! Finds every read that misses a write, and what became of that write.
+//! Finds every read that misses a write, and determines whether that write was lost.
 //!
 //! A read *misses* a write that had taken effect before the read began: it was acknowledged, or another read had shown
 //! it. The miss alone doesn't say whether the write was lost or the read was stale. The rest of the history decides:
@@ -104,7 +104,7 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) 
     let faults = fault_windows(history);
     let final_start = final_reads_start(history);
 
-    // Results can be long, so only those of one key are expanded at a time.
+    // Results can be large, so decode them one key at a time.
     let mut misses = Vec::new();
     for (place, ops) in ops_by_place(history) {
         let Some((writes, is_register)) = writes_to(history, &place, &ops) else { continue };
@@ -248,7 +248,8 @@ impl KeyHistory<'_> {
     }
 
     fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {
-        // The final reads have the last word. One node that still has the write is enough, since others may lag.
+        // The final reads take precedence. The write isn't lost if any node still has it, because others may
+        // lag.
         if !reads.finals.is_empty() && reads.finals.iter().all(|&read| sight(read) == Sight::Misses) {
             return Fate::Lost;
         }

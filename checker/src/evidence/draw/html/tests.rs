@@ -8,7 +8,8 @@ use crate::interface::{Budget, Checker};
 use crate::register::{Op, Ret, register};
 use crate::{Synopsis, lock, set};
 
-/// On keys with this prefix, rounds of one write and two reads after the other; one read may be stale.
+/// Builds rounds of one write followed by two reads, on keys prefixed with `name`. The second read of round
+/// `wrong_at` is stale.
 fn history(name: &str, rounds: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
     let mut writer = Writer::new(std::io::sink());
     let mut pairing = Pairing::default();
@@ -36,7 +37,7 @@ fn drawn(history: &History<Op, Ret>) -> String {
     page("a run", history, &register().check(history, &Budget::default()))
 }
 
-/// The data that the script of a page gets.
+/// Extracts the JSON data embedded in an HTML report.
 fn scene_of(page: &str) -> Value {
     let (_, rest) = page.split_once("type=\"application/json\">").unwrap();
     serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()

@@ -1,4 +1,4 @@
-//! What ops write and read, in the same terms for sets, lists, logs, streams, counters and registers.
+//! A uniform view of the reads and writes on sets, lists, logs, streams, counters and registers.
 
 use history::{Asked, Attempt, History, Key, NodeId, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{MAX_UNNAMED_FINAL_READS, succeeded};
 
-/// What is written or read: the key of an op, and within a transaction the key of a step.
+/// The location that is read or written: the op's key and, in a transaction, the step's key.
 pub(crate) type Place = (Option<Key>, Option<Value>);
 
 /// The innermost key of a place.
@@ -18,17 +18,17 @@ pub(crate) fn key_of((of_op, of_step): &Place) -> Option<Key> {
     }
 }
 
-/// What a write does.
+/// The effect of a write.
 pub(crate) enum Change {
     /// Adds an element to a collection, or a number to a counter.
     Add(Value),
     /// Replaces the value of a register.
     Assign(Value),
-    /// Hides events of a stream, so that reads may rightly omit them.
+    /// Hides events of a stream, so that reads are allowed to omit them.
     Hide,
 }
 
-/// The changes that an op asks for; none for ops whose effect no read can be compared with.
+/// Returns the changes that an op requests. Empty if the op has no effect that can be checked against a read.
 pub(crate) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place, Change)> {
     let Asked { f, value } = attempt.op.ask();
     let own = |change| ((attempt.key.clone(), None), change);
@@ -55,10 +55,11 @@ pub(crate) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place,
     }
 }
 
-/// What the last read of a place shows, together with concurrent reads and the last final read at each other node.
+/// The combined results of a place's last read, the reads concurrent with it, and each node's last final
+/// read.
 #[derive(Default)]
 pub(super) struct LastRead {
-    /// The line at which it began.
+    /// The line on which the last read was invoked.
     pub(super) began: u64,
     /// The elements of a collection.
     pub(super) elements: FxHashSet<Value>,
@@ -99,7 +100,7 @@ pub(super) fn last_reads<O: Operation>(
         let is_final = final_start.is_some_and(|start| began > start);
         let is_last_at_node = |read: &LastRead| is_final && !read.has_final_read_at(attempt.node);
 
-        // Results can be long, so only those that count are looked at.
+        // Results can be large, so decode only the relevant ones.
         let counts = |read: &LastRead| ended.index > read.began || is_last_at_node(read);
         let places = places_read(attempt);
         if !places.iter().any(|place| reads.get(place).is_none_or(counts)) {
@@ -132,7 +133,7 @@ pub(crate) fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Pla
     }
 }
 
-/// What an op found at each of its [`places_read`].
+/// Returns the value that an op read at each of its [`places_read`].
 pub(crate) fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Value> {
     let Some(answer) = attempt.ret().map(|ret| attempt.op.answer(ret)) else { return Vec::new() };
     if attempt.op.ask().f == "txn" {
@@ -141,7 +142,7 @@ pub(crate) fn contents_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<V
     vec![answer.result.unwrap_or(answer.value)]
 }
 
-/// An element as it was written. An event is read as `[position, revision, event]`.
+/// Extracts the written value from an element of a read. Events are read as `[position, revision, event]`.
 pub(crate) fn element(read: Value) -> Value {
     read.get(2).cloned().unwrap_or(read)
 }

@@ -1,4 +1,4 @@
-//! The times for which clients held locks, by the rules of the model [`lock`](crate::lock).
+//! The intervals during which clients held locks, as defined by the [`lock`](crate::lock) model.
 
 use history::{Attempt, History, Key, Moment, Operation, Process};
 use rustc_hash::FxHashMap;
@@ -6,7 +6,8 @@ use rustc_hash::FxHashMap;
 use super::succeeded;
 use crate::shared_sort::SharedSort as _;
 
-/// From the answer to an `acquire` until the client sends a `release` or is gone.
+/// The interval from a successful `acquire` until the client invokes `release` or its process ends with
+/// `info`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Hold {
     pub(crate) key: Option<Key>,
@@ -16,7 +17,7 @@ pub(crate) struct Hold {
     pub(crate) from: Moment,
     /// `None` if it lasts to the end of the history.
     pub(crate) to: Option<Moment>,
-    /// Another hold of the same lock that had not ended when this one began, as its index among all holds.
+    /// The index of another hold of the same lock that was still active when this hold began.
     pub(crate) overlaps: Option<usize>,
 }
 
@@ -27,12 +28,12 @@ impl Hold {
     }
 }
 
-/// All holds of a history, in the order of their beginnings.
+/// All holds of a history, ordered by start.
 #[derive(Default)]
 pub(crate) struct Holds(pub(crate) Vec<Hold>);
 
 impl Holds {
-    /// Empty for other data types, and for a mutex that clients release for each other.
+    /// Collects the holds. Returns none for other data types, or if clients release a mutex for each other.
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>) -> Holds {
         let mut holds: Vec<Hold> = Vec::new();
         // The holds of each process that have not ended. A process runs one op at a time.
@@ -61,7 +62,7 @@ impl Holds {
         }
         holds.shared_sort_by_key(|hold| hold.from);
 
-        // A hold overlaps an earlier one exactly if it overlaps the earlier one that ends last.
+        // To detect an overlap, it is enough to compare each hold with the earlier hold that ends last.
         let mut ends_last: FxHashMap<Option<Key>, usize> = FxHashMap::default();
         for number in 0..holds.len() {
             let earlier = ends_last.entry(holds[number].key.clone()).or_insert(number);
@@ -81,7 +82,8 @@ impl Holds {
     }
 }
 
-/// Whether a release succeeded without naming a hold. With a name, a new process may retry it for one that is gone.
+/// True if a release succeeded without a hold ID. A release with an ID may be a retry on behalf of a process
+/// that has ended.
 fn is_anonymous_release<O: Operation>(release: &Attempt<O, O::Ret>) -> bool {
     let answer = release.ret().map(|ret| release.op.answer(ret));
     answer.is_some_and(|answer| answer.value.is_null() && answer.result != Some(false.into()))

@@ -5,7 +5,8 @@
 //! - An element of a set, list, log or stream is kept if the read shows it, and missing if not.
 //! - A write to a register is missing if the read shows an older value. It is never known to be kept, since a
 //!   later write would have hidden its loss.
-//! - A counter that is too low has lost adds. Which ones is unknown, so the count is the fewest that explain it.
+//! - A counter that is too low has lost adds. We can't tell which, so we count the fewest that explain the
+//!   sum.
 //!
 //! A read may be stale, so *missing* is not yet *lost*. A write is lost if the [final reads](super::final_reads) miss it
 //! at every node that they ask. Some models allow even a final read to be stale, or a key to have another initial
@@ -21,17 +22,17 @@ use super::accesses::{Change, LastRead, Place, changes, key_of, last_reads};
 use super::{final_reads_start, succeeded};
 use crate::assessment::Fates;
 
-/// What became of the acknowledged writes. Those that no field counts could not be checked.
+/// Counts of acknowledged writes by outcome. Writes that are not kept, doubtful or lost could not be checked.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Loss {
     pub(crate) acknowledged: usize,
-    /// How many the last reads show.
+    /// The number of writes that the last reads show.
     pub(crate) kept: usize,
-    /// How many are missing from a read that may have been stale.
+    /// The number of writes that are missing from a possibly stale read.
     pub(crate) doubtful: usize,
-    /// How many are lost.
+    /// The number of lost writes.
     pub(crate) lost: usize,
-    /// The acknowledgements of the lost writes, in their order; without those of counters.
+    /// The sorted moments at which the lost writes were acknowledged. Excludes adds to counters.
     pub(crate) moments: Vec<Moment>,
     /// How many keys have lost writes.
     pub(crate) keys: usize,
@@ -52,7 +53,7 @@ pub(crate) fn lost_writes<O: Operation>(history: &History<O, O::Ret>, initial: &
     Loss::count(history, true, initial).1
 }
 
-/// What became of a change. Of several changes of one op, the greatest counts.
+/// The outcome of a change, from best to worst. An op with several changes gets the worst of their outcomes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fate {
     Kept,
@@ -62,7 +63,7 @@ enum Fate {
 }
 
 impl Loss {
-    /// What the checker has found, or else what the fields of the ops show.
+    /// Uses the checker's `fates` if there are any, and otherwise counts the writes in the history.
     pub(crate) fn assessed<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,
@@ -77,7 +78,7 @@ impl Loss {
         Loss { acknowledged: *acknowledged, kept: *kept, lost: lost.len(), moments, ..Loss::default() }
     }
 
-    /// `is_invalid` says whether the run that recorded the history is invalid.
+    /// Counts the writes, assuming that keys start empty. `is_invalid` is true if the run is invalid.
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Loss {
         Loss::count(history, is_invalid, &Value::Null).0
     }
@@ -149,8 +150,8 @@ impl Loss {
     }
 }
 
-/// The keys on which the final reads leave doubts, each with the time at which its newest doubtful write was
-/// acknowledged. The final reads miss such a write, disagree about its key, or haven't read that key.
+/// Returns the keys that have an unconfirmed write, each with the latest acknowledgement time of such a
+/// write. A write is unconfirmed if the final reads miss it, disagree about its key, or skip its key.
 pub(crate) fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> BTreeMap<Key, u64> {
     let mut keys = BTreeMap::new();
     if final_reads_start(history).is_none() {
@@ -173,14 +174,14 @@ pub(crate) fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> BTre
     keys
 }
 
-/// What the end of a history shows.
+/// The state observed at the end of a history.
 struct End {
     reads: FxHashMap<Place, LastRead>,
-    /// The stream of an event store that has the events of all streams.
+    /// An event store's `$all` stream, which contains the events of all streams.
     all_streams: Place,
     is_invalid: bool,
     initial: Value,
-    /// Streams of which clients have hidden events.
+    /// The streams in which clients have hidden events.
     hidden: FxHashSet<Place>,
     /// For each register, the last line at which the value of its last read may have been written.
     written_until: FxHashMap<Place, u64>,
@@ -275,14 +276,14 @@ fn sum(read: &LastRead) -> Option<i128> {
 /// The adds to one counter.
 #[derive(Default)]
 struct Counter {
-    /// How many were acknowledged before the last read.
+    /// The number of adds that were acknowledged before the last read.
     adds: usize,
     /// The lowest sum that the last read may show.
     floor: i128,
     largest: i64,
-    /// The line that invokes the last of those adds, and its amount.
+    /// The invocation line and the amount of the last add counted in `adds`.
     last_add: (u64, i64),
-    /// Whether an add could make up for the loss of another: one that is negative, or that the read may omit.
+    /// True if some add could mask a loss, because it is negative or the read may or may not include it.
     can_mask: bool,
 }
 

@@ -1,7 +1,7 @@
-//! What a run did to its clients, in numbers: lost writes, the longest outage, and locks with two holders.
+//! Measures a run's impact on clients: lost writes, the longest outage, and locks with two holders.
 //!
-//! These are pure functions of a history. They decide no verdict. They know ops only by their JSON fields, so
-//! they work for every workload, and say so where its ops cannot tell.
+//! These are pure functions of a history, and don't decide the verdict. They recognize ops by their JSON
+//! fields, so they accept any workload, and make no claim where its ops give too little information.
 
 mod accesses;
 mod final_reads;
@@ -17,7 +17,7 @@ pub(crate) use holds::{Hold, Holds};
 pub(crate) use loss::{Loss, LostWrite, lost_writes, unsettled_keys};
 pub(crate) use outage::Outage;
 
-/// When an op was acknowledged; `None` if it failed, was refused, or has an unknown outcome.
+/// Returns the moment at which an op succeeded. `None` if it failed, was rejected, or has an unknown outcome.
 pub(crate) fn succeeded<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Option<Moment> {
     attempt.ret().filter(|ret| !attempt.op.is_refused(ret)).and(attempt.completed)
 }

@@ -1,15 +1,15 @@
 //! The longest time without a successful write.
 //!
-//! Reads do not count: a replica may answer them while no node accepts writes. Idle time does not count either,
-//! so an outage begins only once a client tries to write. A refusal, such as a compare-and-set that found another
-//! value, is a correct answer and neither a success nor a failed try.
+//! Reads don't end an outage, because a replica may serve them while no node accepts writes. Idle time
+//! doesn't count, so an outage begins only when a client tries to write. A rejected write, such as a
+//! compare-and-set mismatch, is a correct response and counts as neither a success nor a failure.
 
 use history::{Attempt, History, Operation};
 
 use super::succeeded;
 use crate::shared_sort::SharedSort as _;
 
-/// A time in which clients tried to write and no write succeeded. Times are those of the history.
+/// A period in which clients tried to write and no write succeeded. Times use the history's clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Outage {
     pub(crate) from: u64,
@@ -29,7 +29,8 @@ impl Outage {
         let mut writes: Vec<Write> = writes.map(Write::of).collect();
         writes.shared_sort_by_key(|write| write.ended);
 
-        // Go back in time. Each success closes a gap, and the next success before it opens that gap.
+        // Scan backwards. Each gap ends at a success or at the last write, and starts no earlier than the
+        // previous success.
         let mut gaps = Vec::new();
         let last = writes.last()?;
         let (mut to, mut is_over, mut first_try) = (last.ended, last.is_success, last.began);
@@ -56,7 +57,7 @@ impl Outage {
     }
 }
 
-/// A try to write.
+/// A write attempt.
 struct Write {
     began: u64,
     ended: u64,
@@ -78,7 +79,7 @@ mod tests {
     use crate::evidence::draw::testing::{SECOND, Script};
     use crate::register::Op;
 
-    /// From and to in seconds, whether it is over, and the reads.
+    /// Returns the longest outage as `(from, to, is_over, reads)`, with times in seconds.
     fn longest(script: &Script) -> Option<(u64, u64, bool, usize)> {
         let Outage { from, to, is_over, reads } = Outage::longest(&script.history::<Op>())?;
         Some((from / SECOND, to / SECOND, is_over, reads))
@@ -101,7 +102,7 @@ mod tests {
         script.op([90, 91], "ok", "read", &json!(2));
         assert_eq!(longest(&script), Some((50, 52, true, 0)));
 
-        // A write that hangs all the while shows that clients were not idle.
+        // A write that hangs during the gap shows that clients were not idle.
         script.op([3, 60], "info", "write", &json!(3));
         assert_eq!(longest(&script), Some((3, 52, true, 0)));
     }
